@@ -1,6 +1,6 @@
 #!/bin/bash
-# A job calls kvctl defrag --cluster while one of three members is down.
-# Right: it ends soon, names the dead member, defragments the others, and exits with an error.
+# Runs kvctl defrag --cluster while one of three members is down.
+# Expected: it finishes promptly, names the dead member, defragments the others and exits nonzero.
 . "${0%/*}/lib.bash"
 three
 kill -9 "${pids[1]}"

@@ -1,12 +1,12 @@
 #!/bin/bash
-# A client deletes 250,000 keys of a cluster of three in one call.
-# Right: the leader stays the leader, so that other clients only wait.
+# Deletes 250,000 keys from a three-member cluster in one call.
+# Expected: the leader does not change, so other clients are only delayed.
 . "${0%/*}/lib.bash"
 three --max-txn-ops 1000
 js "$all" <<'JS'
 import { Client, op } from '@quorate/client';
 const client = new Client({ endpoints: process.argv[2].split(',') });
-/** Calls until it works: under load a call may time out. */
+/** Retries until the call succeeds, because calls can time out under load. */
 const insist = (call) => call().catch(() => insist(call));
 const write = async (from) => {
   for (let i = from; i < from + 62_500; i += 500) {

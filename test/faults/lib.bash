@@ -1,6 +1,6 @@
-# Sourced first by every script of this folder. It starts the script once more in network, process
-# and mount namespaces of its own: all ports are free there, several scripts can run at once, and
-# what one starts or mounts ends with it. $dir is a fresh directory; KEEP=1 keeps it.
+# Sourced first by every script in this directory. Re-executes the script in its own network, PID
+# and mount namespaces, so that all ports are free, scripts can run concurrently, and processes and
+# mounts are cleaned up on exit. $dir is a temporary directory; set KEEP=1 to keep it.
 #
 # The last line of a script is `right` (exit code 0), `wrong: …` (1) or `skipped: …` (77).
 right() { echo right; exit 0; }
@@ -36,11 +36,13 @@ fi
 dir=$FAULT_DIRECTORY
 ip link set lo up
 
-# Put before node when a member starts: process1, or container for a network of its own as well.
+# Command prefixes for starting a member: process1 runs it as PID 1, and container also gives it its
+# own network.
 process1=(unshare --pid --fork --kill-child --mount-proc)
 container=("${process1[@]}" --net bash -c 'ip link set lo up; exec "$@"' -)
 wrap=()
-# Put before clients: `enter PID` lets them into the network of the container that PID started.
+# Command prefix for clients. `enter PID` makes them join the network of the container that PID
+# started.
 net=()
 enter() { net=(nsenter --target "$(child "$1")" --net); }
 child() {
@@ -57,8 +59,8 @@ kvd() {
 	pid=$!
 }
 
-# member NAME PORT [FLAG...]: the same with this name, for clients at PORT and members at PORT+1. $cluster names all
-# members, if several.
+# member NAME PORT [FLAG...]: starts a named kvd with client port PORT and peer port PORT+1. For a
+# multi-member cluster, $cluster lists all members.
 member() {
 	local name=$1 url=http://127.0.0.1:$2 peer=http://127.0.0.1:$(($2 + 1))
 	shift 2
@@ -67,13 +69,14 @@ member() {
 		--initial-cluster "${cluster:-$name=$peer}" "$@"
 }
 
-# one [FLAG...]: a member m at 23000 that serves.
+# one [FLAG...]: starts member m on port 23000 and waits until it is healthy.
 one() {
 	member m 23000 "$@"
 	serves 23000 || wrong "the member does not start"
 }
 
-# three [FLAG...]: members a, b and c at 23000, 23010 and 23020 that serve. Sets $pids and $all.
+# three [FLAG...]: starts members a, b and c on ports 23000, 23010 and 23020 and waits until they
+# are healthy. Sets $pids and $all.
 three() {
 	local name port=23000
 	cluster=a=http://127.0.0.1:23001,b=http://127.0.0.1:23011,c=http://127.0.0.1:23021
@@ -87,14 +90,14 @@ three() {
 	serves 23000,23010,23020 || wrong "the cluster does not start"
 }
 
-# kvctl ARG...: asks the member at 23000, or `endpoints=… kvctl ARG...`.
+# kvctl ARG...: runs kvctl against port 23000. Override with `endpoints=… kvctl ARG...`.
 endpoints=127.0.0.1:23000
 kvctl() { KVCTL_ENDPOINTS=$endpoints "${net[@]}" node packages/kvctl/bin/kvctl.js "$@"; }
 
 # js [ARG...]: runs the module on standard input, which may import the project's packages.
 js() { "${net[@]}" node --input-type=module - "$@"; }
 
-# within SECONDS COMMAND...: repeats the command until it succeeds; fails when it has not by then.
+# within SECONDS COMMAND...: retries the command until it succeeds. Fails on timeout.
 within() {
 	local until=$((SECONDS + $1))
 	shift
@@ -104,11 +107,11 @@ within() {
 	done
 }
 
-# ends PID [SECONDS]: waits until it has ended; fails when it has not by then.
+# ends PID [SECONDS]: waits for the process to exit. Fails on timeout.
 ends() { within "${2:-8}" has_ended "$1"; }
 has_ended() { ! kill -0 "$1" 2>/dev/null; }
 
-# serves PORT[,PORT...] [SECONDS]: waits until /health says 200; fails when it has not by then.
+# serves PORT[,PORT...] [SECONDS]: waits until /health returns 200. Fails on timeout.
 serves() {
 	js "$1" "${2:-40}" <<-'JS'
 		const [ports, seconds] = process.argv.slice(2);
@@ -125,7 +128,7 @@ serves() {
 	JS
 }
 
-# fill BYTES COUNT: puts values of that size at $endpoints until one is refused.
+# fill BYTES COUNT: puts COUNT values of BYTES bytes to $endpoints, stopping at the first error.
 fill() {
 	js "$endpoints" "$@" <<-'JS'
 		import { Client } from '@quorate/client';

@@ -1,6 +1,6 @@
 #!/bin/bash
-# A new member is started with the lines that kvctl member add prints, exported as they are.
-# Right: it joins, and shows what the cluster holds.
+# Starts a new member with the environment variables that kvctl member add prints, unchanged.
+# Expected: it joins the cluster and serves the existing data.
 . "${0%/*}/lib.bash"
 one
 kvctl put k v >/dev/null

@@ -1,6 +1,6 @@
 #!/bin/bash
-# kvctl defrag --data-dir is called on the host for a volume whose member runs in a container.
-# Right: it is refused, since the member would go on writing to the file that is replaced.
+# Runs kvctl defrag --data-dir on the host against the volume of a member running in a container.
+# Expected: the command fails, because the member would keep writing to the replaced file.
 . "${0%/*}/lib.bash"
 wrap=("${container[@]}")
 member m 23000

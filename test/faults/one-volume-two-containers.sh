@@ -1,7 +1,7 @@
 #!/bin/bash
-# A container is started on a volume that the member of another container still uses.
-# Right: the second member does not serve, the first goes on, and after a crash of the first a
-# new one starts.
+# Starts a second container on a volume that a running member still uses.
+# Expected: the second member does not serve, the first is unaffected, and a new member can start
+# after the first crashes.
 . "${0%/*}/lib.bash"
 wrap=("${container[@]}")
 member m 23000
@@ -10,7 +10,7 @@ enter "$first"
 serves 23000 || wrong "the member does not start"
 kvctl put k before >/dev/null
 
-# A program that ran before the member gives it another process id than the first one has.
+# Running another process first gives this member a different PID from the first member.
 wrap=("${process1[@]}" --net bash -c 'ip link set lo up; (true); "$@" & wait' -)
 member m 23000
 second=$pid

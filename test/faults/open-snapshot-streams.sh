@@ -1,8 +1,8 @@
 #!/bin/bash
-# A client opens 140 snapshot streams and does not read them to the end, while others write.
-# Right: writes and reads go on; streams past a limit are refused.
+# Opens 140 snapshot streams and stops reading them while another client writes.
+# Expected: reads and writes continue, and streams over the limit are rejected.
 . "${0%/*}/lib.bash"
-# Committed at once, so that each stream has a state of its own to read.
+# Commit quickly, so that each stream reads a different state.
 one --backend-batch-interval 5ms
 js <<'JS'
 import { Client } from '@quorate/client';

@@ -1,6 +1,6 @@
 #!/bin/bash
-# The leader stands still for 6 s, as a virtual machine that is moved, while clients read and write.
-# Right: another member is elected, once, and no member's memory swells.
+# Pauses the leader for 6 s under load, as a VM migration would.
+# Expected: at most one election, and bounded memory usage on every member.
 . "${0%/*}/lib.bash"
 three
 find_leader
@@ -9,7 +9,7 @@ js "$all" <<'JS' &
 import { Client } from '@quorate/client';
 const client = new Client({ endpoints: process.argv[2].split(',') });
 const value = 'x'.repeat(300);
-// 300 writes and 200 reads a second.
+// 300 writes/s and 200 reads/s.
 setInterval(() => {
   for (let i = 0; i < 15; i++) client.kv.put(`k/${i}`, value, {}, { timeoutMs: 5000 }).catch(() => {});
   for (let i = 0; i < 10; i++) client.kv.get('k/1', {}, { timeoutMs: 3000 }).catch(() => {});

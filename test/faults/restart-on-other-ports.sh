@@ -1,6 +1,6 @@
 #!/bin/bash
-# One of three members is started again with other ports; nobody calls kvctl member update.
-# Right: it serves again, since it reaches the others itself.
+# Restarts one of three members on different ports without running kvctl member update.
+# Expected: it serves again, because it can still connect to its peers.
 . "${0%/*}/lib.bash"
 three
 kvctl put k v >/dev/null

@@ -1,7 +1,7 @@
 #!/bin/bash
-# A follower is killed, misses 0.6 MB, and starts again on a quarter of a processor, while clients
-# read from the leader.
-# Right: it is sent once what it misses, and serves; the leader stays the leader.
+# Kills a follower, writes 0.6 MB, and restarts it with 25% of a CPU while clients read from the
+# leader.
+# Expected: it receives the missing data once and becomes healthy, and the leader does not change.
 . "${0%/*}/lib.bash"
 three
 find_leader
@@ -11,14 +11,14 @@ endpoints=127.0.0.1:230${leader}0
 kill -9 "${pids[follower]}"
 fill 2000 300
 
-# 200 reads a second.
+# 200 reads/s.
 js "$endpoints" <<'JS' &
 import { Client } from '@quorate/client';
 const client = new Client({ endpoints: [process.argv[2]] });
 const read = () => client.kv.get('k1').catch(() => {});
 setInterval(() => Array.from({ length: 10 }, read), 50);
 JS
-# sent: the bytes that the leader has sent to others.
+# sent: prints the total bytes that the leader has sent to its peers.
 sent() {
 	js "$endpoints" <<-'JS'
 		const text = await (await fetch(`http://${process.argv[2]}/metrics`)).text();

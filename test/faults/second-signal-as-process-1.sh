@@ -1,6 +1,6 @@
 #!/bin/bash
-# A member that is process 1 is told to stop while a client watches, and told again and again.
-# Right: it ends.
+# Repeatedly sends SIGTERM to a member that runs as PID 1 while a client has a watch open.
+# Expected: the member exits.
 . "${0%/*}/lib.bash"
 wrap=("${process1[@]}")
 one
@@ -13,7 +13,7 @@ await watcher.created;
 const main = Number(process.argv[2]);
 const idle = new Int32Array(new SharedArrayBuffer(4));
 try {
-  // This client does not react meanwhile, so the member waits for it before it stops.
+  // This client is blocked during the loop, so the member's graceful shutdown waits for it.
   for (let i = 0; i < 100; i++) {
     process.kill(main, 'SIGTERM');
     Atomics.wait(idle, 0, 0, 10);

@@ -1,6 +1,6 @@
 #!/bin/bash
-# After maintenance as another user the file db-lock cannot be opened by the member's own user.
-# Right: the log says so and the process ends without a crash in native code, or it starts.
+# Makes db-lock inaccessible to the member's user, as maintenance by another user can.
+# Expected: the member either starts, or logs the cause and exits without a native crash.
 . "${0%/*}/lib.bash"
 needs setpriv
 one
@@ -9,7 +9,7 @@ wait "$pid"
 chown 65534 "$dir/m/db-lock" 2>/dev/null
 chmod 000 "$dir/m/db-lock"
 rm "$dir/m.log"
-# Without capabilities root may open no more than other users.
+# Without capabilities, root is subject to normal file permissions.
 wrap=(setpriv --bounding-set=-all --inh-caps=-all)
 member m 23000
 serves 23000 8 && right

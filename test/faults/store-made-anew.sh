@@ -1,6 +1,6 @@
 #!/bin/bash
-# The data of a member are deleted while a program runs that watches a key and follows a prefix.
-# Right: the watch ends with an error, the map holds what the new store has.
+# Wipes a member's data while an application watches a key and follows a prefix.
+# Expected: the watch fails with an error, and the followed map reflects the new store.
 . "${0%/*}/lib.bash"
 one
 js >"$dir/told" <<-'JS' &

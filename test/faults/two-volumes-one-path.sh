@@ -1,6 +1,6 @@
 #!/bin/bash
-# Two containers share the host's network; each has a volume of its own, both mounted at one path.
-# Right: both members serve.
+# Two containers share the host network and mount different volumes at the same path.
+# Expected: both members serve.
 . "${0%/*}/lib.bash"
 mkdir "$dir/volume1" "$dir/volume2" "$dir/m"
 for n in 1 2; do

@@ -72,7 +72,8 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/membership/cluster-server.ts', 'packages/sim/src/membership.test.ts', [
     {
       id: 'removal-answered-before-it-is-durable',
-      fault: 'In a two-member cluster, one member removes the other, loses power, and then needs the removed member’s vote.',
+      fault:
+        'In a two-member cluster, one member removes the other, loses power, and then needs the removed member’s vote.',
       from: 'await this.#options.live.state.commits.commitDurably();',
       to: '',
     },

@@ -11,7 +11,8 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/raft-log.ts', logTest, [
     {
       id: 'old-term-committed-by-counting',
-      fault: 'A leader commits an entry from an earlier term by counting replicas, and the next leader can overwrite it.',
+      fault:
+        'A leader commits an entry from an earlier term by counting replicas, and the next leader can overwrite it.',
       from: 'if (index <= this.#committed || !this.matchesTerm(index, term)) return false;',
       to: 'if (index <= this.#committed || index > this.lastIndex()) return false;',
     },
@@ -257,7 +258,8 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/reconfigure.ts', ownTest, [
     {
       id: 'change-before-first-commit',
-      fault: 'A leader changes the configuration before committing in its term, which can conflict with its predecessor’s change.',
+      fault:
+        'A leader changes the configuration before committing in its term, which can conflict with its predecessor’s change.',
       from: "if (!raft.committedInTerm && !tracker.isSingleton) return 'nothing is committed in this term yet';",
       to: '',
       test: scenarios,

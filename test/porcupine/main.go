@@ -1,6 +1,6 @@
-// Judges a history of calls to a key-value store with porcupine, a checker of linearizability that
-// is not ours. Reads JSON lines from standard input, one a call, and prints `ok`, `unknown` when the
-// time did not suffice, or `illegal` and the calls of the key with the fewest calls that no order explains.
+// Checks a key-value history for linearizability with the third-party Porcupine checker. Reads one
+// call per JSON line from standard input. Prints `ok`, `unknown` on timeout, or `illegal` followed
+// by the shortest single-key history that is not linearizable.
 package main
 
 import (
@@ -16,20 +16,20 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Call is one line. Without a return the call may take effect at any later time, or never.
+// Call is one input line. A call without a return time may take effect at any later time, or never.
 type Call struct {
 	Client   int     `json:"client"`
 	Op       string  `json:"op"`
 	Key      string  `json:"key"`
-	Value    *string `json:"value"`    // written, or for `get` read; null: there is no such key
+	Value    *string `json:"value"`    // the value written, or read by `get`; null if the key is missing
 	Expected *string `json:"expected"` // for `cas`; null: the key must not exist
 	CallUs   int64   `json:"callUs"`
 	ReturnUs *int64  `json:"returnUs"`
-	Ok       bool    `json:"ok"` // false: a `cas` that did not apply
+	Ok       bool    `json:"ok"` // false if a `cas` failed its comparison
 	line     string
 }
 
-// Value of a key, as a state that compares with ==.
+// held is the value of a key, in a form that is comparable with ==.
 type held struct {
 	exists bool
 	value  string
@@ -65,7 +65,8 @@ func step(state, input, _ interface{}) (bool, interface{}) {
 
 var model = porcupine.Model{Init: func() interface{} { return held{} }, Step: step}
 
-// The calls of each key. Reads without an answer say nothing and are left out.
+// readHistory groups the calls by key. Reads without a response carry no information and are
+// dropped.
 func readHistory() map[string][]porcupine.Operation {
 	history := map[string][]porcupine.Operation{}
 	lines := bufio.NewScanner(os.Stdin)
@@ -105,7 +106,7 @@ func main() {
 	verdict := "ok"
 	var shortest []porcupine.Operation
 	for _, calls := range readHistory() {
-		// Not 0, which is no limit.
+		// Avoid 0, which means no timeout.
 		left := max(time.Until(deadline), time.Millisecond)
 		switch porcupine.CheckOperationsTimeout(model, calls, left) {
 		case porcupine.Illegal:

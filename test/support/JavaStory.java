@@ -1,6 +1,6 @@
-// A client in Java: gRPC as Debian packages it (libgrpc-java, over Netty), told to do what every client does. It prints what it
-// hears, one JSON value a line, so that a real etcd and kvd can be compared. Messages are put together by hand: what is tested is
-// the transport, and no generated code is needed.
+// Runs common client operations with Debian's gRPC for Java (libgrpc-java, over Netty). Prints one
+// JSON result per line, so that etcd and kvd can be compared. Messages are encoded by hand, because
+// the test targets the transport and needs no generated code.
 //
 //   java -cp … JavaStory host:port
 
@@ -338,7 +338,7 @@ public final class JavaStory {
         .orElse("");
   }
 
-  /** The value of the first pair in the answer to a range. */
+  /** Returns the value of the first key in a range response. */
   private static String value(byte[] answer) {
     return innerValue(answer, 2);
   }

@@ -1,5 +1,6 @@
-// HTTP/2 as the JDK has it (java.net.http), which is neither Netty's nor nghttp2's: unary gRPC calls by hand, over TLS with a
-// certificate, one after the other and many at a time. Prints what it hears, one JSON value a line.
+// Makes hand-encoded unary gRPC calls, sequential and concurrent, over mTLS with the JDK's HTTP/2
+// client (java.net.http), which is independent of Netty and nghttp2. Prints one JSON result per
+// line.
 //
 //   java JdkHttpStory.java host:port ca.pem cert.pem key.pem
 
@@ -48,7 +49,7 @@ public final class JdkHttpStory {
     say("put", first.version() + " " + first.statusCode() + " " + first.headers().firstValue("content-type").orElse(""));
     call("KV/Put", put("jdk", "2")).join();
     byte[] range = call("KV/Range", field(1, "jdk")).join().body();
-    // The value is what the only pair ends with; the number of pairs follows it.
+    // The value is at the end of the only key-value pair, and the count follows it.
     say("get", (char) range[range.length - 3]);
     List<CompletableFuture<HttpResponse<byte[]>>> calls = new ArrayList<>();
     for (int i = 0; i < 200; i++) calls.add(call("KV/Put", put("jdk" + i, "x".repeat(1_000))));
@@ -108,7 +109,7 @@ public final class JdkHttpStory {
     byte[] bytes = text.getBytes();
     byte[] head = new byte[5];
     head[0] = (byte) (number << 3 | 2);
-    // A length in four bytes, whatever it is: varints may be longer than they need to be.
+    // Always encode the length in four bytes, since varints need not be minimal.
     for (int i = 0; i < 4; i++) head[1 + i] = (byte) (bytes.length >>> 7 * i & 0x7f | (i < 3 ? 0x80 : 0));
     return join(head, bytes);
   }

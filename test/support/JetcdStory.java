@@ -1,5 +1,5 @@
-// What a program on jetcd, etcd's client for Java, does with a cluster. It prints what it hears, one JSON value a line, with
-// revisions counted from the first, so that a real etcd and kvd can be compared.
+// Runs a scenario with jetcd, etcd's Java client. Prints one JSON result per line, with revisions
+// relative to the first, so that etcd and kvd can be compared.
 //
 //   java -cp … JetcdStory host:port [user]
 
@@ -63,7 +63,7 @@ public final class JetcdStory {
       story.maintenance("http://" + args[0]);
       story.errors();
     }
-    // Its threads would live on for a while.
+    // Exit explicitly, because jetcd's threads would keep the JVM alive for a while.
     System.exit(0);
   }
 
@@ -170,7 +170,7 @@ public final class JetcdStory {
     say("watch of the past", next(ends));
   }
 
-  // ---- answers
+  // ---- responses
 
   private static <T> T get(CompletableFuture<T> answer) throws Exception {
     return answer.get(60, TimeUnit.SECONDS);
@@ -187,7 +187,7 @@ public final class JetcdStory {
       get(answer);
       return "no error";
     } catch (ExecutionException error) {
-      // Ids differ from cluster to cluster.
+      // Ids differ between clusters.
       return String.valueOf(error.getCause()).replaceAll("\\d{5,}", "ID");
     }
   }

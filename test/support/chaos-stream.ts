@@ -1,7 +1,7 @@
 /**
- * A client's Watch stream with its watches, over and over: on any member, until that dies or the
- * client has enough of it, then on another one, each watch where it was. Everything that comes is
- * noted in the logs of the watches.
+ * Keeps a set of watches running on a stream that moves between members. When the member dies, or
+ * after a random time, the watches resume on another member from their last revision. Every
+ * response is recorded in the watch logs.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
@@ -25,7 +25,9 @@ export interface ChaosStreamOptions {
   readonly fragment: boolean;
 }
 
-/** A stream is left for another one after at most so long, a reader stops for at most so long. */
+/**
+ * Maximum time on one stream. The next two values limit the gaps between streams and read pauses.
+ */
 const stayMs = 8_000;
 const awayMs = 1_500;
 const deafMs = 2_000;
@@ -38,9 +40,9 @@ export class ChaosStream {
   #isEnding = false;
   #isCalm = false;
   #leave: () => void = () => {};
-  /** Streams it was on. */
+  /** Number of streams opened. */
   streamCount = 0;
-  /** Responses that came in pieces. */
+  /** Number of fragmented responses received. */
   fragmentedCount = 0;
 
   constructor(options: ChaosStreamOptions) {
@@ -48,7 +50,7 @@ export class ChaosStream {
     this.#running = this.#run();
   }
 
-  /** Stays where it is from now on. */
+  /** Stops switching members and pausing reads at random. */
   calm(): void {
     this.#isCalm = true;
   }
@@ -70,7 +72,7 @@ export class ChaosStream {
     }
   }
 
-  /** One stream, from its first request to its end. */
+  /** Runs one stream until it closes. */
   async #visit(endpoint: string): Promise<void> {
     this.streamCount++;
     const { random } = this.#options;
@@ -95,15 +97,15 @@ export class ChaosStream {
   }
 }
 
-/** The watches on one stream. */
+/** The state of the watches on one stream. */
 class Visit {
-  /** Resolves when the stream has ended, whoever ended it. */
+  /** Resolves when either side closes the stream. */
   readonly over: Promise<void>;
   readonly #call: ClientDuplexStream<WatchRequest, WatchResponse>;
   readonly #options: ChaosStreamOptions;
   readonly #onFragmented: () => void;
   readonly #created = new Set<WatchLog>();
-  /** Fragments of a response that is not complete. */
+  /** Events of responses whose last fragment has not arrived. */
   readonly #partial = new Map<WatchLog, Event[]>();
 
   constructor(
@@ -116,7 +118,7 @@ class Visit {
     this.#onFragmented = onFragmented;
     this.over = new Promise((resolve) => {
       call.on('data', (response: WatchResponse) => this.#receive(response));
-      // Which error does not matter: the client goes to another member.
+      // After any error, the client moves to another member.
       call.on('error', () => resolve());
       call.on('end', () => resolve());
     });
@@ -152,7 +154,7 @@ class Visit {
     if (response.created) {
       this.#created.add(log);
       log.created(revision);
-    } else if (!this.#created.has(log)) log.problems.push('told something before it was created');
+    } else if (!this.#created.has(log)) log.problems.push('received a response before the watch was created');
     else if (response.canceled) this.#ended(log, response);
     else if (response.events.length === 0) log.progress(revision);
     else this.#given(log, response);
@@ -160,8 +162,8 @@ class Visit {
 
   #ended(log: WatchLog, { compactRevision, cancelReason }: WatchResponse): void {
     this.#created.delete(log);
-    if (this.#partial.delete(log)) log.problems.push('ended between two fragments');
-    if (compactRevision === 0) log.problems.push(`ended: ${cancelReason}`);
+    if (this.#partial.delete(log)) log.problems.push('canceled between two fragments');
+    if (compactRevision === 0) log.problems.push(`canceled: ${cancelReason}`);
     else log.compacted(compactRevision);
     this.#create(log);
   }
@@ -191,13 +193,13 @@ function seenOf({ type, kv, prevKv }: Event): ObservedEvent {
   };
 }
 
-/** A value of `sizeBytes` that {@link tagOf} knows again. */
+/** Builds a value of `sizeBytes` that {@link tagOf} can identify. */
 export function padded(tag: string, sizeBytes: number): { readonly value: string; readonly tag: string } {
   const value = `${tag} `.padEnd(sizeBytes, '.');
   return { value, tag: `${tag}:${value.length}` };
 }
 
-/** The unique part of a value, and its length: the padding need not be kept. */
+/** Returns the unique prefix and the length of a value, so that its padding need not be stored. */
 function tagOf(value: Buffer): string {
   return `${value.toString('latin1', 0, value.indexOf(' '))}:${value.length}`;
 }

@@ -1,9 +1,9 @@
-/** kvd and kvctl as commands, for scripts and pages that call them by name. */
+/** Provides kvd and kvctl on the PATH for scripts and doc examples that call them by name. */
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { kvctlProgram, kvdProgram } from './kvd-process.ts';
 
-/** Puts both into `directory`; returns a PATH that begins with it. */
+/** Writes wrappers for kvd and kvctl into `directory` and returns a PATH that starts with it. */
 export function commandPath(directory: string): string {
   mkdirSync(directory, { recursive: true });
   for (const [name, program] of Object.entries({ kvd: kvdProgram, kvctl: kvctlProgram })) {

@@ -1,13 +1,12 @@
 /**
- * An interactive program: tests watch its output, write to its input, and end it with a signal
- * unless it ends itself.
+ * Runs an interactive program. Tests can read its output, write to its input and send it signals.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { neutralEnvironment } from './byte-command.ts';
 import { waitFor } from './kvd-process.ts';
 
 export interface SessionResult {
-  /** The exit code, or the name of the signal that ended it. */
+  /** The exit code, or the name of the terminating signal. */
   readonly end: number | string;
   readonly stdout: string;
   readonly stderr: string;
@@ -20,8 +19,7 @@ export class CommandSession {
   #stderr = '';
 
   /**
-   * Starts it. `env` comes on top of an environment without the variables of etcd's and our
-   * programs.
+   * Starts the program. `env` is added to an environment stripped of etcd, kvd and kvctl variables.
    */
   constructor(words: readonly string[], env: Readonly<Record<string, string>> = {}) {
     const [program, ...args] = words;
@@ -32,7 +30,7 @@ export class CommandSession {
     this.#child.stderr!.on('data', (chunk: Buffer) => {
       this.#stderr += chunk.toString('latin1');
     });
-    // It may be gone before it is written.
+    // The program may exit before its input is written.
     this.#child.stdin!.on('error', () => {});
     this.#closed = new Promise((resolve, reject) => {
       this.#child.once('error', reject);
@@ -60,17 +58,17 @@ export class CommandSession {
     this.#child.kill(name);
   }
 
-  /** Resolves when standard output matches. */
+  /** Waits until standard output matches `pattern`. */
   says(pattern: RegExp, limitMs?: number): Promise<RegExpMatchArray> {
     return this.#until(pattern, () => this.#stdout, limitMs);
   }
 
-  /** Resolves when standard error matches. */
+  /** Waits until standard error matches `pattern`. */
   warns(pattern: RegExp, limitMs?: number): Promise<RegExpMatchArray> {
     return this.#until(pattern, () => this.#stderr, limitMs);
   }
 
-  /** Resolves when it has ended; kills it and rejects when that takes too long. */
+  /** Waits for the program to exit, and kills it after `limitMs`. */
   async ended(limitMs = 60_000): Promise<SessionResult> {
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), limitMs);
     const end = await this.#closed;
@@ -78,7 +76,7 @@ export class CommandSession {
     return { end, stdout: this.#stdout, stderr: this.#stderr };
   }
 
-  /** Ends it without ceremony. */
+  /** Kills the program with SIGKILL. */
   async kill(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#closed;
@@ -86,7 +84,7 @@ export class CommandSession {
 
   async #until(pattern: RegExp, output: () => string, limitMs = 60_000): Promise<RegExpMatchArray> {
     try {
-      return await waitFor(`output like ${pattern}`, limitMs, async () => output().match(pattern) ?? undefined);
+      return await waitFor(`output matching ${pattern}`, limitMs, async () => output().match(pattern) ?? undefined);
     } catch (error) {
       throw new Error(`${String(error)}\nstdout: ${this.#stdout}\nstderr: ${this.#stderr}`);
     }

@@ -1,12 +1,13 @@
 /**
- * Does what `docker compose up` does for three replicas of a service, without an engine: each has a
- * host name, an address, volumes and variables of its own, as its compose file says. Then one of
- * them is killed and loses its volume, and all are stopped. Prints what was seen as JSON.
+ * Emulates `docker compose up` for three replicas of a service, without Docker. Each replica gets
+ * its own hostname, address, volumes and environment variables from the compose file. The script
+ * then kills one replica, wipes its volume, restarts it, stops all replicas and prints the results
+ * as JSON.
  *
  *   unshare --net --mount --pid --fork --kill-child --mount-proc node compose-hosts.mjs COMPOSE PROJECT VOLUMES
  *
- * COMPOSE is the file as JSON, PROJECT the folder of the service, VOLUMES an empty one. To be run by
- * root in new namespaces, with which everything here ends.
+ * COMPOSE is the compose file as JSON, PROJECT is the service's directory, and VOLUMES is an empty
+ * directory. Run it as root in new namespaces, so that everything is cleaned up when it exits.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -40,7 +41,7 @@ function connect() {
   shell(`mount --bind ${hosts} /etc/hosts`);
 }
 
-/** The working directory of a container: the image has `src`, the volumes are the rest. */
+/** Creates a container's working directory, with `src` from the image and the rest from volumes. */
 function placeOf(name) {
   const place = join(volumes, name);
   mkdirSync(join(place, 'data'), { recursive: true });

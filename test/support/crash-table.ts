@@ -1,14 +1,18 @@
 /**
- * Where a real member passes each crash point, so that suites can visit all of them and none is
- * forgotten.
+ * Maps every crash point to a scenario in which a real member reaches it, so that the crash suites
+ * cover all of them.
  */
 import type { CrashPointName } from '@quorate/base';
 
 /**
- *   alone      a member of a cluster of one under load; `passes`: how often it surely passes within a few hundred writes
- *   recovery   a start after a crash; `torn`: only when the log ends in a group that was half written
- *   leader     a leader of three, under load or with a follower that lags
- *   receiver   a follower that lagged behind the log and is sent the whole state
+ * The scenario that reaches a crash point:
+ *
+ * - `alone`: a single member under load. `passes` is the minimum number of hits within a few
+ *   hundred writes.
+ * - `recovery`: startup after a crash. `torn` means that the log must end in a partially written
+ *   group.
+ * - `leader`: the leader of three members, under load or with a lagging follower.
+ * - `receiver`: a lagging follower that receives a snapshot.
  */
 export type CrashPlace =
   | { readonly at: 'alone'; readonly passes: number }
@@ -24,7 +28,7 @@ export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
   walBeforeAppend: alone(60),
   walAfterAppendBeforeSync: alone(60),
   walAfterSyncBeforeAck: alone(60),
-  // Every segment but the first, which is made without a cut.
+  // Reached for every segment except the first, which is created without a cut.
   walBeforeCut: alone(3),
   walAfterPreallocate: alone(4),
   walAfterSegmentHeader: alone(4),
@@ -35,7 +39,7 @@ export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
   walRecoverBeforeRepair: recovery(false),
   walRecoverAfterTornCopy: recovery(true),
   walRecoverBeforeSync: recovery(false),
-  // A lone member sends no messages.
+  // A single member sends no messages.
   raftBeforeSendLeader: { at: 'leader', passes: 100 },
   raftBeforeSave: alone(60),
   raftAfterSave: alone(60),
@@ -55,7 +59,7 @@ export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
   compactBetweenBatches: alone(4),
   compactBeforeFinish: alone(4),
   compactAfterFinish: alone(4),
-  // Once in a defragmentation: the load asks for some.
+  // Reached once per defragmentation, which the load generator requests periodically.
   defragBeforeCopy: alone(3),
   defragAfterCopy: alone(3),
   defragBeforeRename: alone(3),
@@ -66,14 +70,14 @@ export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
   snapshotAfterWalRecord: receiver,
   snapshotBeforeSwap: receiver,
   snapshotAfterSwap: receiver,
-  // The log is also released where no snapshot was received.
+  // The log is also released when no snapshot was received.
   snapshotBeforeRelease: alone(4),
   bootstrapBeforeWal: alone(1),
   bootstrapAfterWal: alone(1),
   bootstrapAfterBackend: alone(1),
 };
 
-/** Names of the points at a place. */
+/** Returns the names of the crash points that a scenario reaches. */
 export function crashPointsAt(at: CrashPlace['at']): CrashPointName[] {
   return (Object.keys(crashPlaces) as CrashPointName[]).filter((name) => crashPlaces[name].at === at);
 }

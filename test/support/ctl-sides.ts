@@ -1,6 +1,6 @@
 /**
- * Two sides of a comparison: etcdctl and kvctl, each with an etcd of its own that has the same ids,
- * go through the same story.
+ * Runs the same scenario with etcdctl and with kvctl and compares the results. Each program has its
+ * own etcd, and both servers have the same ids.
  */
 import { afterAll, afterEach, beforeAll, expect } from 'vitest';
 import { CommandSession, type SessionResult } from './command-session.ts';
@@ -10,9 +10,9 @@ import { kvctlProgram, waitFor } from './kvd-process.ts';
 
 const peerUrl = 'http://127.0.0.1:2380';
 
-/** One of the two programs, with an etcd of its own. */
+/** Either etcdctl or kvctl, with its own etcd. */
 export class Side {
-  /** 0: etcdctl · 1: kvctl. */
+  /** 0 for etcdctl, 1 for kvctl. */
   readonly number: number;
   readonly #program: readonly string[];
   readonly #prefix: string;
@@ -28,14 +28,14 @@ export class Side {
     this.#etcd = etcd;
   }
 
-  /** Starts the program; words are separated by spaces unless they come as a list. */
+  /** Starts the program. A string is split into arguments at spaces. */
   start(line: string | readonly string[], env: Readonly<Record<string, string>> = {}): CommandSession {
     const args = typeof line === 'string' ? wordsOf(line) : line;
     const own = Object.entries(env).map(([name, value]) => [`${this.#prefix}_${name}`, value]);
     return this.#start([...this.#program, ...args], Object.fromEntries(own));
   }
 
-  /** Runs a command that ends by itself and starts no program: for that kvctl needs no process. */
+  /** Runs a command that exits on its own and spawns no child process. kvctl runs it in-process. */
   async run(line: string, more: Pick<KvctlLine, 'stdin' | 'env'> = {}): Promise<SessionResult> {
     if (this.number === 0) {
       const session = this.start(line, more.env);
@@ -47,15 +47,15 @@ export class Side {
     return told({ end: code!, stdout, stderr });
   }
 
-  /** Starts the program of the other side, with the etcd of this one. */
+  /** Starts the other side's program against this side's etcd. */
   startOther(line: string): CommandSession {
     const program = this.number === 0 ? [process.execPath, kvctlProgram] : [this.#etcdctl];
     return this.#start([...program, ...line.split(' ')]);
   }
 
   /**
-   * Does something to the store beside the program under test, and returns what kvctl says, which
-   * is what etcdctl would.
+   * Runs a helper command alongside the program under test and returns its output. Both sides use
+   * kvctl for this, since its output matches etcdctl's.
    */
   async ctl(line: string, endpoint: string = this.#etcd.endpoint): Promise<string> {
     const { code, stdout, stderr } = await runKvctlHere({ args: line.split(' ') }, endpoint);
@@ -63,7 +63,7 @@ export class Side {
     return stdout;
   }
 
-  /** Asks until the answer is this. */
+  /** Repeats a command until its output matches `pattern`. */
   async until(line: string, pattern: RegExp, endpoint?: string): Promise<void> {
     await waitFor(`${line} to match ${pattern}`, 30_000, async () =>
       pattern.test(await this.ctl(line, endpoint)) ? true : undefined,
@@ -98,7 +98,7 @@ function wordsOf(line: string): string[] {
   return line.split(' ').filter((word) => word !== '');
 }
 
-/** Runs a story on both sides and compares what came of it. */
+/** Runs a scenario on both sides and asserts that the results are equal. */
 export type Compare = (story: (side: Side) => Promise<unknown>) => Promise<unknown>;
 
 export function sides(installation: EtcdInstallation): {
@@ -130,20 +130,20 @@ export function sides(installation: EtcdInstallation): {
 }
 
 /**
- * Reduces a result to the compared parts: without log lines of the Go client, and with one prefix
- * for variables.
+ * Normalizes a result by removing the Go client's log lines and unifying the environment variable
+ * prefix.
  */
 export function told({ end, stdout, stderr }: SessionResult): SessionResult {
   const said = stderr
     .replace(/^(?:\{"level":.*|Warning: endpoint .*)\n/gm, '')
     .replace(/^\d{4}-\d\d-\d\d .*\n/gm, '')
     .replaceAll('ETCDCTL_', 'KVCTL_')
-    // 3.4 begins this one with a capital.
+    // etcdctl 3.4 capitalizes this message.
     .replace('Error: Error reading', 'Error: error reading');
   return { end, stdout, stderr: said };
 }
 
-/** The same with the ids of leases replaced, in keys and elsewhere. */
+/** Masks the lease ids in a result, including those embedded in keys. */
 export function leveledKeys({ end, stdout, stderr }: SessionResult): SessionResult {
   const out = stdout.replace(/^(.*\w\/)[0-9a-f]{10,16}("?)$/gm, '$1<lease>$2').replace(/("Lease" : )\d+/g, '$1<lease>');
   return { end, stdout: out, stderr };

@@ -1,5 +1,6 @@
 /**
- * Connections to one member that can be cut like a cable: nothing arrives, and no side is informed.
+ * A TCP proxy to one member that simulates a network partition: traffic stops, and neither side is
+ * notified.
  */
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Server, type Socket } from 'node:net';
@@ -17,7 +18,7 @@ export class CuttableProxy {
     });
   }
 
-  /** `target`: `host:port` on this machine. */
+  /** Starts a proxy to `target`, a local `host:port`. */
   static async to(target: string): Promise<CuttableProxy> {
     const proxy = new CuttableProxy(Number(target.split(':').at(-1)));
     proxy.#server.listen(0, '127.0.0.1');
@@ -25,18 +26,18 @@ export class CuttableProxy {
     return proxy;
   }
 
-  /** `127.0.0.1:<port>` */
+  /** The proxy's address, as `127.0.0.1:<port>`. */
   get endpoint(): string {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  /** From now on nothing passes, on connections there are and on new ones. */
+  /** Blocks all traffic on existing and new connections. */
   cut(): void {
     this.#isCut = true;
     for (const socket of this.#sockets) socket.pause();
   }
 
-  /** New connections work again. Those that were cut are dead: what they had is lost. */
+  /** Heals the partition. Existing connections are destroyed, and their buffered data is lost. */
   mend(): void {
     this.#isCut = false;
     for (const socket of this.#sockets) socket.destroy();

@@ -1,6 +1,6 @@
 /**
- * The life of a kvd whose disk fails in different ways while clients write. It is a cluster of its
- * own, so every acknowledged write is on its disk alone, and must be there afterwards.
+ * Runs a kvd whose disk fails in various ways while clients write. The cluster has one member, so
+ * every acknowledged write exists only on that disk and must survive.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,15 +15,17 @@ import { PoweredMember } from './powered-member.ts';
 import { RawClient } from './raw-client.ts';
 
 const callers = 6;
-/** The power fails at any write or flush up to this one, which takes about a second. */
+/**
+ * The power fails at a random write or flush up to this count, which takes about a second to reach.
+ */
 const requestsMax = 800;
 const flags = [
-  // New files, commits and removed files all the time.
+  // Forces frequent segment creation, commits and segment removal.
   ...['--wal-segment-bytes', String(256 * 1024), '--snapshot-count', '100', '--snapshot-catchup-entries', '20'],
   ...['--backend-batch-interval', '20ms'],
 ];
 
-/** Leaves less than a page free. */
+/** Fills the disk until less than a page is free. */
 const fillScript = `
 mkdir "$0/filler"
 for size in 4M 64K 4K; do
@@ -33,13 +35,13 @@ done`;
 export interface DiskLifeOptions {
   readonly seed: number;
   readonly fileSystem?: FileSystem | undefined;
-  /** For the member's process. */
+  /** Environment variables for the member's process. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
 export class DiskLife {
   readonly ledger: Ledger = new Ledger();
-  /** What was wrong; nothing of it may happen. */
+  /** Violations found so far. Must stay empty. */
   readonly problems: string[] = [];
   readonly #directory: string;
   readonly #machine: PoweredMember;
@@ -61,7 +63,7 @@ export class DiskLife {
     return new DiskLife(directory, new KvdProcess(member), options);
   }
 
-  /** Starts the member, and lets the power fail at any moment from then on. */
+  /** Starts the member and cuts the power at a random moment. */
   async failPower(): Promise<void> {
     await this.#start();
     const ended = this.#machine.failAfter(1 + this.#random.below(requestsMax));
@@ -69,7 +71,7 @@ export class DiskLife {
     this.#expectEnd(await ended);
   }
 
-  /** Fills the disk under writes, until the member ends. Then there is room again. */
+  /** Fills the disk under write load until the member exits, then frees the space. */
   async fill(): Promise<void> {
     const { directory } = this.#machine.member.options;
     await this.#start();
@@ -83,7 +85,7 @@ export class DiskLife {
     await this.#machine.close();
   }
 
-  /** The disk answers nothing for `ms` under writes: these wait, and then go on. */
+  /** Stalls the disk for `ms` under write load. Writes must block and then resume. */
   async stall(ms: number): Promise<void> {
     await this.#start();
     const writes = this.#write();
@@ -94,7 +96,7 @@ export class DiskLife {
     await writes;
   }
 
-  /** Starts the member a last time: it has everything. */
+  /** Starts the member one last time and checks that it has every acknowledged write. */
   async judge(): Promise<void> {
     await this.#start();
     await this.#machine.member.healthy();
@@ -116,16 +118,16 @@ export class DiskLife {
   }
 
   /**
-   * A process that can no longer write ends itself, without a second try; one that could not even
-   * take its directory says so.
+   * Checks how the member exited. A process that cannot write must kill itself without retrying,
+   * and one that cannot open its data directory must log a startup failure.
    */
   #expectEnd(how: number | string): void {
     const { member } = this.#machine;
     if (how === 'SIGKILL' || (how === 1 && member.log().endsWith('"msg":"failed to start"}\n'))) return;
-    this.problems.push(`the member ended with ${how} when its disk failed: ${member.log().slice(-1_000)}`);
+    this.problems.push(`the member exited with ${how} when its disk failed: ${member.log().slice(-1_000)}`);
   }
 
-  /** Waits for so many further acknowledged writes. */
+  /** Waits for `count` more acknowledged writes. */
   async #acknowledged(count: number): Promise<void> {
     const enough = this.ledger.acknowledgedCount + count;
     await waitFor(`${count} acknowledged writes`, 60_000, () =>
@@ -133,7 +135,7 @@ export class DiskLife {
     );
   }
 
-  /** Compares what is there and writes, until the process has ended. */
+  /** Checks the stored data against the ledger, then writes until the process exits. */
   async #write(): Promise<void> {
     const { disk, member } = this.#machine;
     try {
@@ -162,7 +164,7 @@ export class DiskLife {
         if (n % 50 === 49) await this.#maintain(client, id);
         await this.#writeOnce(client, `c${id}-${n % 20}`, n % 7 === 6);
       } catch {
-        // The disk failed: the write happened or not. Or the revision is compacted already.
+        // Either the disk failed and the outcome is unknown, or the revision is already compacted.
       }
     }
   }
@@ -186,7 +188,9 @@ export class DiskLife {
   }
 }
 
-/** A process of its own does it: this one serves the disk, and must not wait for it. */
+/**
+ * Runs a script in a child process, because this process serves the disk and must not block on it.
+ */
 async function runOrThrow(script: string, directory: string): Promise<void> {
   const { code, stderr } = await runCommand('bash', ['-c', script, directory]);
   if (code !== 0) throw new Error(`${script}: ${stderr}`);

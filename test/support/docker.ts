@@ -1,4 +1,4 @@
-/** The Docker engine of this machine, as its users have it, and members in its containers. */
+/** Helpers for running members in containers on the local Docker engine. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { type Needs, needs } from '@quorate/base/testing';
@@ -7,11 +7,11 @@ import { isHealthy, waitFor } from './kvd-process.ts';
 import type { MemberWithDisk } from './lost-disks.ts';
 
 const composeFile = fileURLToPath(new URL('../../deploy/compose.yaml', import.meta.url));
-/** An image that is built from nothing takes minutes. */
+/** Building an image without a cache takes minutes. */
 const commandLimitMs = 1_200_000;
 const healthLimitMs = 100_000;
 
-/** Compose is a command of docker, or the older program. */
+/** Compose is either a docker subcommand or the older standalone program. */
 const compose = [['docker', 'compose'], ['docker-compose']].find(
   ([program, ...args]) => spawnSync(program!, [...args, 'version']).status === 0,
 );
@@ -19,12 +19,12 @@ const hasEngine = spawnSync('docker', ['version']).status === 0;
 
 export const needsDocker: Needs = needs('a Docker engine with compose', hasEngine && compose !== undefined);
 
-/** Resolves with all that docker prints; rejects when it fails. */
+/** Runs docker and resolves with its combined output. Rejects if the command fails. */
 export function docker(args: readonly string[], input = ''): Promise<string> {
   return outputOf(['docker', ...args], input);
 }
 
-/** A command of compose on deploy/compose.yaml. Whatever it makes has a name that begins with `project`. */
+/** Runs a Compose command on deploy/compose.yaml. Resource names are prefixed with `project`. */
 export function composeMembers(project: string, args: readonly string[]): Promise<string> {
   return outputOf([...compose!, '--file', composeFile, '--project-name', project, ...args]);
 }

@@ -1,6 +1,6 @@
 /**
- * The life of an embedded member with default options on fast-forward, in processes of their own:
- * see packages/quorate/src/testing/life-child.ts.
+ * Runs an embedded member with default options on an accelerated clock, in child processes. See
+ * packages/quorate/src/testing/life-child.ts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,7 +13,7 @@ import { fileURLToPath } from 'node:url';
 const packages = join(dirname(dirname(dirname(fileURLToPath(import.meta.url)))), 'packages');
 const program = join(packages, 'quorate', 'dist', 'testing', 'life-child.js');
 
-/** What a life took at most. */
+/** Totals and peak resource usage of a run. */
 export interface Life {
   readonly updates: number;
   readonly refused: number;
@@ -22,7 +22,7 @@ export interface Life {
   readonly updatesPerSecond: number;
 }
 
-/** What the next start took, and found. */
+/** Startup cost and store contents after a restart. */
 export interface NextStart {
   readonly openMs: number;
   readonly processorMs: number;
@@ -30,7 +30,7 @@ export interface NextStart {
   readonly updates: number;
 }
 
-/** Updates a thousand keys for so many virtual minutes, and opens the member again. */
+/** Updates 1,000 keys for `minutes` of virtual time, then reopens the member. */
 export async function live(updates: number, minutes: number): Promise<Life & { readonly next: NextStart }> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-life-'));
   try {
@@ -41,7 +41,7 @@ export async function live(updates: number, minutes: number): Promise<Life & { r
   }
 }
 
-/** The last line is the result, the others are printed as they come. */
+/** Runs the child and parses its last output line as the result. Earlier lines are printed. */
 async function run<T>(...args: string[]): Promise<T> {
   const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const closed = once(child, 'close');
@@ -51,6 +51,6 @@ async function run<T>(...args: string[]): Promise<T> {
     last = line;
   }
   const [code] = await closed;
-  if (code !== 0 || last === undefined) throw new Error(`the member ended with ${code}`);
+  if (code !== 0 || last === undefined) throw new Error(`the member exited with ${code}`);
   return JSON.parse(last) as T;
 }

@@ -1,7 +1,7 @@
 /**
- * Backups of stores of every shape, and the life of an etcd that was restored from one: rows go
- * until pages are merged and levels of the tree fall away, the file is defragmented and opened
- * again. Where the file broke a rule of bbolt, etcd's process ends on the way.
+ * Restores backups of randomly shaped stores into etcd and stresses the result: rows are deleted
+ * until pages merge and the tree shrinks, then the file is defragmented and reopened. etcd crashes
+ * along the way if the backup violates a bbolt invariant.
  */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -12,22 +12,22 @@ import { kvctl } from './backup-story.ts';
 import { type EtcdInstallation, EtcdProcess } from './etcd-process.ts';
 import { runCommand } from './kvctl.ts';
 
-/** Children of a full branch in the bucket of keys, which have 17 bytes there. */
+/** Number of children of a full branch page in the key bucket, whose keys are 17 bytes long. */
 const childrenMax = 123;
-/** A value of this size or more has a page of its own. */
+/** A value of at least this size occupies its own page. */
 const pageOwnedBytes = 2_100;
-/** Three names of this length fill a page, so that a hundred make a tree of five levels. */
+/** Three names of this length fill a page, so 100 names produce a five-level tree. */
 const nameBytesMax = 1_024;
 const rolesMax = 120;
 const opsPerTxn = 100;
 const patient = { timeoutMs: 60_000 };
-/** A lone member is its own majority: it need not wait long for others. */
+/** A single member is its own quorum, so short timeouts are safe. */
 const quick = ['--heartbeat-interval', '1', '--election-timeout', '10'];
 
-/** What clients see of a store. */
+/** The client-visible contents of a store. */
 interface Content {
   readonly revision: number;
-  /** Of all keys and their history. */
+  /** Hash of all keys and their history. */
   readonly hash: number;
   readonly roles: readonly string[];
 }
@@ -40,12 +40,12 @@ async function contentOf(client: Client): Promise<Content> {
 
 const keyAt = (i: number): string => `k${String(i).padStart(4, '0')}`;
 
-/** Puts other keys and roles in the place of all there are. */
+/** Replaces all keys and roles with new random ones. */
 async function fillAnew(client: Client, random: SeededRandom): Promise<void> {
   const { header } = await client.kv.delete('', { prefix: true }, patient);
   await client.kv.compact(header!.revision, { physical: true }, patient);
-  // Half of the trees end right behind a full branch. Without any key, old versions of etcd hash what
-  // compactions left.
+  // Half of the trees end just after a full branch page. There is always at least one key, because
+  // old etcd versions hash compaction leftovers in an empty store.
   const count = 1 + childrenMax * random.below(4) + random.below(random.below(2) === 0 ? 3 : childrenMax);
   const hasOnePageEach = random.below(3) > 0;
   const valueBytes = (): number =>
@@ -75,7 +75,7 @@ async function wearDown(client: Client, random: SeededRandom): Promise<void> {
   }
 }
 
-/** Starts an etcd from a backup. */
+/** Restores a backup and starts etcd from it. */
 export function restoredEtcd(
   file: string,
   installation: EtcdInstallation,
@@ -105,8 +105,8 @@ export function restoredEtcd(
 }
 
 /**
- * Fills the store behind `client` with something of random shape, saves it as `file`, and lets an
- * etcd live from that: it must hold the same at first, and lose nothing at the end.
+ * Fills the store with random data, saves it to `file` and restores it into etcd. etcd must start
+ * with identical contents and lose nothing through deletes, defragmentation and a restart.
  */
 export async function tryBackup(
   client: Client,

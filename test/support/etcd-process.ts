@@ -1,6 +1,6 @@
 /**
- * Real etcd servers and clients as oracles for tests: where they are installed, how they are
- * started. Only our own children are signalled.
+ * Locates and starts real etcd servers and clients as test oracles. Signals are sent only to child
+ * processes started here.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,40 +13,43 @@ import { findProgram, type Needs, needs } from '@quorate/base/testing';
 import { waitFor } from './kvd-process.ts';
 import { freePorts } from './ports.ts';
 
-/** One installed etcd. */
+/** An installed etcd version. */
 export interface EtcdInstallation {
-  /** `3.4.23` */
+  /** The full version, such as `3.4.23`. */
   readonly version: string;
-  /** `3.4` */
+  /** The minor version, such as `3.4`. */
   readonly minor: string;
   readonly etcd: string;
   readonly etcdctl: string;
 }
 
-/** The distribution's, and the newer ones that `.ci/setup` puts beside it. */
+/**
+ * Directories of the newer versions that `.ci/setup` installs in addition to the distribution's
+ * etcd.
+ */
 const directories = (env['QUORATE_ETCD'] ?? '/opt/etcd/bin:/opt/etcd-3.7/bin').split(':');
 const installed = [findProgram('etcd'), ...directories.map((directory) => join(directory, 'etcd'))]
   .flatMap((etcd) => (etcd === undefined ? [] : installation(etcd)))
   .filter(({ version }, i, all) => all.findIndex((other) => other.version === version) === i);
 
-/** Options of tests that compare with an etcd of any version. */
+/** Test options that skip a test unless some version of etcd is installed. */
 export const needsEtcd: Needs = needs('etcd', installed.length > 0);
 
-/** Each version that is installed, the oldest first. */
+/** Returns the installed versions, oldest first. */
 export function installedEtcds(): readonly EtcdInstallation[] {
   return installed;
 }
 
 /**
- * For tests that run once with each version. Where there is none, one entry stands for all, so that
- * the summary names what {@link needsEtcd} skips.
+ * Returns the versions for tests that run once per version. If none is installed, returns a
+ * placeholder so that the summary lists the tests that {@link needsEtcd} skips.
  */
 export function etcdsToCompare(): readonly EtcdInstallation[] {
   const any = { version: 'of any version', minor: '3.5', etcd: 'etcd', etcdctl: 'etcdctl' };
   return installed.length > 0 ? installed : [any];
 }
 
-/** For tests that take minutes with each version: the newest, and the one before it. */
+/** Returns the two newest versions, for tests that take minutes per version. */
 export function newestEtcds(): readonly EtcdInstallation[] {
   return etcdsToCompare().slice(-2);
 }
@@ -66,20 +69,19 @@ export interface EtcdOptions {
   readonly installation: EtcdInstallation;
   readonly flags?: readonly string[];
   /**
-   * Advertised to peers. Member and cluster ids are made from it, so equal addresses give equal
-   * ids.
+   * The advertised peer URL. Member and cluster ids derive from it, so equal URLs give equal ids.
    */
   readonly peerUrl?: string;
   /**
-   * Listens with TLS on a port of its own as well, {@link EtcdProcess.secureEndpoint}; `flags` name
-   * the certificates.
+   * Also listens with TLS on {@link EtcdProcess.secureEndpoint}. `flags` must specify the
+   * certificates.
    */
   readonly secure?: boolean;
-  /** Fills the data directory before the first start. */
+  /** Populates the data directory before the first startup. */
   readonly prepare?: (etcd: EtcdProcess) => Promise<void>;
 }
 
-/** One member's place in a cluster. */
+/** A member's name and addresses. */
 interface Place {
   readonly name: string;
   readonly clientPort: number;
@@ -89,11 +91,11 @@ interface Place {
   readonly initialCluster: string;
 }
 
-/** One etcd with a directory of its own. */
+/** An etcd process with its own temporary directory. */
 export class EtcdProcess {
-  /** `127.0.0.1:<port>` */
+  /** The client address, as `127.0.0.1:<port>`. */
   readonly endpoint: string;
-  /** `127.0.0.1:<port>`, with TLS, where it was asked for. */
+  /** The TLS client address, as `127.0.0.1:<port>`, if `secure` is set. */
   readonly secureEndpoint: string;
   readonly #options: EtcdOptions;
   readonly #place: Place;
@@ -107,7 +109,7 @@ export class EtcdProcess {
     this.secureEndpoint = `127.0.0.1:${place.securePort}`;
   }
 
-  /** A cluster of one that is ready. */
+  /** Starts a single-member cluster and waits until it is ready. */
   static async start(options: EtcdOptions): Promise<EtcdProcess> {
     const [clientPort, peerPort, securePort] = (await freePorts(3)) as [number, number, number];
     const peerUrl = options.peerUrl ?? `http://127.0.0.1:${peerPort}`;
@@ -119,7 +121,7 @@ export class EtcdProcess {
     return etcd;
   }
 
-  /** A cluster of `count` members m1, m2, … that is ready; each is started with `flags`. */
+  /** Starts `count` members named m1, m2, … with `flags`, and waits until they are ready. */
   static async startCluster(
     count: number,
     installation: EtcdInstallation,
@@ -147,12 +149,12 @@ export class EtcdProcess {
     return join(this.#directory, 'data');
   }
 
-  /** `http://127.0.0.1:<port>` */
+  /** The peer URL, as `http://127.0.0.1:<port>`. */
   get peerUrl(): string {
     return this.#place.peerUrl;
   }
 
-  /** Starts it, again if need be, and waits until it has a leader. */
+  /** Starts or restarts the process and waits until it has a leader. */
   async up(): Promise<void> {
     const { installation, flags = [] } = this.#options;
     const { name, clientPort, securePort, peerPort, peerUrl, initialCluster } = this.#place;
@@ -173,7 +175,7 @@ export class EtcdProcess {
     }
   }
 
-  /** The end of its log. */
+  /** Returns the tail of the log. */
   lastWords(): string {
     return readFileSync(join(this.#directory, 'log'), 'utf8').slice(-2_000);
   }
@@ -182,7 +184,7 @@ export class EtcdProcess {
     this.#child?.kill(signal);
   }
 
-  /** Kills it without a warning, and waits until it is gone. */
+  /** Kills the process with SIGKILL and waits for it to exit. */
   async kill(): Promise<void> {
     const child = this.#child;
     if (child === undefined || child.exitCode !== null) return;
@@ -191,7 +193,7 @@ export class EtcdProcess {
     await gone;
   }
 
-  /** Kills it and removes its directory. */
+  /** Kills the process and removes its directory. */
   stop(): void {
     this.#child?.kill('SIGKILL');
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
@@ -206,8 +208,8 @@ export class EtcdProcess {
 }
 
 /**
- * Its output goes to `<directory>/log`. One thread is enough for a test, and its garbage may wait:
- * there is little, and room for more.
+ * Spawns etcd with its output in `<directory>/log`. To save CPU, it runs on one thread and collects
+ * garbage less often, which is safe with a test's small heap.
  */
 function spawnEtcd(etcd: string, directory: string, flags: string[]): ChildProcess {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD')));

@@ -1,6 +1,6 @@
 /**
- * Runs etcdctl. To start a program costs a test process a fifth of what etcdctl itself takes,
- * since its memory is copied for it: a small shell starts them all.
+ * Runs etcdctl through a small persistent shell. Forking the test process copies its memory, which
+ * would add 20% to the cost of each run.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { type ByteResult, neutralEnvironment, quoted } from './byte-command.ts';
 
 export interface EtcdctlOptions {
   readonly stdin?: string;
-  /** Variables without their prefix: `WRITE_OUT` for ETCDCTL_WRITE_OUT. */
+  /** Environment variables without their prefix: `WRITE_OUT` for ETCDCTL_WRITE_OUT. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
@@ -19,13 +19,13 @@ const limitMs = 30_000;
 
 let starter: Starter | undefined;
 
-/** Runs the program at `path` to its end. Arguments, input and output are byte strings. */
+/** Runs the program at `path` to completion. Arguments, input and output are byte strings. */
 export function runEtcdctl(path: string, args: readonly string[], options: EtcdctlOptions = {}): Promise<ByteResult> {
   starter ??= new Starter();
   return starter.run([path, ...args], options);
 }
 
-/** A shell that reads commands from files whose names it is told, and tells their exit codes. */
+/** A persistent shell that runs commands from files and reports their exit codes. */
 class Starter {
   readonly #directory = mkdtempSync(join(tmpdir(), 'etcdctl-'));
   readonly #shell: ChildProcess;
@@ -35,10 +35,10 @@ class Starter {
 
   constructor() {
     const env = { ...neutralEnvironment(), ETCDCTL_API: '3' };
-    // A group of its own, which a run that takes too long ends with.
+    // A separate process group, so that a timeout can kill the shell and its children.
     this.#shell = spawn('/bin/bash', ['--norc', '-s'], { env, detached: true, stdio: ['pipe', 'pipe', 'inherit'] });
     this.#shell.stdout!.on('data', (chunk: Buffer) => this.#take(String(chunk)));
-    // The shell ends with its input, when this process does.
+    // The shell exits when its input closes, which happens when this process exits.
     for (const handle of [this.#shell, this.#shell.stdin as Socket, this.#shell.stdout as Socket]) handle.unref();
     this.#shell.stdin!.write(`trap 'rm -r ${this.#directory}' EXIT\n`);
   }
@@ -54,7 +54,7 @@ class Starter {
       const limit = setTimeout(() => {
         process.kill(-this.#shell.pid!, 'SIGKILL');
         starter = undefined;
-        reject(new Error(`no end within ${limitMs} ms: ${words.join(' ')}`));
+        reject(new Error(`timed out after ${limitMs} ms: ${words.join(' ')}`));
       }, limitMs);
       this.#waiting.set(id, (ended) => {
         clearTimeout(limit);

@@ -1,7 +1,4 @@
-/**
- * Runs the programs under examples/ in a folder in which the package is installed, and returns
- * their output.
- */
+/** Runs the programs under examples/ against the installed package and checks their output. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
@@ -12,14 +9,14 @@ import { freePorts } from './ports.ts';
 const run = promisify(execFile);
 
 export interface ExampleStage {
-  /** The folder with the programs and the installed package. */
+  /** The directory that contains the programs and the installed package. */
   readonly folder: string;
-  /** A member that serves. */
+  /** Client endpoint of a running member. */
   readonly endpoint: string;
   kvctl(...args: string[]): Promise<string>;
 }
 
-/** A program that goes on until it is told to end. */
+/** A long-running example program. */
 class Running {
   readonly #process: ChildProcess;
   output = '';
@@ -68,17 +65,17 @@ export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Pr
     );
     const ports = await Promise.all(copies.map(async (copy) => (await copy.prints(/serving on port (\d+)/))[1]));
     await fetch(`http://127.0.0.1:${ports[0]}`, { method: 'PUT', body: '"Good morning"' });
-    await waitFor('the greeting at the third copy', 60_000, async () => {
+    await waitFor('the greeting on the third replica', 60_000, async () => {
       const answer = await (await fetch(`http://127.0.0.1:${ports[2]}`)).text();
       return answer === 'Good morning from c\n' ? true : undefined;
     });
     const isActive = ({ output }: Running): boolean => output.includes('writes the reports');
-    const first = await waitFor('a copy that writes the reports', 60_000, async () => copies.find(isActive));
+    const first = await waitFor('a replica that writes the reports', 60_000, async () => copies.find(isActive));
     const others = copies.filter((copy) => copy !== first);
     expect(others.some(isActive)).toBe(false);
     expect(await first.end()).toBe(0);
-    await waitFor('another copy that writes the reports', 60_000, async () => others.find(isActive));
-    // The last one alone has no majority, and ends nevertheless.
+    await waitFor('another replica that writes the reports', 60_000, async () => others.find(isActive));
+    // The last replica must exit cleanly even though it has no quorum.
     expect(await Promise.all(others.map((copy) => copy.end()))).toEqual([0, 0]);
   },
   'scheduler.mjs': async (stage) => {
@@ -106,7 +103,7 @@ export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Pr
     const first = minute();
     const answers = await Promise.all(Array.from({ length: 7 }, () => printed(stage, 'rate-limiter.mjs', 'ada')));
     const allowed = answers.filter((answer) => answer === 'allowed\n').length;
-    // With a new minute, five more may go on.
+    // If a new minute starts, five more requests are allowed.
     expect(allowed).toBeGreaterThanOrEqual(5);
     if (minute() === first) expect(allowed).toBe(5);
   },

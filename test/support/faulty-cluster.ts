@@ -1,6 +1,6 @@
 /**
- * Three real members whose faults come by chance, one at a time: killed, paused, cut off from the
- * others, and where the machine allows it with a disk that hangs or without power.
+ * A cluster of three real members with one random fault at a time: a kill, a pause, a partition,
+ * and, where the host supports it, a disk stall or a power failure.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,10 +14,10 @@ import { PoweredMember } from './powered-member.ts';
 
 const names = ['m1', 'm2', 'm3'];
 const flags = ['--heartbeat-interval', '100', '--election-timeout', '1000', '--snapshot-count', '500'];
-/** Longest time that a fault lasts, and that all is well between two. */
+/** Maximum duration of a fault, and of the quiet period between two faults. */
 const faultMaxMs = 2_000;
 const restMaxMs = 1_000;
-/** The power fails at any write or flush up to this one. */
+/** The power fails at a random write or flush up to this count. */
 const requestsMax = 100;
 
 export type Fault = 'kill' | 'pause' | 'cut' | 'hang' | 'power';
@@ -26,7 +26,7 @@ export class FaultyCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'kvd-faults-'));
   readonly #random: Random;
   readonly #members: KvdProcess[] = [];
-  /** In front of the members' peer ports. */
+  /** Proxies in front of the members' peer ports. */
   readonly #cables: CuttableProxy[] = [];
   readonly #machines = new Map<KvdProcess, PoweredMember>();
 
@@ -34,7 +34,9 @@ export class FaultyCluster {
     this.#random = random;
   }
 
-  /** With `hasPower`, the members have disks that can hang, and power that can fail. */
+  /**
+   * Starts the cluster. With `hasPower`, the members run on disks that can stall and lose power.
+   */
   static async start(random: Random, hasPower: boolean): Promise<FaultyCluster> {
     const cluster = new FaultyCluster(random);
     try {
@@ -50,7 +52,10 @@ export class FaultyCluster {
     return this.#members.map(({ endpoint }) => endpoint);
   }
 
-  /** Causes faults until `isOver`; then all members are healthy. Returns how often each came. */
+  /**
+   * Injects faults until `isOver`, then waits for all members to be healthy. Returns the count per
+   * fault.
+   */
   async suffer(faults: readonly Fault[], isOver: () => boolean): Promise<Partial<Record<Fault, number>>> {
     const counts: Partial<Record<Fault, number>> = {};
     for (let n = this.#random.below(faults.length); !isOver(); n++) {
@@ -64,11 +69,11 @@ export class FaultyCluster {
     return counts;
   }
 
-  /** Nobody ends but by a fault. */
+  /** Throws if a member exited without an injected fault. */
   #expectAll(): void {
     const ended = this.#members.find((member) => !member.running);
     if (ended === undefined) return;
-    throw new Error(`${ended.options.name} ended with ${ended.endedBy}:\n${ended.log().slice(-4_000)}`);
+    throw new Error(`${ended.options.name} exited with ${ended.endedBy}:\n${ended.log().slice(-4_000)}`);
   }
 
   async close(): Promise<void> {
@@ -113,7 +118,8 @@ export class FaultyCluster {
         member.signal('SIGCONT');
         return;
       case 'cut': {
-        // Nobody reaches this one, or nobody reaches the two others; what it sends still arrives.
+        // Blocks inbound connections to either this member or the other two. Outbound connections
+        // still work.
         const isAlone = this.#random.below(2) === 0;
         const cables = this.#cables.filter((_, k) => (k === i) === isAlone);
         for (const cable of cables) cable.cut();
@@ -129,10 +135,10 @@ export class FaultyCluster {
       }
       case 'power': {
         const machine = this.#machines.get(member)!;
-        // A member that is not written to does not use its disk.
+        // The timeout covers an idle member, which does not touch its disk.
         await Promise.race([machine.disk.failAfter(1 + this.#random.below(requestsMax)), pause(faultMaxMs)]);
         const others = [...this.#machines.values()].filter((other) => other !== machine);
-        // Half of the time of the whole house.
+        // Half of the power failures hit all members.
         const dark = this.#random.below(2) === 0 ? others : [];
         await Promise.all([machine, ...dark].map((one) => one.fail()));
         await lasts();

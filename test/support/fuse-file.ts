@@ -1,25 +1,25 @@
 /**
- * Serves one file through FUSE, the kernel's interface for file systems in processes, so that a
- * test sees and decides every read, write and flush of whoever uses it, such as a loop device.
+ * Serves a single file through FUSE, so that a test can observe and control every read, write and
+ * flush from its user, such as a loop device.
  *
- * The process that serves must never wait for the file itself: it would wait for its own answer.
+ * The serving process must never block on the file, because it would deadlock.
  */
 import { read, writevSync } from 'node:fs';
 import { promisify } from 'node:util';
 
-/** The content of the file. A method that throws makes the request fail with an I/O error. */
+/** The backing store of the file. If a method throws, the request fails with an I/O error. */
 export interface FuseContent {
   readonly sizeBytes: number;
-  /** The returned bytes are sent at once and not kept. */
+  /** The returned bytes are sent immediately and not retained. */
   read(offset: number, sizeBytes: number): Buffer;
-  /** `view` is valid during the call only. */
+  /** `view` is valid only during the call. */
   write(offset: number, view: Buffer): void;
   flush(): void;
-  /** Resolves when the next request may be answered. */
+  /** Resolves when the next request may be served. */
   ready(): Promise<void>;
 }
 
-/** Of linux/fuse.h, as all numbers and layouts here. */
+/** Opcodes from linux/fuse.h, which also defines the other constants and layouts in this file. */
 const opcodes = {
   forget: 2,
   getattr: 3,
@@ -39,12 +39,12 @@ const writeInBytes = 40;
 const writeMaxBytes = 128 * 1024;
 const bigWrites = 1 << 5;
 const errors = { io: 5, notImplemented: 38 } as const;
-/** For the mount: the root of this file system is a file. */
+/** Mount option that makes the root of the file system a regular file. */
 export const rootMode = '100600';
 
 const readDevice = promisify(read);
 
-/** Answers requests from `device`, an open /dev/fuse, until the file is unmounted. */
+/** Serves requests from `device`, an open /dev/fuse, until the file is unmounted. */
 export async function serveFuseFile(device: number, content: FuseContent): Promise<void> {
   const buffer = Buffer.alloc(inHeaderBytes + writeInBytes + writeMaxBytes);
   for (;;) {
@@ -55,7 +55,7 @@ export async function serveFuseFile(device: number, content: FuseContent): Promi
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === 'ENODEV') return;
-      // ENOENT: the caller has given up.
+      // ENOENT means that the request was interrupted.
       if (code !== 'ENOENT' && code !== 'EINTR' && code !== 'EAGAIN') throw error;
     }
   }
@@ -80,7 +80,7 @@ function answer(device: number, request: Buffer, content: FuseContent): void {
   writevSync(device, [header, body]);
 }
 
-/** Undefined for what this file cannot do. */
+/** Returns the response body, or undefined for an unsupported operation. */
 function bodyFor(opcode: number, body: Buffer, content: FuseContent): Buffer | undefined {
   switch (opcode) {
     case opcodes.init:
@@ -113,7 +113,7 @@ function bodyFor(opcode: number, body: Buffer, content: FuseContent): Buffer | u
 
 function initBody(): Buffer {
   const body = Buffer.alloc(64);
-  // Version 7.31.
+  // Protocol version 7.31.
   body.writeUInt32LE(7, 0);
   body.writeUInt32LE(31, 4);
   body.writeUInt32LE(writeMaxBytes, 8);
@@ -125,7 +125,7 @@ function initBody(): Buffer {
 
 function attributes(sizeBytes: number): Buffer {
   const body = Buffer.alloc(104);
-  // Valid for an hour: only this process could change them.
+  // The kernel may cache the attributes for an hour, since only this process can change them.
   body.writeBigUInt64LE(3600n, 0);
   const attr = body.subarray(16);
   attr.writeBigUInt64LE(1n, 0);

@@ -1,7 +1,7 @@
 /**
- * Go programs, and tests that Go modules carry, built from the go.mod files below test/. Tests run
- * unchanged in a network of their own: either they start their servers themselves, where etcd's
- * package for that is replaced (test/kubernetes/etcd-server), or one runs before they begin.
+ * Builds Go programs and third-party Go test suites from the go.mod files under test/. The suites
+ * run unmodified in their own network namespace. They either start servers through a replacement of
+ * etcd's embed package (test/kubernetes/etcd-server) or use a server that is started first.
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -15,22 +15,22 @@ import { promisify } from 'node:util';
 import { quickDirectory } from './quick-directory.ts';
 
 const modules = dirname(dirname(fileURLToPath(import.meta.url)));
-/** For programs of up to 60 MB each, which all checkouts share. */
+/** Build cache shared by all checkouts. Each binary is up to 60 MB. */
 const caches = join(env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'quorate');
 
 export type Result = 'pass' | 'fail' | 'skip';
 
-/** What tests run with. */
+/** The servers that a test suite runs against. */
 export interface Servers {
-  /** kvd or etcd. */
+  /** The server program: kvd or etcd. */
   readonly program: string;
-  /** Of each cluster that the tests start. */
+  /** Size of each cluster that the tests start. */
   readonly members?: number;
-  /** Where tests that start none expect a server, on loopback. */
+  /** Loopback ports to serve on, for tests that do not start their own server. */
   readonly ports?: readonly number[];
 }
 
-/** A folder with a go.mod: `kubernetes`. What is built takes many minutes the first time. */
+/** A directory with a go.mod, such as `kubernetes`. The first build takes many minutes. */
 export class GoModule {
   readonly #directory: string;
   readonly #cache: string;
@@ -40,14 +40,14 @@ export class GoModule {
     this.#cache = join(caches, name);
   }
 
-  /** Builds the program of the module; gives its path. */
+  /** Builds the module's program and returns its path. */
   async program(): Promise<string> {
     const path = join(this.#cache, basename(this.#directory));
     await this.#go('build', ...this.#flags(), '-ldflags=-s -w', '-o', path, '.');
     return path;
   }
 
-  /** Builds the tests of a Go package, with build tags if it needs some. */
+  /** Builds the test binary of a Go package, with optional build tags. */
   async tests(path: string, tags = ''): Promise<TestProgram> {
     const program = join(this.#cache, `${basename(join(this.#directory, path))}.test`);
     const flags = [...this.#flags(), `-tags=${tags}`];
@@ -57,7 +57,7 @@ export class GoModule {
     return new TestProgram(names, program, sources);
   }
 
-  /** Flags for a copy of go.mod, beside which Go writes the checksums of all modules. */
+  /** Returns flags that make Go use a copy of go.mod, so that it writes go.sum next to the copy. */
   #flags(): string[] {
     const copy = join(this.#cache, 'go.mod');
     mkdirSync(this.#cache, { recursive: true });
@@ -71,14 +71,14 @@ export class GoModule {
 }
 
 async function outputOf(program: string, args: readonly string[], cwd: string): Promise<string> {
-  // Without cgo there is no C to compile.
+  // Disabling cgo avoids compiling C code.
   const { stdout } = await promisify(execFile)(program, args, { cwd, env: { ...env, CGO_ENABLED: '0' } });
   return stdout.trim();
 }
 
-/** One package's tests. */
+/** The test binary of one Go package. */
 export class TestProgram {
-  /** Names of the tests, without those inside them. */
+  /** Names of the top-level tests. */
   readonly names: readonly string[];
   readonly #program: string;
   readonly #sources: string;
@@ -89,13 +89,16 @@ export class TestProgram {
     this.#sources = sources;
   }
 
-  /** Runs tests; gives the results by name, also of those inside them, as `TestWatch/FromZero`. */
+  /**
+   * Runs the named tests and returns the results by name, including subtests such as
+   * `TestWatch/FromZero`.
+   */
   async run(names: readonly string[], servers: Servers, logPath: string): Promise<Map<string, Result>> {
     const { program, members = 1, ports = [] } = servers;
     const directory = mkdtempSync(join(quickDirectory(), 'go-tests-'));
     const tests = [this.#program, '-test.v=test2json', `-test.run=^(${names.join('|')})$`, '-test.timeout=60m'];
     const child = spawn('unshare', [...ownNetwork, 'go', 'tool', 'test2json', ...tests], {
-      // The tests read files beside their sources.
+      // The tests read files relative to their source directory.
       cwd: this.#sources,
       env: {
         ...env,
@@ -123,7 +126,7 @@ export class TestProgram {
   }
 }
 
-/** Starts the server, if there is to be one, and then the tests as soon as it listens. */
+/** Starts the server if one is needed, and runs the tests once it is listening. */
 const beside = `
 ip link set lo up
 if [ -n "$QUORATE_URLS" ]; then
@@ -133,13 +136,15 @@ if [ -n "$QUORATE_URLS" ]; then
 fi
 "$@"`;
 
-/** With nothing in it but loopback; what is started in it ends with it. */
+/**
+ * Arguments for `unshare` that create a loopback-only network and kill all its processes on exit.
+ */
 const ownNetwork = [
   ...['--user', '--map-root-user', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'],
   ...['bash', '-c', beside, '-'],
 ];
 
-/** A line of `go tool test2json`. */
+/** A line of `go tool test2json` output. */
 interface TestEvent {
   readonly Action: string;
   readonly Test?: string;

@@ -1,7 +1,7 @@
 /**
- * Loaded into a program before its own code (`--import`): writes what lies on the heaps of its
- * threads into the folder HEAP_SNAPSHOTS, at SIGUSR2 and when the program ends. `written` says that
- * a signal has been carried out.
+ * A preload module (`--import`) that writes heap snapshots to the HEAP_SNAPSHOTS directory on
+ * SIGUSR2 (all threads) and at exit (main thread). The file `written` marks that a signal has been
+ * handled.
  */
 import { createWriteStream, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';

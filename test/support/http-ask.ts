@@ -1,13 +1,13 @@
-/** One HTTP/1.1 request for tests, on a connection of its own. */
+/** Sends a single HTTP/1.1 request on a dedicated connection. */
 import { type IncomingHttpHeaders, request } from 'node:http';
 
 export interface Question {
   readonly path: string;
   readonly body?: string;
-  /** Default POST. */
+  /** Defaults to POST. */
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Leaves when that many lines of the answer are there, which otherwise has to end by itself. */
+  /** Disconnects after this many response lines. By default, the whole response is read. */
   readonly lines?: number;
 }
 
@@ -19,7 +19,7 @@ export interface HttpAnswer {
 
 const limitMs = 20_000;
 
-/** Rejects when the answer does not come in time. */
+/** Sends the request. Rejects if the response does not arrive in time. */
 export function ask(endpoint: string, question: Question): Promise<HttpAnswer> {
   const { path, body = '', method = 'POST', headers = {}, lines } = question;
   return new Promise((resolve, reject) => {
@@ -37,7 +37,7 @@ export function ask(endpoint: string, question: Question): Promise<HttpAnswer> {
       });
       response.on('end', done);
     });
-    const limit = setTimeout(() => call.destroy(new Error(`no answer to ${path} ${body.slice(0, 100)}`)), limitMs);
+    const limit = setTimeout(() => call.destroy(new Error(`no response to ${path} ${body.slice(0, 100)}`)), limitMs);
     call.on('error', reject);
     call.end(body);
   });

@@ -1,7 +1,7 @@
 /**
- * Compiles and runs the stories in Java: JavaStory.java with Debian's gRPC, JetcdStory.java with
- * etcd's own client, JdkHttpStory.java with nothing but the JDK. Tests whose requirements are not
- * installed are skipped.
+ * Compiles and runs the Java scenarios: JavaStory.java uses Debian's gRPC, JetcdStory.java uses
+ * etcd's Java client, and JdkHttpStory.java uses only the JDK. Tests are skipped if their
+ * dependencies are not installed.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +22,9 @@ const required = [
   'perfmark-api',
   'guava',
 ];
-/** Parts of the above, or what they only mention; packaged differently from release to release. */
+/**
+ * Modules and optional dependencies of the required jars. Their packaging varies between releases.
+ */
 const optional = [
   ...['buffer', 'codec', 'codec-http', 'codec-http2', 'codec-socks', 'common', 'handler', 'handler-proxy', 'resolver'],
   'transport',
@@ -30,14 +32,14 @@ const optional = [
   .map((part) => `netty-${part}`)
   .concat(['gson', 'failureaccess', 'error_prone_annotations', 'jsr305', 'opencensus-api']);
 const pathOf = (jar: string): string => join(jarDirectory, `${jar}.jar`);
-/** With everything that it needs. */
+/** Directory that contains jetcd and all its dependencies. */
 const jetcd = '/opt/jetcd';
 
-/** A story to be compiled, and the libraries that it uses. */
+/** A Java scenario and the libraries that it uses. */
 export interface JavaSource {
   readonly name: string;
   readonly classPath: readonly string[];
-  /** Whether there are a compiler and the libraries. */
+  /** Whether the compiler and the libraries are installed. */
   readonly canRun: boolean;
 }
 
@@ -53,7 +55,7 @@ export const jetcdStory: JavaSource = {
   canRun: hasCompiler && existsSync(jetcd),
 };
 
-/** The answers to JdkHttpStory.java from `endpoint` over TLS. */
+/** Runs JdkHttpStory.java against `endpoint` over TLS and returns its results. */
 export function jdkHttpStory(
   endpoint: string,
   files: readonly [ca: string, cert: string, key: string],
@@ -66,7 +68,7 @@ export class JavaStory {
   readonly #directory: string;
   readonly #classPath: string;
 
-  /** Compiles; close() removes what came of it. */
+  /** Compiles a scenario. close() removes the class files. */
   static async compile(source: JavaSource): Promise<JavaStory> {
     const story = new JavaStory(source);
     const file = join(directory, `${source.name}.java`);
@@ -82,7 +84,7 @@ export class JavaStory {
     this.#classPath = [this.#directory, ...classPath].join(':');
   }
 
-  /** Tells the story to `endpoint`, as `user` if there is one, and answers with what was heard. */
+  /** Runs the scenario against `endpoint`, optionally as `user`, and returns its results. */
   tell(endpoint: string, user?: string): Promise<unknown[]> {
     return run(['-cp', this.#classPath, this.#name, endpoint, ...(user === undefined ? [] : [user])]);
   }
@@ -92,9 +94,9 @@ export class JavaStory {
   }
 }
 
-/** Runs to the end; one JSON value a line. */
+/** Runs java to completion and parses each output line as JSON. */
 async function run(args: readonly string[]): Promise<unknown[]> {
-  // One processor's worth of compiler and collector: the program runs for seconds only.
+  // A minimal JIT and the serial collector save CPU, since the program runs for only seconds.
   const options = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
   const { code, stdout, stderr } = await runCommand('java', [...options, ...args], { limitMs: 120_000 });
   if (code !== 0) throw new Error(`java: exit ${code}\n${stdout}\n${stderr}`);

@@ -1,6 +1,6 @@
 /**
- * The members of deploy/statefulset.yaml in the Kubernetes that KUBECONFIG names, in a namespace of
- * their own. Its nodes must have the image `quorate`.
+ * Deploys deploy/statefulset.yaml into a dedicated namespace of the Kubernetes cluster that
+ * KUBECONFIG selects. The nodes must have the `quorate` image.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { env } from 'node:process';
@@ -13,7 +13,7 @@ import type { MemberWithDisk } from './lost-disks.ts';
 
 const file = fileURLToPath(new URL('../../deploy/statefulset.yaml', import.meta.url));
 const healthLimitMs = 100_000;
-/** A rolling update waits for three pods, one after the other. */
+/** Command timeout, long enough for a rolling update of three pods. */
 const commandLimitMs = 600_000;
 const retryMs = 500;
 
@@ -26,7 +26,7 @@ export class StatefulSetMembers {
   readonly members: readonly ForwardedPod[];
   readonly #namespace: string;
 
-  /** Clients reach a member at its port on loopback. */
+  /** Each member is forwarded to one of `ports` on loopback. */
   constructor(namespace: string, ports: readonly number[]) {
     this.#namespace = namespace;
     this.members = ports.map((port, ordinal) => new ForwardedPod(`kvd-${ordinal}`, port, namespace));
@@ -39,18 +39,18 @@ export class StatefulSetMembers {
     for (const member of this.members) member.forward();
   }
 
-  /** A command of kubectl in the namespace; resolves with what it prints. */
+  /** Runs kubectl in the namespace and resolves with its output. */
   run(...args: readonly string[]): Promise<string> {
     return kubectl(['--namespace', this.#namespace, ...args]);
   }
 
-  /** Deletes a pod together with its claim, and so its volume. */
+  /** Deletes a pod and its PersistentVolumeClaim, which wipes its volume. */
   async replace({ name }: ForwardedPod): Promise<void> {
     await this.run('delete', 'persistentvolumeclaim', `data-${name}`, '--wait=false');
     await this.run('delete', 'pod', name);
   }
 
-  /** Ends a pod as `kubectl drain` does: once its PodDisruptionBudget allows it. */
+  /** Evicts a pod as `kubectl drain` does, waiting until its PodDisruptionBudget allows it. */
   async evict({ name }: ForwardedPod): Promise<void> {
     const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name, namespace: this.#namespace } };
     const path = `/api/v1/namespaces/${this.#namespace}/pods/${name}/eviction`;
@@ -70,7 +70,7 @@ export class StatefulSetMembers {
   }
 }
 
-/** A pod that clients reach at a port on loopback, also after it was made anew. */
+/** A pod forwarded to a loopback port. The forwarding resumes when the pod is recreated. */
 class ForwardedPod implements MemberWithDisk {
   readonly name: string;
   readonly endpoint: string;
@@ -87,7 +87,10 @@ class ForwardedPod implements MemberWithDisk {
     this.#command = ['--namespace', namespace, 'port-forward', `pod/${name}`, `${port}:client`];
   }
 
-  /** `kubectl port-forward` ends with its pod, and is started anew until there is another one. */
+  /**
+   * Runs `kubectl port-forward` and restarts it whenever it exits, as it does when its pod is
+   * deleted.
+   */
   forward(): void {
     this.#forwarding = spawn('kubectl', this.#command, { stdio: 'ignore' });
     this.#forwarding.once('exit', async () => {

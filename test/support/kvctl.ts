@@ -1,4 +1,4 @@
-/** Runs kvctl, as a process of its own or inside the test's, and gathers what it says. */
+/** Runs kvctl as a child process or in-process, and captures its output. */
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { Readable } from 'node:stream';
@@ -12,7 +12,7 @@ export interface CommandResult {
   readonly stderr: string;
 }
 
-/** Runs a program to its end, at most `limitMs`; it gets SIGINT when `stop` is aborted. */
+/** Runs a program to completion, for at most `limitMs`. Aborting `stop` sends it SIGINT. */
 export function runCommand(
   program: string,
   args: readonly string[],
@@ -36,13 +36,13 @@ export function runCommand(
       clearTimeout(timer);
       resolve({ code, stdout: Buffer.concat(out).toString(), stderr: Buffer.concat(err).toString() });
     });
-    // A program that reads no input may be gone before it is written, even if that is nothing.
+    // A program that does not read its input may exit before the write, even an empty one.
     child.stdin.on('error', () => {});
     child.stdin.end(options.input ?? '');
   });
 }
 
-/** Runs a module of the repository, given as text. It must end by itself. */
+/** Runs ES module source text in a child process. The module must exit on its own. */
 export function runModule(text: string): Promise<CommandResult> {
   return runCommand(process.execPath, ['--input-type=module', '-e', text], { limitMs: 40_000 });
 }
@@ -51,14 +51,16 @@ export function runKvctl(args: readonly string[], options?: Parameters<typeof ru
   return runCommand(process.execPath, [kvctlProgram, ...args], options);
 }
 
-/** A command line in byte strings, without --endpoints; variables without their prefix. */
+/**
+ * A kvctl invocation as byte strings, without --endpoints. Environment variables have no prefix.
+ */
 export interface KvctlLine {
   readonly args: readonly string[];
   readonly stdin?: string;
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Runs kvctl in this process, which takes a tenth of the time. Output in byte strings. */
+/** Runs kvctl in this process, which is ten times faster than spawning it. Returns byte strings. */
 export async function runKvctlHere({ args, stdin = '', env = {} }: KvctlLine, target: string): Promise<CommandResult> {
   const stdout: Uint8Array[] = [];
   const stderr: Uint8Array[] = [];

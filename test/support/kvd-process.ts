@@ -1,6 +1,5 @@
 /**
- * Real kvd processes for tests: start, kill, wait for a named condition. Only processes started
- * here are ever signalled.
+ * Starts, kills and waits for real kvd processes. Signals are sent only to processes started here.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -13,15 +12,17 @@ const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 export const kvdProgram: string = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
 export const kvctlProgram: string = join(root, 'packages', 'kvctl', 'bin', 'kvctl.js');
 
-/** So slow that a busy machine causes no election in the middle of calls that are made once. */
+/**
+ * Timing flags slow enough that a busy host causes no elections during calls that are not retried.
+ */
 export const calm: readonly string[] = ['--heartbeat-interval', '500', '--election-timeout', '5000'];
 
-/** Longest time between two questions of {@link waitFor}. */
+/** Maximum polling interval of {@link waitFor}. */
 const pauseMaxMs = 100;
 
 /**
- * Polls until `probe` gives something, at most `limitMs`; throws with `what` otherwise. Asks less
- * and less often: who is waited for needs the processor.
+ * Polls until `probe` returns a value, or throws an error that names `what` after `limitMs`.
+ * Polling backs off to leave CPU time for the process being waited for.
  */
 export async function waitFor<T>(what: string, limitMs: number, probe: () => Promise<T | undefined>): Promise<T> {
   const deadline = Date.now() + limitMs;
@@ -39,7 +40,7 @@ export interface KvdOptions {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly initialCluster: string;
-  /** Further flags, as given on a command line. */
+  /** Additional command-line flags. */
   readonly flags: readonly string[];
 }
 
@@ -67,7 +68,9 @@ export class KvdProcess {
     return this.#child !== undefined;
   }
 
-  /** Exit code or signal of the last process; undefined while it runs and before it ran. */
+  /**
+   * Exit code or signal of the last process. Undefined while it runs and before the first start.
+   */
   get endedBy(): number | string | undefined {
     return this.#endedBy;
   }
@@ -77,7 +80,7 @@ export class KvdProcess {
   }
 
   start(extra: { readonly env?: Readonly<Record<string, string>>; readonly flags?: readonly string[] } = {}): void {
-    if (this.#child !== undefined) throw new Error(`${this.options.name} runs already`);
+    if (this.#child !== undefined) throw new Error(`${this.options.name} is already running`);
     const { name, directory, clientPort, peerPort, initialCluster, flags } = this.options;
     const clientUrl = `http://127.0.0.1:${clientPort}`;
     const peerUrl = `http://127.0.0.1:${peerPort}`;
@@ -100,7 +103,7 @@ export class KvdProcess {
     this.#child = child;
     this.#endedBy = undefined;
     this.#exit = new Promise((resolve) => {
-      // Not 'exit': what it said last may still be in the pipes then.
+      // Not 'exit', which can fire while the last output is still in the pipes.
       child.once('close', (code, signal) => {
         this.#child = undefined;
         this.#endedBy = code ?? signal ?? 'unknown';
@@ -109,7 +112,7 @@ export class KvdProcess {
     });
   }
 
-  /** Sends a signal and resolves with the exit code or signal name once the process is gone. */
+  /** Sends a signal and resolves with the exit code or signal name once the process has exited. */
   async kill(signal: NodeJS.Signals): Promise<number | string> {
     this.#child?.kill(signal);
     return this.#exit;
@@ -119,7 +122,7 @@ export class KvdProcess {
     this.#child?.kill(signal);
   }
 
-  /** Resolves when the process is gone, with its exit code or signal. */
+  /** Resolves with the exit code or signal once the process has exited. */
   exited(): Promise<number | string> {
     return this.#exit;
   }
@@ -129,8 +132,8 @@ export class KvdProcess {
   }
 
   /**
-   * Resolves once /health answers 200: the member serves and sees a leader. Rejects when it ends
-   * before.
+   * Resolves once /health returns 200, meaning that the member is serving and has a leader. Rejects
+   * if the process exits first.
    */
   async healthy(limitMs = 100_000): Promise<void> {
     try {
@@ -144,7 +147,7 @@ export class KvdProcess {
   }
 }
 
-/** Whether /health answers 200; undefined if not, for `waitFor`. */
+/** Returns true if /health returns 200, and otherwise undefined, as `waitFor` expects. */
 export async function isHealthy(endpoint: string): Promise<true | undefined> {
   try {
     const answer = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
@@ -154,7 +157,7 @@ export async function isHealthy(endpoint: string): Promise<true | undefined> {
   }
 }
 
-/** A cluster on loopback with its directories; close() ends and removes everything. */
+/** A cluster on loopback. close() kills its members and removes their directories. */
 export class KvdCluster {
   readonly directory: string;
   readonly members: readonly KvdProcess[];
@@ -164,7 +167,7 @@ export class KvdCluster {
     this.members = members;
   }
 
-  /** Reserves ports and directories; starts nothing. */
+  /** Reserves ports and directories without starting any member. */
   static async create(size: number, flags: readonly string[] = []): Promise<KvdCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'kvd-test-'));
     const ports = await freePorts(2 * size);
@@ -184,7 +187,7 @@ export class KvdCluster {
     return new KvdCluster(directory, members);
   }
 
-  /** Creates, starts and waits until every member is healthy. Nothing is left of a failure. */
+  /** Creates and starts a cluster and waits until every member is healthy. Cleans up on failure. */
   static async start(size: number, flags: readonly string[] = []): Promise<KvdCluster> {
     const cluster = await KvdCluster.create(size, flags);
     for (const member of cluster.members) member.start();

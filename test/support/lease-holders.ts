@@ -1,6 +1,6 @@
 /**
- * Clients that keep leases alive through members that do not lead, and note when: what must be
- * known to say that a lease ended too early or too late. Times are of `performance.now()`.
+ * Clients that keep leases alive through followers and record the timing needed to detect early or
+ * late expiration. Times come from `performance.now()`.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
@@ -8,16 +8,18 @@ import { LeaseKeepAliveRequest, LeaseKeepAliveResponse, services } from '@quorat
 import type { KvdProcess } from './kvd-process.ts';
 
 const { path } = services.lease.methods.leaseKeepAlive;
-/** Between two looks at which leases are due. */
+/** Interval between checks for leases that need renewal. */
 const lookMs = 50;
 
-/** Makes members log the start of their countdown, which {@link countingSince} reads. */
+/**
+ * Flags that make members log when they become primary lessor, which {@link countingSince} reads.
+ */
 export const logsCounting: readonly string[] = ['--log-level', 'info'];
 
 /**
- * When members began to count the time of leases, ascending: at every change of the leader, whether
- * or not one died. Each start gives every lease its whole time again. All run with
- * {@link logsCounting}.
+ * Returns the times, in ascending order, at which a member became primary lessor. This happens on
+ * every leader change, with or without a crash, and resets every lease to its full TTL. All members
+ * must run with {@link logsCounting}.
  */
 export function countingSince(members: readonly KvdProcess[]): number[] {
   const lines = members.flatMap((member) => member.log().split('\n'));
@@ -28,18 +30,20 @@ export function countingSince(members: readonly KvdProcess[]): number[] {
   return times.map((atMs) => atMs - sinceMs).sort((a, b) => a - b);
 }
 
-/** A lease as its holder knows it. */
+/** A lease from its holder's point of view. */
 export class HeldLease {
   readonly id: bigint;
   readonly ttlMs: number;
   readonly keys: readonly string[];
-  /** When the last renewal that was granted had been sent: until a TTL after that it must live. */
+  /**
+   * Send time of the last successful renewal. The lease must live for at least one TTL after it.
+   */
   grantedMs: number;
-  /** When a renewal was last sent, answered or not: it may count from anywhere after that. */
+  /** Send time of the last renewal, acknowledged or not. It may take effect at any later time. */
   sentMs: number;
-  /** Until when its holder cares. */
+  /** Time at which the holder stops renewing. */
   keepUntilMs: number = Number.POSITIVE_INFINITY;
-  /** When it was seen to be gone. */
+  /** Time at which the lease was first observed to have expired. */
   goneMs: number = Number.POSITIVE_INFINITY;
   readonly problems: string[] = [];
   renewals = 0;
@@ -54,7 +58,7 @@ export class HeldLease {
 
   renewed(sentMs: number, ttlSeconds: number): void {
     if (ttlSeconds <= 0) {
-      this.gone('a renewal was answered with 0');
+      this.gone('a renewal returned a TTL of 0');
       return;
     }
     if (ttlSeconds * 1_000 !== this.ttlMs) this.problems.push(`renewed for ${ttlSeconds} s`);
@@ -63,7 +67,7 @@ export class HeldLease {
     this.renewals++;
   }
 
-  /** A member reported that it is gone. */
+  /** Records that a member reported the lease as expired. */
   gone(how: string): void {
     const nowMs = performance.now();
     if (this.goneMs < nowMs) return;
@@ -73,7 +77,7 @@ export class HeldLease {
   }
 }
 
-/** One client with some leases: a stream of renewals to one member at a time. */
+/** A client that renews its leases over a keepalive stream to one member at a time. */
 export class LeaseHolder {
   readonly #leases: readonly HeldLease[];
   readonly #pick: () => KvdProcess;
@@ -108,7 +112,7 @@ export class LeaseHolder {
     }
   }
 
-  /** Until the stream ends or an answer takes too long. */
+  /** Renews leases until the stream closes or a response times out. */
   async #serve(call: ClientDuplexStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>): Promise<void> {
     const asked = new Map<HeldLease, number>();
     let isOver = false;

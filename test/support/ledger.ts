@@ -1,28 +1,28 @@
 /**
- * Records the writes of callers and their answers, and checks a store against them. Every attempt
- * writes a value of its own, so a store shows which attempt it holds. A caller works on its own
- * keys, one call at a time.
+ * Records writes and their outcomes, and checks a store against them. Every attempt writes a unique
+ * value, so the stored value identifies the attempt. Each caller uses its own keys and makes one
+ * call at a time.
  */
 import type { KeyValue } from '@quorate/proto';
 
-/** One write of one key. */
+/** An attempt to write one key. */
 export interface Attempt {
   readonly key: string;
-  /** Undefined: a deletion. */
+  /** Undefined for a delete. */
   readonly value: string | undefined;
-  /** Revision in the answer; undefined without one, when the write may have happened or not. */
+  /** Revision from the response. Undefined if there was no response and the outcome is unknown. */
   revision: number | undefined;
 }
 
 export class Ledger {
   readonly #attempts = new Map<string, Attempt[]>();
-  /** Keys written at one acknowledged revision, by the attempts of one call. */
+  /** The attempts of each acknowledged call, by revision. */
   readonly #acknowledged = new Map<number, readonly Attempt[]>();
   readonly #problems: string[] = [];
   readonly #valueBytes: number;
   #count = 0;
 
-  /** Values are at least `valueBytes` long. */
+  /** Values are padded to at least `valueBytes`. */
   constructor(valueBytes = 0) {
     this.#valueBytes = valueBytes;
   }
@@ -32,12 +32,12 @@ export class Ledger {
     return this.#acknowledged.size;
   }
 
-  /** Highest acknowledged revision; 1 before there is one. */
+  /** Highest acknowledged revision, or 1 if there is none. */
   get lastRevision(): number {
     return Math.max(1, ...this.#acknowledged.keys());
   }
 
-  /** Notes that `key` is about to be written, with the value to write. */
+  /** Records an upcoming put of `key` and returns the attempt with the value to write. */
   put(key: string): Attempt & { readonly value: string } {
     const value = `${key}#${++this.#count} `.padEnd(this.#valueBytes, '.');
     return this.#note({ key, value, revision: undefined });
@@ -47,7 +47,7 @@ export class Ledger {
     return this.#note({ key, value: undefined, revision: undefined });
   }
 
-  /** The call that made `attempts` was answered with `revision`. */
+  /** Records that the call that made `attempts` was acknowledged at `revision`. */
   acknowledge(attempts: readonly Attempt[], revision: number): void {
     for (const attempt of attempts) attempt.revision = revision;
     const other = this.#acknowledged.get(revision);
@@ -57,12 +57,12 @@ export class Ledger {
     this.#acknowledged.set(revision, attempts);
   }
 
-  /** A deletion that found nothing: it changed nothing and has no revision of its own. */
+  /** Records an acknowledged delete of a missing key, which creates no new revision. */
   acknowledgeAbsence(attempt: Attempt, revision: number): void {
     attempt.revision = revision;
   }
 
-  /** The problems of a store with the contents `kvs`; empty when there are none. */
+  /** Checks the store contents `kvs` against the ledger and returns the violations. */
   problems(kvs: readonly KeyValue[]): string[] {
     const stored = new Map(kvs.map((kv) => [kv.key.toString(), kv]));
     const found = [...this.#problems];
@@ -83,7 +83,7 @@ export class Ledger {
   }
 }
 
-/** A key holds its last acknowledged attempt, or a later one with an unknown outcome. */
+/** Checks that a key holds its last acknowledged write, or a later one with an unknown outcome. */
 function problemOf(kv: KeyValue | undefined, attempts: readonly Attempt[]): string | undefined {
   const last = attempts.findLastIndex((attempt) => attempt.revision !== undefined);
   const acknowledged = attempts[last];
@@ -105,7 +105,7 @@ function namesOf(attempts: readonly Attempt[]): string {
   return attempts.map(({ key, value }) => (value === undefined ? `deletion of ${key}` : named(value))).join(', ');
 }
 
-/** A value without its padding. */
+/** Returns a value without its padding. */
 function named(value: string | undefined): string {
   return value === undefined ? 'nothing' : value.split(' ', 1)[0]!.slice(0, 100);
 }

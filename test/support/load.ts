@@ -1,21 +1,24 @@
-/** Callers that write to one member, one call each at a time, and note everything in a ledger. */
+/**
+ * Generates write load on one member and records it in a ledger. Each caller makes one call at a
+ * time.
+ */
 import type { Ledger } from './ledger.ts';
 import type { RawClient } from './raw-client.ts';
 
 export interface LoadOptions {
   readonly client: RawClient;
   readonly ledger: Ledger;
-  /** Keys begin with it. Another load of the same ledger needs another name. */
+  /** Key prefix. Loads that share a ledger need different names. */
   readonly name: string;
-  /** Default: 4. */
+  /** Number of concurrent callers. Defaults to 4. */
   readonly callers?: number;
-  /** Calls of one caller at most. */
+  /** Maximum number of calls per caller. */
   readonly callsMax: number;
-  /** Whether callers also compact and defragment now and then. Default: true. */
+  /** Whether callers also compact and defragment periodically. Defaults to true. */
   readonly maintains?: boolean;
-  /** Called for every answered call with its time in milliseconds. */
+  /** Called with the latency of each successful call, in milliseconds. */
   readonly onCall?: (tookMs: number) => void;
-  /** Callers end before their next call when it says so. Default: never. */
+  /** Checked before each call. Callers stop once it returns true. */
   readonly until?: () => boolean;
 }
 
@@ -23,8 +26,8 @@ const keysPerCaller = 10;
 const callLimitMs = 10_000;
 
 /**
- * Resolves when all callers have made their calls. A caller ends with its first failure: what it
- * wrote then is unknown.
+ * Resolves when all callers have finished. A caller stops at its first failure, and the outcome of
+ * that write is unknown.
  */
 export async function load(options: LoadOptions): Promise<void> {
   const { callers = 4 } = options;
@@ -45,8 +48,8 @@ async function run(options: LoadOptions, caller: string): Promise<void> {
 }
 
 /**
- * Mostly puts, with deletions, pairs written together, and a compaction and a defragmentation now
- * and then.
+ * Makes one call: usually a put, sometimes a delete or a two-key transaction, and occasionally also
+ * a compaction or a defragmentation.
  */
 async function call({ client, ledger, maintains = true }: LoadOptions, caller: string, i: number): Promise<void> {
   const key = `${caller}/${i % keysPerCaller}`;
@@ -67,7 +70,7 @@ async function call({ client, ledger, maintains = true }: LoadOptions, caller: s
     const { header } = await client.put(key, attempt.value, callLimitMs);
     ledger.acknowledge([attempt], header!.revision);
     if (!maintains) return;
-    // Only one caller compacts: what another has just compacted away cannot be compacted again.
+    // Only one caller compacts, because compacting an already compacted revision fails.
     if (i % 40 === 25 && caller.endsWith('/0')) await client.compact(header!.revision - 5);
     if (i % 40 === 35 && caller.endsWith('/1')) await client.defragment();
   }

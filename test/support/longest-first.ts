@@ -1,7 +1,6 @@
 /**
- * The order in which files begin: those that take longest first, so that none of them is left to
- * run alone in the end. The two that hold a cluster to times are far enough apart that the first is
- * over when the second begins.
+ * Start order of the test files: longest first, so that no slow file is left running alone at the
+ * end. The two timing-sensitive files are far enough apart that they do not overlap.
  */
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
@@ -20,7 +19,7 @@ export class LongestFirst extends BaseSequencer {
     const ranks = new Map(longest.map((name, rank) => [`/test/${name}.test.ts`, rank]));
     const rankOf = ({ moduleId }: TestSpecification): number =>
       ranks.get(moduleId.slice(moduleId.lastIndexOf('/test/'))) ?? longest.length;
-    // A process goes on with the next file only when that is of its own project.
+    // A worker is reused only if the next file belongs to the same project.
     const byProject = (a: TestSpecification, b: TestSpecification): number =>
       a.project.name.localeCompare(b.project.name);
     return (await super.sort(files)).toSorted((a, b) => rankOf(a) - rankOf(b) || byProject(a, b));

@@ -1,7 +1,7 @@
 /**
- * What holds when members lose their disks one after the other, under writes: each time there are
- * three healthy voters again without a command, nothing that was acknowledged is gone, and no
- * identity is used twice.
+ * Checks recovery when members lose their disks one after another under write load. Each time, the
+ * cluster must return to three healthy voters automatically, keep every acknowledged write, and
+ * never reuse a member id.
  */
 import { type Member, MemberListRequest, type MemberListResponse, services } from '@quorate/proto';
 import { expect } from 'vitest';
@@ -11,7 +11,7 @@ import { type RoamingTarget, RoamingWriters } from './roaming-load.ts';
 
 export interface MemberWithDisk extends RoamingTarget {
   readonly name: string;
-  /** Resolves when it serves and sees a leader. */
+  /** Resolves when the member is serving and has a leader. */
   healthy(): Promise<void>;
   log(): string | Promise<string>;
 }
@@ -19,12 +19,12 @@ export interface MemberWithDisk extends RoamingTarget {
 const healLimitMs = 60_000;
 const writerCount = 3;
 
-/** For each lost disk, with room for busy machines. */
+/** Time limit per lost disk, with headroom for busy hosts. */
 export const lossLimitMs: number = 2 * healLimitMs;
 
 /**
- * Calls `lose` for one member after the other, every second time for the leader. It ends the member,
- * deletes its disk and starts it as it was started first.
+ * Calls `lose` once per round, on the leader in every other round. `lose` must stop the member,
+ * wipe its disk and restart it with its original configuration.
  */
 export async function loseDisks<M extends MemberWithDisk>(
   members: readonly M[],
@@ -47,7 +47,7 @@ export async function loseDisks<M extends MemberWithDisk>(
   });
 }
 
-/** Afterwards, every member has each write that was acknowledged while `act` ran. */
+/** Runs `act` under write load, then asserts that every member has each acknowledged write. */
 export async function underWrites(
   members: readonly MemberWithDisk[],
   act: (writers: RoamingWriters) => Promise<void>,
@@ -61,7 +61,9 @@ export async function underWrites(
   for (const member of members) await expectStored(member, writers);
 }
 
-/** Resolves with the list of members once there are as many healthy voters, and all say the same. */
+/**
+ * Waits until all members are healthy voters and agree on the member list, and returns that list.
+ */
 export async function whole(members: readonly MemberWithDisk[]): Promise<MemberListResponse> {
   const said = (answer: MemberListResponse): string =>
     [answer.header!.clusterId, ...answer.members.map(({ id }) => id)].join();
@@ -69,7 +71,7 @@ export async function whole(members: readonly MemberWithDisk[]): Promise<MemberL
   const list = await waitFor(`${members.length} voters`, healLimitMs, async () => {
     const answers = await Promise.all(members.map((member) => listOf(member).catch(() => undefined)));
     const [one] = answers;
-    // A member that still starts answers late: the others' answers may be older than its place in the cluster.
+    // A starting member responds late, so the other responses may predate its joining.
     const isWhole =
       one?.members.length === members.length &&
       answers.every((answer) => answer !== undefined && said(answer) === said(one) && answer.members.every(isVoter));

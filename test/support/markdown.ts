@@ -1,4 +1,4 @@
-/** Anchors of the headings of a page, made as GitHub makes them. */
+/** Returns the heading anchors of a Markdown page, as GitHub generates them. */
 export function headingsOf(text: string): Set<string> {
   const headings = [...text.matchAll(/^#+ (.+)$/gm)].map((match) => match[1]!);
   return new Set(

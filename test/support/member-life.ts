@@ -1,8 +1,8 @@
 /**
- * One life of a cluster whose members come and go under load, killed with SIGKILL at random moments
- * of it, and the conditions that must hold in the end: no acknowledged write is lost, watchers got
- * every event once and in order, all members are equal, and removed members cannot come back nor
- * raise the term.
+ * Changes the membership of a cluster under load while killing members with SIGKILL at random. At
+ * the end, no acknowledged write may be lost, watchers must have received every event once and in
+ * order, all members must be identical, and removed members must be unable to rejoin or raise the
+ * term.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { SeededRandom } from '@quorate/base';
@@ -15,7 +15,7 @@ import { keepsTerm, logsElections } from './steady-term.ts';
 
 const writers = 8;
 const watchers = 2;
-/** Small, so that members that come or were away are sent snapshots. */
+/** Low log retention, so that new and restarted members receive snapshots. */
 const flags = [
   '--snapshot-count',
   '300',
@@ -26,7 +26,7 @@ const flags = [
   ...logsElections,
 ];
 
-/** Its load, its changes, and the kills between and during them. */
+/** Drives the load, the membership changes and the kills of one run. */
 export class MemberLife {
   readonly cluster: ChangingCluster;
   readonly writers: RoamingWriters;
@@ -36,7 +36,7 @@ export class MemberLife {
   readonly #random: SeededRandom;
   #added = 0;
 
-  /** A cluster of this size, under load. `further` flags are given to every member. */
+  /** Starts a cluster of `size` members under load. Every member gets the `further` flags. */
   static async begin(size: number, further: readonly string[], seed: number): Promise<MemberLife> {
     const cluster = await ChangingCluster.start(size, [...flags, ...further]);
     const life = new MemberLife(cluster, new SeededRandom(seed));
@@ -52,7 +52,7 @@ export class MemberLife {
     this.watchers = Array.from({ length: watchers }, () => new RoamingWatcher(members));
   }
 
-  /** Every member makes room for a new one. */
+  /** Replaces every member with a new one. */
   async replaceAll(): Promise<void> {
     for (const name of [...this.cluster.members.keys()]) {
       await this.grow();
@@ -60,7 +60,7 @@ export class MemberLife {
     }
   }
 
-  /** Grows and shrinks, one member at a time, to each of these sizes. */
+  /** Resizes the cluster to each of `sizes` in turn, one member at a time. */
   async pass(sizes: readonly number[]): Promise<void> {
     for (const size of sizes) {
       while (this.cluster.members.size < size) await this.grow();
@@ -68,7 +68,7 @@ export class MemberLife {
     }
   }
 
-  /** Adds a member as a learner, and makes it a voter when it is level. */
+  /** Adds a learner and promotes it once it has caught up. */
   async grow(): Promise<void> {
     const name = `n${++this.#added}`;
     await this.#step(async () => {
@@ -78,11 +78,11 @@ export class MemberLife {
     await this.cluster.member(name).healthy();
   }
 
-  /** Removes a member, which ends by itself unless it is killed before it knows. */
+  /** Removes a member and waits for it to exit, on its own or because it was killed. */
   async shrink(name: string): Promise<void> {
     const left = this.cluster.member(name);
     await this.#step(() => this.cluster.remove(name));
-    await waitFor(`${name} to end`, 30_000, async () => (left.running ? undefined : true));
+    await waitFor(`${name} to exit`, 30_000, async () => (left.running ? undefined : true));
     this.removed.push(left);
   }
 
@@ -91,20 +91,20 @@ export class MemberLife {
     return names[this.#random.below(names.length)]!;
   }
 
-  /** For the log of a test. */
+  /** Statistics for the test log. */
   get counts(): Readonly<Record<string, number>> {
     const { writers, kills, removed } = this;
     return { kills, 'members removed': removed.length, 'acknowledged writes': writers.acked.size };
   }
 
-  /** Ends everything, whatever became of it. */
+  /** Stops the load and the cluster, whatever the outcome of the run. */
   async close(): Promise<void> {
     await this.writers.stop();
     await Promise.all(this.watchers.map((watcher) => watcher.stop()));
     await this.cluster.close();
   }
 
-  /** Runs a change, and often kills and restarts a member meanwhile. */
+  /** Runs a membership change, usually while killing and restarting a member. */
   async #step(change: () => Promise<unknown>): Promise<void> {
     const disturbed = this.#random.below(3) > 0 ? this.#killSomebody() : Promise.resolve();
     await Promise.all([change(), disturbed]);
@@ -123,7 +123,7 @@ export class MemberLife {
     this.cluster.startAgain(victim);
   }
 
-  /** Checks the conditions that must hold in the end. */
+  /** Checks the invariants at the end of the run. */
   async judge(): Promise<void> {
     const { cluster } = this;
     await this.writers.stop();
@@ -167,7 +167,7 @@ export class MemberLife {
 
   async #judgeWatchers(revision: number): Promise<void> {
     for (const watcher of this.watchers) {
-      await waitFor('a watcher to be told everything', 30_000, async () =>
+      await waitFor('a watcher to receive all events', 30_000, async () =>
         watcher.lastRevision >= revision ? true : undefined,
       );
       await watcher.stop();
@@ -178,7 +178,7 @@ export class MemberLife {
     }
   }
 
-  /** Those removed are started again, all at once. */
+  /** Restarts all removed members concurrently and checks that they are rejected. */
   async #judgeRemoved(): Promise<void> {
     const { cluster, removed } = this;
     await keepsTerm(cluster, removed, async () => {

@@ -1,6 +1,6 @@
 /**
- * A cluster of members of an earlier version of kvd and of this one. They are embedded ones, whose
- * peers talk over real sockets: to start one takes a tenth of what a process takes.
+ * A cluster that mixes an earlier kvd version with the current one. Members are embedded, which
+ * starts ten times faster than a process, and communicate over real sockets.
  */
 import { cpSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -14,9 +14,9 @@ import { releasedBuild, releasedOpen } from './released.ts';
 /** A released version of kvd, built from this repository's history. */
 export interface Earlier {
   readonly version: string;
-  /** Undefined in a clone whose history does not reach back to it. */
+  /** Undefined in a shallow clone that lacks the release's commit. */
   readonly open: typeof open | undefined;
-  /** In which members are replaced, there and back. */
+  /** Orders in which to upgrade and then downgrade the members. */
   readonly orders: readonly string[];
   /** Whether it supports users. Otherwise newer members reject the first one. */
   readonly hasUsers?: boolean;
@@ -38,54 +38,54 @@ export async function lastRelease(): Promise<Earlier> {
 /** `static`: every member lists all initial members. `self`: they find each other with `join`. */
 export type Bootstrap = 'static' | 'self';
 
-/** How the first user is refused while a member is missing, before the list of those. */
+/** Prefix of the error for adding the first user while some member is too old or disconnected. */
 export const capable = 'etcdserver: not capable: all members must have kvd 0.3.0 or later;';
-/** For what takes a moment, on a busy machine many. */
+/** Polling timeout for conditions that are normally quick but can be slow on a busy host. */
 export const soon = { timeout: 30_000 };
 
 type Version = 'old' | 'new';
 
 /**
- * Writes that a member misses while it is replaced: so many that it needs a whole state, or only
- * those that go on all the time.
+ * How many writes a member misses while it is replaced: enough to need a snapshot (`long`), or only
+ * the background writes (`short`).
  */
 type Absence = 'long' | 'short';
 const longAbsenceWrites = 230;
 
-/** Three members, each of either version. */
+/** A cluster of three members, each running either version. */
 export class MixedCluster {
-  /** Revisions of the writes that were acknowledged, by key. */
+  /** Revisions of the acknowledged writes, by key. */
   readonly acknowledged: Map<string, number> = new Map();
-  /** Keys of writes that were not: they may have happened. */
+  /** Keys of the writes whose outcome is unknown. */
   readonly unknown: Set<string> = new Set();
-  /** Versions of those between whom whole states went: `old to new`. */
+  /** Sender and receiver versions of the snapshots transferred, such as `old to new`. */
   readonly statesSent: Set<string> = new Set();
   readonly #earlier: Earlier;
   readonly #directory: string;
   readonly #optionsOf: (at: number) => OpenOptions;
   #versions: Version[] = [];
-  /** How often the directory of a member changed. */
+  /** Number of times that each member's data directory was moved. */
   readonly #moves = [0, 0, 0];
   #members: Quorate[] = [];
   #writes = 0;
 
-  /** In `directory`, which is there; `ports` are for the peers. */
+  /** `directory` must exist. `ports` are the peer ports. */
   constructor(earlier: Earlier, directory: string, ports: readonly number[], bootstrap: Bootstrap = 'static') {
     this.#earlier = earlier;
     this.#directory = directory;
     const members = Object.fromEntries(ports.map((port, at) => [`m${at}`, `http://127.0.0.1:${port}`]));
     const tuning = {
-      // A busy machine causes no election.
+      // A long election timeout prevents spurious elections on a busy host.
       heartbeatMs: 50,
       electionMs: 3_000,
-      // A member that was away for long gets a snapshot, and then the later entries from the log.
+      // After a long absence, a member receives a snapshot and then the later entries from the log.
       snapshotCount: 15,
       snapshotCatchUpEntries: 100,
       keptLogBytes: 0,
       backendBatchIntervalMs: 5,
       walSegmentBytes: 1024 * 1024,
-      // Not a setting of embedded members, but passed on: a member whose history differs from the
-      // others' does not start.
+      // Not a documented option of embedded members, but it is passed through. A member whose
+      // history differs from its peers' refuses to start.
       initialCorruptCheck: true,
     };
     const urls = Object.values(members);
@@ -118,7 +118,7 @@ export class MixedCluster {
     );
   }
 
-  /** Stops a member and starts it in another version. */
+  /** Restarts a member on the given version. */
   async replace(at: number, version: Version, absence: Absence): Promise<void> {
     await this.#members[at]!.close();
     if (this.#versions[at] === 'old' && this.#earlier === first) this.#move(at);
@@ -131,7 +131,7 @@ export class MixedCluster {
     await this.#expectNoUsers([0, 1, 2]);
   }
 
-  /** While a member is old, running or not, the others refuse the first user. */
+  /** Asserts that new members reject the first user while any member, running or not, is old. */
   async #expectNoUsers(running: readonly number[]): Promise<void> {
     if (this.#earlier.hasUsers === true || !this.#versions.includes('old')) return;
     const missing = `m\\d (has ${this.#earlier.version}|is not connected)`;
@@ -145,16 +145,17 @@ export class MixedCluster {
     return this.#members[at]!.auth.userAdd(`of m${at}`);
   }
 
-  /** Adds a user through each member, and returns whom each of them lists. */
+  /** Adds a user through each member and returns each member's user list. */
   async addUsers(): Promise<string[][]> {
-    // The first one may not have met the member that was started last, and answers may be late.
+    // The first member may not have connected to the last one started yet, and responses may be
+    // slow.
     for (const at of [0, 1, 2]) {
       await expect.poll(() => refusalOf(this.#addUser(at)), soon).toMatch(/^none$|user name already exists/);
     }
     return Promise.all(this.#members.map(async (member) => (await member.auth.userList()).users));
   }
 
-  /** Saves a backup of each member and restores it: each has all writes. */
+  /** Backs up and restores each member, and asserts that every backup has all writes. */
   async expectBackups(): Promise<void> {
     const states = await Promise.all(
       this.#members.map(async (member, at) => {
@@ -178,9 +179,9 @@ export class MixedCluster {
   }
 
   /**
-   * Gives a member the copy of its directory. One of 0.1.0 that was closed while it was sent a
-   * whole state goes on for a moment, and may remove the one that the next member in this process
-   * received.
+   * Switches a member to a copy of its data directory. A 0.1.0 member that is closed while
+   * receiving a snapshot keeps running briefly, and could delete the snapshot that its replacement
+   * in this process received.
    */
   #move(at: number): void {
     const from = this.#directoryOf(at);
@@ -188,7 +189,9 @@ export class MixedCluster {
     cpSync(from, this.#directoryOf(at), { recursive: true, filter: (path) => !basename(path).startsWith('db.next') });
   }
 
-  /** Writes through all members in turn, also through one that closes, while `change` goes on. */
+  /**
+   * Runs `change` while writing through all members in turn, including one that is shutting down.
+   */
   async underWrites<T>(change: () => Promise<T>): Promise<T> {
     let isOver = false;
     const caller = async (at: number): Promise<void> => {
@@ -216,14 +219,16 @@ export class MixedCluster {
     }
   }
 
-  /** Deletes all keys in one revision: more than a member of this version changes at a time. */
+  /**
+   * Deletes all keys in one revision, which is more than the current version applies in one slice.
+   */
   async clear(): Promise<void> {
     await this.#members[0]!.kv.delete('k', { prefix: true });
     this.acknowledged.clear();
     this.unknown.clear();
   }
 
-  /** All keys of each member with their revisions, and the hash of its history, at one revision. */
+  /** Returns each member's keys, mod revisions and history hash at a common revision. */
   async #states(): Promise<{ keys: Map<string, number>; hash: number }[]> {
     const { revision } = (await this.#members[0]!.kv.get('k')).header!;
     return Promise.all(
@@ -234,12 +239,14 @@ export class MixedCluster {
     );
   }
 
-  /** All members have all writes, the same history, and soon the same store. */
+  /**
+   * Asserts that all members have all writes, the same history and eventually the same store hash.
+   */
   async expectEqual(): Promise<void> {
     const states = await this.#states();
     expectWhole(this, states);
     expect(new Set(states.map(({ hash }) => hash)).size).toBe(1);
-    // Each removes what was compacted in its own time.
+    // Each member removes compacted rows at its own pace.
     const stored = async (): Promise<number> => {
       const answers = await Promise.all(this.#members.map((member) => member.rpc.maintenance.hash({})));
       return new Set(answers.map(({ hash }) => hash)).size;
@@ -263,8 +270,8 @@ export class MixedCluster {
 }
 
 /**
- * Calls any member for requests other than puts that go through the log, and for those that only a
- * leader can answer.
+ * Exercises replicated requests other than puts, and leader-only requests, through the given
+ * member.
  */
 async function tryAll({ kv, lease }: Quorate): Promise<void> {
   const { id } = await lease.grant(200);
@@ -276,7 +283,7 @@ async function tryAll({ kv, lease }: Quorate): Promise<void> {
   await kv.compact(header!.revision - 10);
 }
 
-/** Every state has all writes that were acknowledged, and nothing that was not asked for. */
+/** Asserts that every state has all acknowledged writes and no write that was never attempted. */
 function expectWhole({ acknowledged, unknown }: MixedCluster, states: { keys: Map<string, number> }[]): void {
   for (const { keys } of states) {
     for (const key of unknown) keys.delete(key);
@@ -288,7 +295,7 @@ function keysOf(kvs: readonly KeyValue[]): Map<string, number> {
   return new Map(kvs.map(({ key, modRevision }) => [String(key), modRevision]));
 }
 
-/** Why a call failed. */
+/** Returns the error message of a call, or `none` if it succeeds. */
 function refusalOf(call: Promise<unknown>): Promise<string> {
   return call.then(
     () => 'none',

@@ -1,7 +1,7 @@
 /**
- * Mounts a real file system whose disk is a {@link VolatileDisk} of this process: the kernel sends
- * it every write and flush, so it knows exactly what a power failure may lose. Needs root, FUSE and
- * loop devices.
+ * Mounts a real file system on a {@link VolatileDisk} in this process. The disk sees every write
+ * and flush from the kernel, so it knows exactly what a power failure can lose. Requires root, FUSE
+ * and loop devices.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import {
@@ -23,12 +23,12 @@ import { rootMode, serveFuseFile } from './fuse-file.ts';
 import { VolatileDisk } from './volatile-disk.ts';
 
 /**
- * Mounts $1 from file descriptor 3 and the file system in it at $2, until standard input ends. It
- * does so also when the test dies, so nothing stays mounted. Descriptor 3 is closed at once: the
- * kernel gives up on a disk that nobody serves only when nobody has it open.
+ * Mounts $1 from file descriptor 3, and the file system in it at $2, until standard input closes.
+ * That also happens if the test dies, so no mount is leaked. Descriptor 3 is closed immediately,
+ * because the kernel aborts an unserved FUSE connection only when no process has it open.
  *
- * The disk goes by force, because tests in mount namespaces of their own have copies of all mounts,
- * and hold them until they end.
+ * The unmount is forced, because tests in their own mount namespaces hold copies of all mounts
+ * until they finish.
  */
 const mountScript = `
 trap 'umount -l "$2" 2>/dev/null; umount -fl "$1"' EXIT
@@ -37,7 +37,7 @@ exec 3>&-
 echo attached
 mount -o loop "$1" "$2" && echo mounted && cat`;
 
-/** Options for tests that use such a disk. */
+/** Returns test options that skip a test unless the host can mount such a disk. */
 export function needsMounts(fileSystem: FileSystem = 'ext4'): Needs {
   const mkfs = `mkfs.${fileSystem}`;
   const can = process.getuid?.() === 0 && hasDevices() && findProgram(mkfs) !== undefined;
@@ -55,13 +55,16 @@ function hasDevices(): boolean {
 
 export type FileSystem = 'ext4' | 'xfs';
 
-/** As small as each allows. The options of ext4 leave the kernel nothing to write later by itself. */
+/**
+ * Minimum size of each file system. The ext4 options disable lazy initialization, which would write
+ * in the background.
+ */
 const formats = {
   ext4: { megabytes: 128, options: ['-q', '-F', '-m', '0', '-E', 'lazy_itable_init=0,lazy_journal_init=0'] },
   xfs: { megabytes: 300, options: ['-q'] },
 } as const;
 
-/** A new disk with an empty file system. */
+/** Creates a disk with an empty file system. */
 export function formatDisk(random: Random, fileSystem: FileSystem): VolatileDisk {
   const directory = mkdtempSync(join(tmpdir(), 'kvd-disk-'));
   try {
@@ -75,7 +78,7 @@ export function formatDisk(random: Random, fileSystem: FileSystem): VolatileDisk
   }
 }
 
-/** A disk that is mounted. */
+/** A mounted {@link VolatileDisk}. */
 export class MountedDisk {
   readonly #holder: ChildProcess;
   readonly #served: Promise<void>;
@@ -85,7 +88,10 @@ export class MountedDisk {
     this.#served = served;
   }
 
-  /** Mounts the file system on `disk` at the directory `path`; `file` is an empty file for the disk. */
+  /**
+   * Mounts the file system on `disk` at `path`. `file` is an empty file that serves as the FUSE
+   * mount point.
+   */
   static async mount(
     disk: VolatileDisk,
     paths: { readonly file: string; readonly path: string },
@@ -93,11 +99,11 @@ export class MountedDisk {
     const device = openSync('/dev/fuse', 'r+');
     const holder = spawn('bash', ['-c', mountScript, 'mount', paths.file, paths.path], {
       stdio: ['pipe', 'pipe', 'inherit', device],
-      // Who kills the test with all its processes does not kill this one, which cleans up.
+      // Detached, so that it survives a kill of the test's process group and can clean up.
       detached: true,
     });
     const steps = createInterface(holder.stdout!)[Symbol.asyncIterator]();
-    // Before, there is nothing to read from the device.
+    // The device cannot be read until it is attached.
     const isAttached = !(await steps.next()).done;
     const served = (isAttached ? serveFuseFile(device, disk) : Promise.resolve()).finally(() => closeSync(device));
     const isMounted = !(await steps.next()).done;
@@ -108,7 +114,7 @@ export class MountedDisk {
     return new MountedDisk(holder, served);
   }
 
-  /** Resolves when the kernel has let go of the disk. What was not synced may be lost. */
+  /** Unmounts the disk and waits for the kernel to release it. Unsynced data may be lost. */
   async unmount(): Promise<void> {
     this.#holder.stdin!.end();
     await this.#served;

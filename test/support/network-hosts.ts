@@ -1,12 +1,12 @@
 /**
- * Hosts on one network, each a network namespace of this machine, with a switch between them:
- * addresses can move from one to another and reach nothing outside. Needs root.
+ * Simulates hosts as network namespaces connected by a switch. Addresses can move between hosts,
+ * and no traffic leaves the network. Requires root.
  */
 import { type ChildProcess, execFileSync, type SpawnOptions, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { findProgram, type Needs, needs } from '@quorate/base/testing';
 
-/** Options of tests that use it. */
+/** Returns test options that skip a test unless it can create network namespaces. */
 export function needsNetworkHosts(): Needs {
   return needs('network namespaces (root and iproute2)', mayMakeNamespaces());
 }
@@ -22,13 +22,16 @@ function mayMakeNamespaces(): boolean {
 }
 
 export class NetworkHosts {
-  /** Where all hosts reach what runs on the switch: a store of one member for pages with three. */
+  /**
+   * Addresses of the switch, reachable from all hosts. They let one member stand in for the three
+   * in doc examples.
+   */
   readonly switchAddresses: readonly string[] = ['10.0.0.11', '10.0.0.12', '10.0.0.13'];
   readonly #names: readonly string[];
-  /** A process on each host that does nothing, and is no part of it: the kernel shows a host by it. */
+  /** An idle process per host, used only to inspect the host's network through /proc. */
   readonly #witnesses = new Map<string, ChildProcess>();
 
-  /** Host number i, from 1, has the addresses 10.0.0.i and fd00::i. */
+  /** Creates the hosts. Host i, counted from 1, has the addresses 10.0.0.i and fd00::i. */
   constructor(names: readonly string[]) {
     this.#names = ['switch', ...names];
     this.#ip('netns', 'add', this.#space('switch'));
@@ -49,64 +52,68 @@ export class NetworkHosts {
   }
 
   /**
-   * Runs a program there, which finds the name as that of its machine. The process is the program
-   * itself, without a shell or a helper around it.
+   * Spawns a program on a host, with `name` as its hostname. The returned process is the program
+   * itself, not a wrapper.
    */
   spawn(name: string, words: readonly string[], options: SpawnOptions = {}): ChildProcess {
     const named = ['unshare', '--uts', '/bin/sh', '-c', 'hostname "$0" && exec "$@"', name, ...words];
     return spawn('ip', ['netns', 'exec', this.#space(name), ...named], options);
   }
 
-  /** Whether the host has this address now. */
+  /** Returns whether the host currently has the address. */
   has(name: string, address: string): boolean {
     return this.#on(name, 'address', 'show', 'to', address) !== '';
   }
 
-  /** All IPv4 addresses that the host has now; does not start a process. */
+  /** Returns the host's current IPv4 addresses without spawning a process. */
   addresses(name: string): ReadonlySet<string> {
     const { pid } = this.#witnesses.get(name)!;
-    // Each address is followed by what it is.
+    // Each address is followed by a line with its route type.
     const routes = readFileSync(`/proc/${pid}/net/fib_trie`, 'latin1').matchAll(/\|-- (\S+)\n\s+\/32 host LOCAL/g);
     return new Set(Array.from(routes, (match) => match[1]!));
   }
 
-  /** Connects the host with the network, or cuts it off. */
+  /** Connects the host to the network or disconnects it. */
   plug(name: string, isConnected: boolean): void {
     const port = `port${this.#names.indexOf(name) - 1}`;
     this.#on('switch', 'link', 'set', port, isConnected ? 'up' : 'down');
   }
 
-  /** Cuts the host off in one direction: it no longer hears the others, or they no longer hear it. */
+  /**
+   * Creates a one-way partition that drops either the traffic to the host or the traffic from it.
+   */
   deafen(name: string, who: 'host' | 'others' | 'nobody'): void {
     const port = `port${this.#names.indexOf(name) - 1}`;
     const bridge = (...args: string[]): unknown => execFileSync('bridge', ['-n', this.#space('switch'), ...args]);
     const [reaches, isLearned] = [who === 'host' ? 'off' : 'on', who === 'nobody' ? 'on' : 'off'];
     const flags = ['flood', reaches, 'mcast_flood', reaches, 'bcast_flood', reaches, 'learning', isLearned];
-    // A locked port takes nothing from a host that the switch has not learned of.
+    // A locked port drops frames from addresses that the switch has not learned.
     bridge('link', 'set', 'dev', port, ...flags, 'locked', who === 'others' ? 'on' : 'off');
-    // The switch has an address of its own among the permanent ones.
+    // Keep the permanent entries, which include the switch's own address.
     if (who !== 'nobody') bridge('fdb', 'flush', 'dev', 'br0', 'brport', port, 'nopermanent');
   }
 
-  /** Process ids of all that runs there. */
+  /** Returns the PIDs of all processes on the host. */
   processes(name: string): number[] {
     const pids = this.#ip('netns', 'pids', this.#space(name)).split('\n');
     const witness = this.#witnesses.get(name)?.pid;
     return pids.filter((pid) => pid !== '' && pid !== String(witness)).map(Number);
   }
 
-  /** To everything that runs there, as when the machine stands still or loses its power. */
+  /** Signals every process on the host, to simulate a freeze or a power failure. */
   signalAll(name: string, signal: NodeJS.Signals): void {
     for (const pid of this.processes(name)) {
       try {
         process.kill(pid, signal);
       } catch {
-        // It has ended meanwhile.
+        // The process has already exited.
       }
     }
   }
 
-  /** As when the machine is switched off and on: all that ran there is gone, and what it had set up. */
+  /**
+   * Simulates a reboot: kills every process on the host and removes the addresses that they added.
+   */
   reset(name: string): void {
     this.signalAll(name, 'SIGKILL');
     const own = `10.0.0.${this.#names.indexOf(name)}`;
@@ -115,13 +122,13 @@ export class NetworkHosts {
       try {
         this.#on(name, 'address', 'del', `${address}/32`, 'dev', 'eth0');
       } catch (error) {
-        // What was killed may just have removed it.
+        // A killed process may have just removed the address.
         if (this.addresses(name).has(address)) throw error;
       }
     }
   }
 
-  /** Ends what still runs there. */
+  /** Kills all remaining processes and deletes the namespaces. */
   close(): void {
     for (const name of this.#names) {
       this.signalAll(name, 'SIGKILL');

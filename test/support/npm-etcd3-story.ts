@@ -1,6 +1,6 @@
 /**
- * Runs calls through the npm package etcd3 and returns the answers step by step, without ids, with
- * revisions relative to the first.
+ * Runs a scenario through the etcd3 npm package and returns the result of each step, without ids
+ * and with revisions relative to the first.
  */
 import { once } from 'node:events';
 import { Etcd3, type IKeyValue } from 'etcd3';
@@ -10,13 +10,13 @@ type Tell = (step: string, ...facts: unknown[]) => void;
 interface Scene {
   readonly client: Etcd3;
   readonly tell: Tell;
-  /** A revision as the distance from the story's first. */
+  /** Converts a revision to its offset from the scenario's first revision. */
   readonly ago: (revision: string | number) => number;
 }
 
 /**
- * Tells the story to the cluster behind `hosts` and returns what was answered. The password of
- * `user` is its name.
+ * Runs the scenario against the cluster at `hosts` and returns the results. The password of `user`
+ * is its name.
  */
 export async function npmEtcd3Story(hosts: readonly string[], user?: string): Promise<unknown[]> {
   const told: unknown[] = [];
@@ -160,8 +160,8 @@ async function elections({ client, tell }: Scene): Promise<void> {
   tell('proclaimed', ((await proclaimed) as [string])[0]);
   const changed = once(observer, 'change');
   const two = election.campaign('two');
-  // Listens before there is anything to hear: the second may be elected before the first has its
-  // answer.
+  // Subscribe first: the second candidate may be elected before the first one's resignation
+  // returns.
   const elected = two.wait();
   await two.getCampaignKey();
   await one.resign();
@@ -175,8 +175,8 @@ async function elections({ client, tell }: Scene): Promise<void> {
 async function namespaces({ client, tell }: Scene): Promise<void> {
   const space = client.namespace('space/');
   const first = (await space.put('a').value('1')).header.revision;
-  // Without a revision a watch begins where the member that serves it stands, which may not have
-  // seen the put yet.
+  // Without a start revision, the watch would begin at the serving member's revision, which may not
+  // include the put yet.
   const watcher = await space
     .watch()
     .prefix('')

@@ -1,7 +1,7 @@
 /**
- * Puts at a steady rate whatever becomes of them, and how long each took: what callers feel of
- * something that goes on beside them. A put that is late because the one before it was is counted
- * from when it was due.
+ * An open-loop load generator: sends puts at a fixed rate regardless of their outcome, to measure
+ * how a concurrent operation affects client latency. Latency counts from the scheduled send time,
+ * which avoids coordinated omission.
  */
 import type { RawClient } from './raw-client.ts';
 
@@ -27,7 +27,9 @@ export class OpenLoad {
     this.#timer = setInterval(() => this.#putDue(), 1);
   }
 
-  /** Times of the puts that ended since the last call, ascending, in milliseconds. */
+  /**
+   * Returns the sorted latencies, in milliseconds, of the puts that finished since the last call.
+   */
   take(): number[] {
     return this.#tookMs.splice(0).sort((a, b) => a - b);
   }
@@ -58,7 +60,7 @@ export class OpenLoad {
   }
 }
 
-/** The value below which `share` (0 to 1) of the ascending `values` lie. */
+/** Returns the quantile `share` (0 to 1) of `values`, which must be sorted in ascending order. */
 export function quantile(values: readonly number[], share: number): number {
   return values[Math.min(values.length - 1, Math.floor(values.length * share))] ?? Number.NaN;
 }

@@ -1,8 +1,7 @@
 /**
- * Damage to the store of a member, one byte at a time, where it hurts: in a value, in a key on a
- * leaf, on a page that leads to others, on a page that begins the file. Reads just enough of lmdb's
- * page format to find such places: pages of 4 KiB, at byte 18 of each its flags, at 20 twice the
- * number of its entries, from byte 24 on their positions, counted from there.
+ * Corrupts a single byte of a member's store in a value, a leaf key, a branch page or a meta page.
+ * Parses just enough of LMDB's format to find these. Pages are 4 KiB, with the flags at byte 18,
+ * twice the entry count at byte 20, and the entry offsets from byte 24, relative to that byte.
  */
 import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,26 +10,26 @@ const pageBytes = 4096;
 const pageFlags = { branch: 0x01, leaf: 0x02, meta: 0x08 } as const;
 const pageHeaderBytes = 24;
 const nodeHeaderBytes = 8;
-/** On a meta page, the number of the page where the tree begins. */
+/** Offset of the root page number within a meta page. */
 const mainRootOffset = 136;
 
 export type DamagedPart = 'value' | 'leafKey' | 'branch' | 'meta';
 
-/** Where a byte was turned, for the report of a test. */
+/** The location of the corrupted byte, for test reports. */
 export interface Damage {
   readonly part: DamagedPart;
   readonly position: number;
 }
 
 /**
- * Turns one byte of the store in `directory`: every copy of it that old pages still hold, too.
- * `needle` is a value that is stored once; the page with it is the one whose key is damaged.
+ * Corrupts one byte of the store in `directory`, including its stale copies in old pages. `needle`
+ * is a value that is stored once, and selects the entry whose key or value is corrupted.
  */
 export function damageStore(directory: string, part: DamagedPart, needle: string): Damage {
   const path = join(directory, 'db');
   const bytes = readFileSync(path);
   const positions = positionsOf(bytes, part, Buffer.from(needle));
-  if (positions.length === 0) throw new Error(`no ${part} to damage in ${path}`);
+  if (positions.length === 0) throw new Error(`no ${part} to corrupt in ${path}`);
   const file = openSync(path, 'r+');
   for (const position of positions) writeSync(file, Buffer.of(bytes[position]! ^ 0x10), 0, 1, position);
   closeSync(file);
@@ -38,8 +37,8 @@ export function damageStore(directory: string, part: DamagedPart, needle: string
 }
 
 /**
- * Changes the value `needle` of the store in `directory` and its checksum, so that only a
- * comparison of members can find it: as if the member had computed another value than the others.
+ * Changes the value `needle` in the store and fixes its checksum, as if the member had diverged.
+ * Only a comparison between members can detect the change.
  */
 export function forgeValue(directory: string, needle: string): void {
   const path = join(directory, 'db');
@@ -49,7 +48,7 @@ export function forgeValue(directory: string, needle: string): void {
     const node = nodeAround(bytes, at);
     if (node === undefined) continue;
     const keySize = bytes.readUInt16LE(node + 6);
-    // Behind the byte that names the bucket.
+    // Skip the byte that identifies the bucket.
     const key = bytes.subarray(node + nodeHeaderBytes + 1, node + nodeHeaderBytes + keySize);
     const row = node + nodeHeaderBytes + keySize;
     const record = bytes.subarray(row + 4, row + bytes.readUInt16LE(node) + bytes.readUInt16LE(node + 2) * 0x10000);
@@ -69,7 +68,7 @@ function positionsOf(bytes: Buffer, part: DamagedPart, needle: Buffer): number[]
       return occurrences(bytes, needle).flatMap((at) => keyPosition(bytes, at));
     case 'branch':
       return pagesWith(bytes, pageFlags.branch).map((page) => firstNode(bytes, page, 1));
-    // The number of the root page of the main tree, on both meta pages.
+    // The root page number of the main tree, on both meta pages.
     case 'meta':
       return pagesWith(bytes, pageFlags.meta)
         .slice(0, 2)
@@ -91,19 +90,22 @@ function pagesWith(bytes: Buffer, flag: number): number[] {
   return found;
 }
 
-/** The last byte of the key of node `index` of a page. */
+/** Returns the position of the last key byte of node `index` in a page. */
 function firstNode(bytes: Buffer, page: number, index: number): number {
   const node = page + pageHeaderBytes + bytes.readUInt16LE(page + pageHeaderBytes + 2 * index);
   return node + nodeHeaderBytes + bytes.readUInt16LE(node + 6) - 1;
 }
 
-/** The second last byte of the key whose value lies around `at`; none when the page is no leaf. */
+/**
+ * Returns the position of the second-to-last key byte of the entry that contains `at`, if it is in
+ * a leaf page.
+ */
 function keyPosition(bytes: Buffer, at: number): number[] {
   const node = nodeAround(bytes, at);
   return node === undefined ? [] : [node + nodeHeaderBytes + bytes.readUInt16LE(node + 6) - 2];
 }
 
-/** Where the entry of a leaf that holds `at` begins. */
+/** Returns the start of the leaf entry that contains `at`. */
 function nodeAround(bytes: Buffer, at: number): number | undefined {
   const page = Math.floor(at / pageBytes) * pageBytes;
   if ((bytes.readUInt16LE(page + 18) & pageFlags.leaf) === 0) return undefined;
@@ -115,7 +117,7 @@ function nodeAround(bytes: Buffer, at: number): number | undefined {
   return nodes.filter((start) => start < at).sort((a, b) => b - a)[0];
 }
 
-/** CRC-32C, bit by bit. */
+/** Computes CRC-32C bit by bit. */
 function crc32c(bytes: Buffer): number {
   let crc = ~0;
   for (const byte of bytes) {

@@ -1,6 +1,6 @@
 /**
- * A PostgreSQL server with Debian's Patroni, which keeps the state of its cluster in an etcd. Both
- * refuse to run as root, and get the user that Debian's packages made for them.
+ * A PostgreSQL server managed by Debian's Patroni, which stores its cluster state in etcd. Neither
+ * runs as root, so they use the user that Debian's packages create.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -22,7 +22,7 @@ import { waitFor } from './kvd-process.ts';
 const patroni = findProgram('patroni');
 const versions = '/usr/lib/postgresql';
 
-/** Where PostgreSQL's programs are; undefined when it or Patroni is not installed. */
+/** Returns PostgreSQL's bin directory, or undefined if PostgreSQL or Patroni is not installed. */
 export function postgresPrograms(): string | undefined {
   if (patroni === undefined || !existsSync(versions)) return undefined;
   return readdirSync(versions)
@@ -32,11 +32,11 @@ export function postgresPrograms(): string | undefined {
 
 export interface PatroniOptions {
   readonly name: string;
-  /** Gets a folder of the node. */
+  /** Parent of the node's directory. */
   readonly directory: string;
   readonly programs: string;
   readonly ports: readonly [postgres: number, restApi: number];
-  /** Patroni's section `etcd3`. */
+  /** The `etcd3` section of Patroni's configuration. */
   readonly etcd3: object;
 }
 
@@ -50,7 +50,7 @@ export class PatroniNode {
     this.#directory = join(options.directory, options.name);
     mkdirSync(this.#directory);
     const config = join(this.#directory, 'patroni.yml');
-    // JSON is YAML.
+    // JSON is valid YAML.
     writeFileSync(config, JSON.stringify(this.#config()));
     const owner = ownerOfPostgres();
     if (owner !== undefined) chownSync(this.#directory, owner.uid, owner.gid);
@@ -59,11 +59,11 @@ export class PatroniNode {
     closeSync(log);
   }
 
-  /** Waits until Patroni says that this is the `primary` or a running `replica`. */
+  /** Waits until Patroni reports this node as the `primary` or a running `replica`. */
   async is(role: 'primary' | 'replica', limitMs: number): Promise<void> {
     try {
       await waitFor(`${this.#options.name} to be ${role}`, limitMs, async () => {
-        if (this.#child.exitCode !== null) throw new Error(`Patroni ended with ${this.#child.exitCode}`);
+        if (this.#child.exitCode !== null) throw new Error(`Patroni exited with ${this.#child.exitCode}`);
         const url = `http://127.0.0.1:${this.#options.ports[1]}/${role}`;
         const answer = await fetch(url, { signal: AbortSignal.timeout(2_000) }).catch(() => undefined);
         return answer?.ok === true ? true : undefined;
@@ -73,7 +73,7 @@ export class PatroniNode {
     }
   }
 
-  /** The result of a statement, a line for each row. */
+  /** Runs a SQL statement and returns one line per row. */
   async query(statement: string): Promise<string> {
     const { programs, ports } = this.#options;
     const place = ['-h', '127.0.0.1', '-p', String(ports[0]), '-U', 'postgres', 'postgres'];
@@ -82,7 +82,7 @@ export class PatroniNode {
     return stdout.trim();
   }
 
-  /** Kills Patroni and PostgreSQL without a warning. */
+  /** Kills Patroni and PostgreSQL with SIGKILL. */
   async kill(): Promise<void> {
     if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
     this.#child.kill('SIGKILL');
@@ -91,7 +91,7 @@ export class PatroniNode {
     if (!existsSync(pidFile)) return;
     const pid = Number(readFileSync(pidFile, 'utf8').split('\n')[0]);
     process.kill(pid, 'SIGKILL');
-    await waitFor('PostgreSQL to end', 10_000, async () => (existsSync(`/proc/${pid}`) ? undefined : true));
+    await waitFor('PostgreSQL to exit', 10_000, async () => (existsSync(`/proc/${pid}`) ? undefined : true));
   }
 
   get #logPath(): string {
@@ -107,7 +107,7 @@ export class PatroniNode {
       etcd3,
       restapi: { listen: restApi, connect_address: restApi },
       bootstrap: {
-        // In seconds: how soon a primary is missed.
+        // These values, in seconds, determine how quickly a failed primary is detected.
         dcs: { ttl: 10, loop_wait: 1, retry_timeout: 3 },
         initdb: ['no-sync', { encoding: 'UTF8' }, { locale: 'C' }],
       },
@@ -128,7 +128,7 @@ export class PatroniNode {
   }
 }
 
-/** Undefined unless root: other users start it under their own name. */
+/** Returns the ids of the postgres user when running as root. Other users run it as themselves. */
 function ownerOfPostgres(): { readonly uid: number; readonly gid: number } | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const id = (flag: string): number => Number(execFileSync('id', [flag, 'postgres']));

@@ -1,7 +1,7 @@
 /**
- * The pods of a StatefulSet as containers of a Docker engine. This is what Kubernetes does for such
- * pods as far as their programs notice: names, variables, users, volumes, secrets, and restarts. It
- * has no probes, no scheduler, and no services beside the one that gives the pods their names.
+ * Emulates the pods of a StatefulSet with Docker containers. It reproduces what the programs can
+ * observe: names, environment variables, users, volumes, secrets and restarts. There are no probes,
+ * no scheduler, and no services except the headless one that names the pods.
  */
 import type { IStatefulSet } from 'kubernetes-models/apps/v1/StatefulSet';
 import { ContainerMember, docker } from './docker.ts';
@@ -9,7 +9,7 @@ import { ContainerMember, docker } from './docker.ts';
 type PodSpec = NonNullable<NonNullable<IStatefulSet['spec']>['template']['spec']>;
 type Container = PodSpec['containers'][number];
 
-/** Secrets by name; each has texts by file name. */
+/** Secrets by name, each mapping file names to contents. */
 export type Secrets = Readonly<Record<string, Readonly<Record<string, string>>>>;
 
 export class Pods {
@@ -19,7 +19,10 @@ export class Pods {
   readonly #pod: PodSpec;
   readonly #container: Container;
 
-  /** Everything gets names that begin with `project`. Clients reach a pod at its port on loopback. */
+  /**
+   * Resource names are prefixed with `project`. Each pod is published at one of `ports` on
+   * loopback.
+   */
   constructor(project: string, set: IStatefulSet, ports: readonly number[]) {
     this.#project = project;
     this.#set = set.spec!;
@@ -32,7 +35,7 @@ export class Pods {
     });
   }
 
-  /** Makes all pods at once. */
+  /** Starts all pods concurrently. */
   async start(secrets: Secrets): Promise<void> {
     await docker(['network', 'create', this.#project]);
     for (const { name, secret } of this.#pod.volumes ?? []) {
@@ -41,7 +44,7 @@ export class Pods {
     await Promise.all(this.members.map((member) => this.#start(member)));
   }
 
-  /** Deletes a pod together with its claims, as `kubectl delete` does; both are made anew. */
+  /** Deletes a pod and its volume claims, as `kubectl delete` would, and recreates both. */
   async replace(member: ContainerMember): Promise<void> {
     const container = this.#nameOf(member.name);
     await docker(['stop', '-t', `${this.#pod.terminationGracePeriodSeconds}`, container]);
@@ -59,7 +62,7 @@ export class Pods {
     await docker(['network', 'rm', this.#project]);
   }
 
-  /** What the engine knows a pod or a volume by. */
+  /** Returns the Docker name of a pod or volume. */
   #nameOf(name: string): string {
     return `${this.#project}_${name}`;
   }
@@ -73,7 +76,7 @@ export class Pods {
     const { runAsUser, runAsGroup, fsGroup } = this.#pod.securityContext!;
     const service = this.#set.serviceName!;
     const claims = this.#claimsOf(member);
-    // What the kubelet does to a new volume for `fsGroup`.
+    // Apply `fsGroup` to new volumes as the kubelet does.
     for (const claim of claims) await this.#asRoot(claim, `chgrp ${fsGroup} . && chmod 2775 .`);
     const mounts = this.#container.volumeMounts!.map((mount) => {
       const claim = this.#nameOf(`${mount.name}-${name}`);
@@ -96,7 +99,7 @@ export class Pods {
     return this.#container.ports!.find((port) => port.name === name)!.containerPort;
   }
 
-  /** `$(NAME)` stands for a variable further up. */
+  /** Builds a pod's environment, expanding `$(NAME)` references to earlier variables. */
   #variables(pod: string): string[] {
     const values = new Map<string, string>();
     for (const { name, value, valueFrom } of this.#container.env!) {
@@ -115,7 +118,7 @@ export class Pods {
     }
   }
 
-  /** Runs a line of a shell in a volume, which is made if it is not there. */
+  /** Runs a shell command as root in a volume, creating the volume if necessary. */
   async #asRoot(volume: string, line: string, input = ''): Promise<void> {
     const place = ['--volume', `${volume}:/volume:nocopy`, '--workdir', '/volume'];
     const shell = ['--user', 'root', '--entrypoint', 'sh', this.#container.image!, '-ec', line];

@@ -1,14 +1,14 @@
 /**
- * Ports for the processes of tests. A member that is down leaves its port free for a while, so test
- * files that run beside each other take theirs from different parts of the range. Vitest's pool ids
- * do not tell those files apart: the first two of a project may get the same one (4.1). So the
- * process that listens on the first port of a part owns the rest of it.
+ * Allocates ports for test processes. A stopped member leaves its port unbound for a while, so
+ * concurrent test files must use disjoint blocks of ports. Vitest's pool ids cannot select the
+ * block, because in 4.1 the first two files of a project may get the same id. Instead, a process
+ * claims a block by listening on its first port.
  */
 import { createServer, type Server } from 'node:net';
 
 /**
- * Below the range from which the kernel takes ports of outgoing connections: those could take ours
- * while a member is down.
+ * Stays below the kernel's ephemeral range, where an outgoing connection could take the port of a
+ * stopped member.
  */
 const from = 20_000;
 const partSize = 500;
@@ -16,13 +16,15 @@ const parts = 24;
 
 let own: Promise<Ports> | undefined;
 
-/** Ports that are free now. No port is given out twice before all of this process' part were. */
+/**
+ * Returns ports that are currently free. No port is reused until this process's block is exhausted.
+ */
 export async function freePorts(count: number): Promise<number[]> {
   own ??= Ports.claim();
   return (await own).take(count);
 }
 
-/** A part of the range, reserved until it is released. */
+/** A block of ports that is reserved until it is released. */
 export class Ports {
   readonly #claim: Server;
   readonly #first: number;
@@ -34,13 +36,13 @@ export class Ports {
     this.#next = first + Math.floor(Math.random() * partSize);
   }
 
-  /** Any part that is not claimed; throws when all are. */
+  /** Claims a free block. Throws if all blocks are taken. */
   static async claim(): Promise<Ports> {
     const random = Math.floor(Math.random() * parts);
     for (let i = 0; i < parts; i++) {
       const first = from + ((random + i) % parts) * (partSize + 1) + 1;
       const claim = await listen(first - 1);
-      // The process ends when its tests have ended.
+      // The listener must not keep the process alive after its tests finish.
       if (claim !== undefined) return new Ports(claim.unref(), first);
     }
     throw new Error(`all ${parts} parts of the ports from ${from} are claimed`);
@@ -66,7 +68,7 @@ export class Ports {
   }
 }
 
-/** A listener, or undefined when the port is taken. */
+/** Listens on a port. Resolves with undefined if the port is in use. */
 function listen(port: number): Promise<Server | undefined> {
   return new Promise((resolve) => {
     const server = createServer();

@@ -1,6 +1,7 @@
 /**
- * A kvd on a machine whose power fails. Its data directory is a {@link VolatileDisk}; with the power
- * every request to that fails, which ends the process, and the next one starts from what was left.
+ * A kvd on a host that can lose power. Its data directory is on a {@link VolatileDisk}. After a
+ * power failure every I/O request fails, which terminates the process, and the next process starts
+ * from the data that survived.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import type { Random } from '@quorate/base';
@@ -15,7 +16,7 @@ export class PoweredMember {
   readonly #file: string;
   #mounted: MountedDisk | undefined;
 
-  /** The parent of the member's directory must be there. */
+  /** The parent of the member's data directory must exist. */
   constructor(member: KvdProcess, random: Random, fileSystem: FileSystem = 'ext4') {
     this.member = member;
     this.disk = formatDisk(random, fileSystem);
@@ -24,7 +25,7 @@ export class PoweredMember {
     writeFileSync(this.#file, '');
   }
 
-  /** Mounts the disk; starts nothing. */
+  /** Mounts the disk without starting the process. */
   async powerOn(): Promise<void> {
     this.disk.powerOn();
     this.#mounted = await MountedDisk.mount(this.disk, { file: this.#file, path: this.member.options.directory });
@@ -37,26 +38,28 @@ export class PoweredMember {
   }
 
   /**
-   * Lets the power fail at the `count`-th write or flush from now. Resolves when the process has
-   * ended, with its exit code or signal.
+   * Cuts the power at the `count`-th write or flush from now. Resolves with the exit code or signal
+   * once the process has exited.
    */
   async failAfter(count: number): Promise<number | string> {
     await this.disk.failAfter(count);
-    // The disk says so; nobody else ends it.
+    // The process must exit on its own because of the I/O errors.
     const ended = await this.member.exited();
     await this.#unmount();
     return ended;
   }
 
-  /** Lets the power fail now. */
+  /** Cuts the power immediately. */
   async fail(): Promise<void> {
     this.disk.fail();
     await this.close();
   }
 
-  /** What `kvctl verify` says of the files; empty when they are whole. */
+  /**
+   * Returns the problems that `kvctl verify` reports, or an empty string if the files are intact.
+   */
   async verify(): Promise<string> {
-    // A process of its own: this one serves the disk.
+    // Use a child process, because this process serves the disk.
     const { code, stdout, stderr } = await runKvctl(['verify', '--data-dir', this.member.options.directory]);
     return code === 0 ? '' : `${stdout}${stderr}`;
   }

@@ -1,7 +1,4 @@
-/**
- * Test processes that are not started by the runner's own `node`: on another version of Node.js, or
- * with a lower priority.
- */
+/** A vitest pool that runs its workers on another Node.js version or at a lower priority. */
 import { fork } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { getPriority, setPriority } from 'node:os';
@@ -9,12 +6,12 @@ import { env } from 'node:process';
 import { ForksPoolWorker, type PoolRunnerInitializer } from 'vitest/node';
 
 export interface NodeInstallation {
-  /** `24`: the newest of this line. */
+  /** The release line, such as `24`. Its latest version is installed. */
   readonly line: string;
   readonly program: string;
 }
 
-/** Those that `.ci/setup` installed, each in a directory named for its line. */
+/** Returns the Node.js versions that `.ci/setup` installed, one directory per release line. */
 export function otherNodes(): NodeInstallation[] {
   const directory = env['QUORATE_NODES'] ?? '/opt/node';
   if (!existsSync(directory)) return [];
@@ -24,13 +21,13 @@ export function otherNodes(): NodeInstallation[] {
 }
 
 export interface NodeOptions {
-  /** A `node`. */
+  /** Path of the `node` executable. */
   readonly program: string;
-  /** By how much lower the priority is than that of the runner. Default: 0. */
+  /** Niceness to add to that of the test runner. Defaults to 0. */
   readonly nice?: number;
 }
 
-/** A pool whose processes run on this `node`. */
+/** Creates a pool whose workers run on the given `node`. */
 export function processPool(name: string, node: NodeOptions): PoolRunnerInitializer {
   return { name, createPoolWorker: (options) => new NodeWorker(name, node, options) };
 }
@@ -49,9 +46,9 @@ class NodeWorker extends ForksPoolWorker {
     const { entrypoint, env, execArgv } = this;
     const { program, nice = 0 } = this.#node;
     const child = fork(entrypoint, [], { execPath: program, env, execArgv, stdio: 'pipe', serialization: 'advanced' });
-    // At once: threads take over the priority that the process has when it starts them.
+    // Set the priority immediately, because threads inherit it when they are created.
     setPriority(child.pid!, Math.min(getPriority() + nice, 19));
-    // The runner's own class starts a process unless there is one.
+    // The base class forks a process only if none is set.
     Object.assign(this, { _fork: child });
     await super.start();
   }

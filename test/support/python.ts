@@ -1,11 +1,15 @@
-/** Clients of etcd's for Python: each is installed for one Python alone. */
+/**
+ * Finds a Python for each etcd client library, since each is installed for only one interpreter.
+ */
 import { spawnSync } from 'node:child_process';
 import { findPrograms } from '@quorate/base/testing';
 
-/** Has the clients that distributions do not package. */
+/** The interpreter that has the clients that distributions do not package. */
 const newest = '/opt/aetcd/bin/python3';
 
-/** The first Python on the PATH that has these modules, else the one with the newest clients. */
+/**
+ * Returns the first Python that can import `modules`, trying the PATH first and then /opt/aetcd.
+ */
 export function pythonWith(...modules: readonly string[]): string | undefined {
   const line = `import ${modules.join()}`;
   return [...findPrograms('python3'), newest].find((python) => spawnSync(python, ['-c', line]).status === 0);

@@ -1,4 +1,4 @@
-"""What a program on aetcd does with a cluster; prints what it got, one JSON line a step, with revisions counted from the first."""
+"""Runs a scenario with aetcd. Prints one JSON line per step, with revisions relative to the first."""
 import asyncio
 import io
 import json
@@ -90,7 +90,7 @@ async def maintenance(client, base):
     tell("snapshot", len(backup.getvalue()) > 10_000)
     await client.compact((await client.put(b"c", b"1")).header.revision, physical=True)
     await error_of("compacted", client.compact(base))
-    # The client hands the error over as an event.
+    # The client delivers the error as an event.
     tell("watch of the past", type(await client.watch_once(b"w/1", timeout=60, start_revision=base)).__name__)
 
 

@@ -1,4 +1,4 @@
-"""What a program on python-etcd3 does with a cluster; prints what it got, one JSON line a step, without ids and revisions' base."""
+"""Runs a scenario with python-etcd3. Prints one JSON line per step, without ids or absolute revisions."""
 import json
 import sys
 import threading
@@ -57,7 +57,7 @@ for expected in ("1", "1"):
     tell("txn", succeeded, [pairs(one) if isinstance(one, list) else "done" for one in responses])
 try:
     client.transaction(compare=[], success=[client.transactions.put("t", "1"), client.transactions.put("t", "2")], failure=[])
-except Exception as error:  # noqa: BLE001 - what it is called is what is told
+except Exception as error:  # noqa: BLE001 - the exception type is the result
     tell("duplicate", type(error).__name__, error.details() if hasattr(error, "details") else str(error))
 
 # Leases.
@@ -68,7 +68,7 @@ tell("refresh", [answer.TTL for answer in lease.refresh()])
 lease.revoke()
 tell("revoked", client.get("l")[0], [answer.TTL for answer in client.refresh_lease(lease.id)])
 
-# Watches: from a past revision, and what is to come.
+# Watches: past and future events.
 first = client.put("w/1", "1").header.revision
 client.put("w/2", "2")
 client.delete("w/1")
@@ -83,7 +83,8 @@ for event in events:
 later.join()
 tell("watch", seen)
 
-# Locks. Not a contended one: waiting for a lock fails inside the library with the version of tenacity that Debian gives it.
+# Locks, uncontended only: waiting for a lock fails inside the library with Debian's version of
+# tenacity.
 lock = client.lock("name", ttl=10)
 tell("lock", lock.acquire(timeout=5), lock.is_acquired(), lock.release(), lock.is_acquired())
 

@@ -1,4 +1,4 @@
-"""What programs on etcd3gw and tooz, which use the JSON gateway, do with a member; prints what they got, one JSON line a step."""
+"""Runs a scenario with etcd3gw and tooz, which use the JSON gateway. Prints one JSON line per step."""
 import json
 import sys
 
@@ -10,7 +10,7 @@ user = sys.argv[2] if len(sys.argv) > 2 else None
 
 
 def logged_in(client):
-    """The library has no users, but its session sends what headers it is given."""
+    """The library has no authentication support, but its session sends custom headers."""
     if user:
         answer = client.post(client.get_url("/auth/authenticate"), json={"name": user, "password": user})
         client.session.headers["Authorization"] = answer["token"]
@@ -48,7 +48,7 @@ tell("revoke", lease.revoke(), client.get("l"))
 lock = client.lock(id="name", ttl=30)
 tell("lock", lock.acquire(), client.lock(id="name", ttl=30).acquire(), lock.is_acquired(), lock.release())
 
-# Watches: each chunk of the answer has to be one event.
+# Watches: each chunk of the response must contain exactly one event.
 iterator, cancel = client.watch_prefix("w/")
 for name in ("w/1", "w/2"):
     client.put(name, name)
@@ -61,7 +61,8 @@ try:
 except etcd3gw.exceptions.Etcd3Exception as error:
     tell("error", type(error).__name__, error.args[-1] if error.args else None)
 
-# tooz. The function that it calls does not know its arguments in the version of etcd3gw that Debian gives it; the class does.
+# tooz calls etcd3gw.client with arguments that Debian's version does not accept, but the class
+# accepts them.
 etcd3gw.client = etcd3gw.Etcd3Client
 coordinators = [coordination.get_coordinator(f"etcd3+http://{host}:{port}?api_version=v3", name) for name in (b"one", b"two")]
 for coordinator in coordinators:

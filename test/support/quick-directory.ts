@@ -1,14 +1,14 @@
-/** Where the processes of tests keep their data. */
+/** Chooses the directory in which test processes store their data. */
 import { statfsSync } from 'node:fs';
 import { freemem, tmpdir } from 'node:os';
 
 const memoryFiles = '/dev/shm';
-/** More than three workers need, each with clusters of three. */
+/** Minimum free space: more than enough for three workers that each run three-member clusters. */
 const bytesMin = 6 * 2 ** 30;
 
 /**
- * A file system in memory, where it has room, so that nobody waits for a disk. A killed process
- * loses nothing in either, and what a failing power supply loses is tested without files.
+ * Returns a tmpfs if it has enough free space, to avoid disk latency. This hides no bugs: a killed
+ * process loses no written data on either, and power failures are tested separately.
  */
 export function quickDirectory(): string {
   try {

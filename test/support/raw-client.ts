@@ -1,4 +1,4 @@
-/** One call, one answer, no retry: what a test needs to know exactly what was acknowledged. */
+/** A gRPC client without retries, so that a test knows exactly which calls were acknowledged. */
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import {
   type Codec,
@@ -48,8 +48,8 @@ export class RawClient {
   }
 
   /**
-   * Resolves when there is a connection. A member that was started again may be listening before a
-   * client tries it again.
+   * Resolves once connected. A restarted member may be listening before the client's next reconnect
+   * attempt.
    */
   ready(limitMs = 10_000): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -76,7 +76,7 @@ export class RawClient {
     return this.call(services.kv.methods.put, request, timeoutMs);
   }
 
-  /** All pairs at one revision. */
+  /** Puts all pairs in one transaction. */
   putAll(pairs: readonly (readonly [key: string, value: string])[], timeoutMs?: number): Promise<TxnResponse> {
     const success = pairs.map(([key, value]) =>
       RequestOp.create({ requestPut: PutRequest.create({ key: Buffer.from(key), value: Buffer.from(value) }) }),
@@ -93,7 +93,7 @@ export class RawClient {
     return this.call(services.kv.methods.range, RangeRequest.create(request), timeoutMs);
   }
 
-  /** One renewal on a stream of its own; resolves with the seconds it was renewed for. */
+  /** Renews a lease once on a new stream and resolves with the TTL in seconds. */
   keepAlive(id: bigint): Promise<number> {
     const { path } = services.lease.methods.leaseKeepAlive;
     return new Promise((resolve, reject) => {
@@ -117,7 +117,10 @@ export class RawClient {
     return this.call(services.maintenance.methods.status, StatusRequest.create(), timeoutMs);
   }
 
-  /** Resolves when this member sees `memberId` lead; only the leader can be asked. */
+  /**
+   * Transfers leadership and resolves when this member sees `memberId` as leader. Must be sent to
+   * the leader.
+   */
   moveLeader(memberId: bigint): Promise<MoveLeaderResponse> {
     return this.call(services.maintenance.methods.moveLeader, MoveLeaderRequest.create({ targetID: memberId }));
   }
@@ -134,7 +137,7 @@ export class RawClient {
     return this.call(services.kv.methods.compact, CompactionRequest.create({ revision }));
   }
 
-  /** Every key and value at one revision, read from this member alone, in pages. */
+  /** Reads all keys at one revision from this member's local state, page by page. */
   async everything(revision = 0): Promise<KeyValue[]> {
     const all: KeyValue[] = [];
     let key = Buffer.from([0]);

@@ -1,7 +1,7 @@
 /**
- * Members of an earlier version, for tests of old and new ones in one cluster: sources come out of
- * this repository's own history, libraries are those of the checkout. Built once, and kept where
- * git does not look.
+ * Builds earlier versions for mixed-version tests. The sources come from this repository's history
+ * and the dependencies from the current checkout. Builds are cached in directories that git
+ * ignores.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
@@ -20,7 +20,7 @@ import { fileURLToPath } from 'node:url';
 import type * as quorate from 'quorate';
 import { build } from 'rolldown';
 
-/** As far as tests use it, it has not changed. */
+/** The part of the API that the tests use is the same in all versions. */
 type Library = typeof quorate;
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
@@ -29,8 +29,8 @@ const cache = join(root, 'node_modules', '.cache', 'released');
 const buildCache = join(root, 'test', 'dist', 'released-builds');
 
 /**
- * The library as it was at `commit`; undefined when the history does not reach back to it, as in a
- * shallow clone, or git is missing.
+ * Returns the library as of `commit`, or undefined if git or the commit is missing, as in a shallow
+ * clone.
  */
 export async function releasedLibrary(commit: string): Promise<Library | undefined> {
   const directory = join(cache, commit);
@@ -38,7 +38,7 @@ export async function releasedLibrary(commit: string): Promise<Library | undefin
   return (await import(join(directory, 'quorate.js'))) as Library;
 }
 
-/** Its function `open`. */
+/** Returns the `open` function of the library as of `commit`. */
 export async function releasedOpen(commit: string): Promise<Library['open'] | undefined> {
   return (await releasedLibrary(commit))?.open;
 }
@@ -98,7 +98,7 @@ function publish(built: string, directory: string): void {
   }
 }
 
-/** False when there is no such commit, or no git. */
+/** Builds the library. Returns false if git or the commit is missing. */
 async function make(commit: string, directory: string): Promise<boolean> {
   mkdirSync(cache, { recursive: true });
   const making = mkdtempSync(join(cache, 'making-'));
@@ -112,14 +112,17 @@ async function make(commit: string, directory: string): Promise<boolean> {
   return true;
 }
 
-/** Writes the files of a tree, by way of an index of its own. */
+/** Checks out a git tree into `directory` using a temporary index. */
 function checkOut(tree: string, directory: string): boolean {
   const env = { ...process.env, GIT_INDEX_FILE: `${directory}.index` };
   const git = (...args: string[]): boolean => spawnSync('git', args, { cwd: root, env }).status === 0;
   return git('read-tree', tree) && git('checkout-index', '--all', `--prefix=${directory}/`);
 }
 
-/** One module with the packages of that time in it: by name, those of today would be found. */
+/**
+ * Bundles the old packages into one module, since imports by name would resolve to the current
+ * ones.
+ */
 async function bundle(packages: string, output: string): Promise<void> {
   const sourceOf = (name: string): string => join(packages, name, 'src', 'index.ts');
   const own = readdirSync(packages).flatMap((name) => {

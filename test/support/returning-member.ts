@@ -1,6 +1,6 @@
 /**
- * A member that is killed, or stands still, and comes back while others read and write: what it is
- * sent, who leads meanwhile, and how soon it is healthy. For kvd and etcd alike.
+ * Kills or pauses a member under load and measures its return: the bytes sent to it, the elections
+ * caused and the time until it is healthy. Works with both kvd and etcd.
  */
 import { formatId } from '@quorate/base';
 import { Client } from '@quorate/client';
@@ -9,11 +9,11 @@ import { type KvdProcess, waitFor } from './kvd-process.ts';
 import { RawClient } from './raw-client.ts';
 import { leaderOf } from './storm.ts';
 
-/** A member of any make. */
+/** A kvd or etcd member. */
 export interface AnyMember {
   readonly endpoint: string;
   kill(): Promise<unknown>;
-  /** Starts it again, and resolves when it is healthy. */
+  /** Restarts the member and resolves when it is healthy. */
   up(): Promise<void>;
   signal(signal: NodeJS.Signals): void;
 }
@@ -39,7 +39,7 @@ export function etcdMember(process: EtcdProcess): AnyMember {
   };
 }
 
-/** 300 puts of 300 bytes and 200 linearizable reads a second, whatever becomes of them. */
+/** An open-loop load of 300 puts/s of 300 bytes each and 200 linearizable reads/s. */
 export class ReadersAndWriters {
   static readonly #every10Ms = { puts: 3, reads: 2 };
   readonly #client: Client;
@@ -53,7 +53,7 @@ export class ReadersAndWriters {
     this.#timer = setInterval(() => this.#catchUp(), 10);
   }
 
-  /** Resolves when `count` more puts were acknowledged than now. */
+  /** Waits for `count` more acknowledged puts. */
   async more(count: number): Promise<void> {
     const goal = this.#written + count;
     await waitFor(`${count} writes`, 600_000, async () => (this.#written >= goal ? true : undefined));
@@ -80,20 +80,20 @@ export class ReadersAndWriters {
   }
 }
 
-/** What came of a member's return. */
+/** Measurements of a member's return. */
 export interface Return {
-  /** Bytes that it was sent, in relation to those that it had missed. */
+  /** Ratio of the bytes sent to the member to the bytes that it missed. */
   readonly sentShare: number;
-  /** Leaders that were elected since it went. */
+  /** Number of leader changes since the member went down. */
   readonly elections: number;
-  /** Seconds from its start, or from its going on, until it was healthy. */
+  /** Seconds from restart or resume until the member was healthy. */
   readonly healthyS: number;
 }
 
 export interface Away {
-  /** A follower is killed and started again, or the leader is stopped and goes on. */
+  /** `restart` kills and restarts a follower. `pause` stops and resumes the leader. */
   readonly fault: 'restart' | 'pause';
-  /** Writes of others before it comes back. */
+  /** Number of writes to wait for before the member returns. */
   readonly writes: number;
 }
 
@@ -119,7 +119,7 @@ export async function awayAndBack(
   }
   const healthyS = (performance.now() - backMs) / 1_000;
   await isLevel(lone, await leaderOf({ members: others }));
-  // What the return brought about late counts as well.
+  // Keep going briefly to include delayed effects of the return.
   await load.more(150);
   const after = await countsOf(others, ids);
   const missedBytes = Math.max(...after.toOthers.map((bytes, i) => bytes - before.toOthers[i]!));
@@ -132,12 +132,15 @@ export async function awayAndBack(
 
 interface Counts {
   readonly toLone: number;
-  /** By those that are there all the time. One of them follows, and gets each entry once. */
+  /**
+   * Bytes sent to each member that stays up. One of them is a follower and receives each entry
+   * once.
+   */
   readonly toOthers: readonly number[];
   readonly elections: number;
 }
 
-/** As `members` count, the two that are there all the time. The first of `ids` is of the third. */
+/** Reads the metrics of the two members that stay up. The first of `ids` is the third member's. */
 async function countsOf(members: readonly AnyMember[], ids: readonly string[]): Promise<Counts> {
   const pages = await Promise.all(members.map(metricsOf));
   const figure = (page: string, series: string): number =>
@@ -157,7 +160,7 @@ async function countsOf(members: readonly AnyMember[], ids: readonly string[]): 
   };
 }
 
-/** Asks again when the member has just closed the connection that was used before. */
+/** Fetches a member's metrics, retrying in case it has just closed the pooled connection. */
 function metricsOf({ endpoint }: AnyMember): Promise<string> {
   const ask = async (): Promise<string> => (await fetch(`http://${endpoint}/metrics`)).text();
   return waitFor('the metrics of a member', 30_000, () => ask().catch(() => undefined));
@@ -188,10 +191,10 @@ async function idOf(member: AnyMember): Promise<string> {
   return formatId(id ?? 0n);
 }
 
-/** Resolves when `member` has applied what `leader` has now. */
+/** Waits until `member` reaches the current applied index of `leader`. */
 async function isLevel(member: AnyMember, leader: AnyMember): Promise<void> {
   const applied = (one: AnyMember): Promise<number | undefined> =>
     asked(one, async (client) => (await client.status(1_000)).raftAppliedIndex);
   const goal = await waitFor('the status of the leader', 60_000, () => applied(leader));
-  await waitFor('the member to be level', 120_000, async () => ((await applied(member)) ?? 0) >= goal || undefined);
+  await waitFor('the member to catch up', 120_000, async () => ((await applied(member)) ?? 0) >= goal || undefined);
 }

@@ -1,7 +1,7 @@
 /**
- * Writers and watchers that follow a cluster whose members come and go. Every write has a key of
- * its own and is tried once: acknowledged writes must be there afterwards, and every watcher must
- * have got each of them once, in order.
+ * Writers and watchers that follow a cluster through membership changes. Every write uses a unique
+ * key and is never retried. Acknowledged writes must be stored afterward, and every watcher must
+ * receive each of them once, in order.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
@@ -16,7 +16,7 @@ export interface Acked {
 
 export type RoamingTarget = Pick<KvdProcess, 'endpoint' | 'running'>;
 
-/** Members to go to now. */
+/** Returns the members that clients should currently use. */
 export type Members = () => readonly RoamingTarget[];
 
 const callLimitMs = 2_000;
@@ -34,7 +34,7 @@ export class RoamingWriters {
     this.#running = Array.from({ length: count }, (_, id) => this.#write(id));
   }
 
-  /** Resolves when `count` more writes were acknowledged than now. */
+  /** Waits for `count` more acknowledged writes. */
   async more(count: number, limitMs = 30_000): Promise<void> {
     const goal = this.acked.size + count;
     const deadline = Date.now() + limitMs;
@@ -57,13 +57,13 @@ export class RoamingWriters {
       const key = `w${id}-${String(n).padStart(7, '0')}`;
       const value = `v${id}-${n}`;
       try {
-        if (member === undefined) throw new Error('nobody runs');
+        if (member === undefined) throw new Error('no member is running');
         const { header } = await this.#client(member.endpoint).put(key, value, callLimitMs);
         this.acked.set(key, { value, revision: header!.revision });
       } catch {
-        // Unknown outcome: it may or may not be there.
+        // The outcome is unknown: the write may or may not have been applied.
       }
-      // Members that elect and start need the processor as well.
+      // Leave CPU time for elections and starting members.
       await pause(pauseMs);
     }
   }
@@ -78,8 +78,7 @@ export class RoamingWriters {
 }
 
 /**
- * One watch on everything, from the first revision on; goes on at another member when its stream
- * ends.
+ * Watches all keys from the first revision, and resumes on another member when its stream closes.
  */
 export class RoamingWatcher {
   /** Key and revision of every event, in the order of arrival. */

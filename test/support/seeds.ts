@@ -1,7 +1,7 @@
 /**
- * Whole clusters on virtual time, one per seed, each with at least thirty faults. The seeds are
- * dealt out to several test files, so that these run side by side. `SIM_SEED` runs one seed,
- * `SIM_SEEDS` sets how many there are in all (default 200), `SIM_FIRST` where they start.
+ * Simulates one cluster per seed on virtual time, each with at least 30 faults. The seeds are
+ * sharded across test files so that they run in parallel. `SIM_SEED` runs a single seed,
+ * `SIM_SEEDS` sets the total (default 200), and `SIM_FIRST` sets the first seed.
  */
 import { crashPointNames } from '@quorate/base';
 import { runSeed, type SeedReport } from '@quorate/sim';
@@ -13,16 +13,16 @@ const first = one === undefined ? Number(process.env['SIM_FIRST'] ?? 1) : Number
 const count = one === undefined ? Number(process.env['SIM_SEEDS'] ?? 200) : 1;
 const groupSize = 50;
 
-/** Seeds from which on a file's share is large enough to have passed every crash point. */
+/** Minimum number of seeds in a shard for it to be expected to hit every crash point. */
 const coverageSeeds = 100;
 
-/** Declares the tests of share `share` (from 0) of `shares`. */
+/** Declares the tests for shard `share` (zero-based) of `shares`. */
 export function describeSeeds(share: number, shares: number): void {
   const from = first + Math.ceil((count * share) / shares);
   const to = first + Math.ceil((count * (share + 1)) / shares);
   const reports: SeedReport[] = [];
   if (to === from) {
-    test.skip('no seed falls to this share', () => {});
+    test.skip('this shard has no seeds', () => {});
     return;
   }
 
@@ -33,7 +33,7 @@ export function describeSeeds(share: number, shares: number): void {
     tally({ clusters: reports.length, faults, 'calls answered': total((report) => report.okCount) });
   });
 
-  describe('no fault loses, doubles or reorders what was acknowledged', () => {
+  describe('no fault loses, duplicates or reorders acknowledged writes', () => {
     for (let start = from; start < to; start += groupSize) {
       const end = Math.min(start + groupSize, to);
       test(`seeds ${start} to ${end - 1}`, async () => {
@@ -47,7 +47,7 @@ export function describeSeeds(share: number, shares: number): void {
 
     if (to - from < coverageSeeds) return;
 
-    test('together they pass every crash point, crash members and serve clients', () => {
+    test('the seeds together hit every crash point, crash members and serve clients', () => {
       const hits = new Set(reports.flatMap((report) => [...report.hits.keys()]));
       expect(crashPointNames.filter((name) => !hits.has(name))).toEqual([]);
       expect(total((report) => report.crashCount)).toBeGreaterThan(reports.length * 4);
@@ -58,7 +58,7 @@ export function describeSeeds(share: number, shares: number): void {
   if (share > 0) return;
 
   describe('a simulation is a function of its seed', () => {
-    test('the same seed twice gives the same trace to the byte', async () => {
+    test('the same seed produces an identical trace', async () => {
       for (const seed of [from, from + 1, from + 2]) {
         const [a, b] = [await runSeed({ seed }), await runSeed({ seed })];
         expect(b.digest).toBe(a.digest);

@@ -1,19 +1,19 @@
 /**
- * A store in memory and what its clients see: their calls overlap, and some get no answer. A test
- * may change its state behind their backs, as a fault would.
+ * An in-memory store that records a client history with overlapping calls, some without a response.
+ * A test can change its state directly to simulate a bug.
  */
 import { type Random, SeededRandom } from '@quorate/base';
 import { type Call, type CallResult, History, type Run, type StoredValue } from '@quorate/checker';
 
 const keys = ['a', 'b', 'c'];
-/** From the moment of a call to its begin and to its answer. */
+/** Maximum time between a call's linearization point and its invocation or response. */
 const spreadMs = 4;
 
 export class SeenStore {
   readonly #calls = new History();
   readonly #random: Random;
   #state: ReadonlyMap<string, StoredValue> = new Map();
-  /** What was ever there, for swaps that come too late. */
+  /** Every past value of each key, used to generate stale compare-and-swap calls. */
   readonly #past = new Map<string, StoredValue[]>();
   #revision = 1;
   #nowMs = spreadMs;
@@ -27,7 +27,7 @@ export class SeenStore {
     return { calls: this.#calls, firstRevision: 2, watches: [], holds: [], leases: [], end };
   }
 
-  /** A state to go back to. It is never modified. */
+  /** An immutable snapshot of the state, which a test can restore later. */
   get state(): ReadonlyMap<string, StoredValue> {
     return this.#state;
   }
@@ -36,12 +36,12 @@ export class SeenStore {
     this.#state = state;
   }
 
-  /** The revision that the next write gets. */
+  /** The revision of the next write. */
   get nextRevision(): number {
     return this.#revision + 1;
   }
 
-  /** Overlapping calls by chance. */
+  /** Runs `count` random, overlapping calls. */
   live(count: number): void {
     for (let i = 0; i < count; i++) {
       const hasAnswer = this.#random.below(20) > 0;
@@ -55,7 +55,7 @@ export class SeenStore {
     }
   }
 
-  /** A call that overlaps with none of those before and after it. */
+  /** Runs a call that overlaps no other call. */
   call(call: Call): void {
     this.#nowMs += 2 * spreadMs;
     const operation = this.#calls.begin(call, this.#nowMs);
@@ -91,7 +91,7 @@ export class SeenStore {
       case 'get':
         return { kind: 'get', revision: this.#revision, found: held };
       default:
-        throw new Error(`no ${call.kind} here`);
+        throw new Error(`unsupported call: ${call.kind}`);
     }
   }
 

@@ -1,30 +1,31 @@
 /**
- * Checks that a former member does not raise the term of a cluster, on a machine that is busy
- * enough for elections of its own.
+ * Checks that a removed member does not raise a cluster's term, while tolerating the spurious
+ * elections of a busy host.
  */
 import { expect } from 'vitest';
 import type { ChangingCluster } from './changing-cluster.ts';
 import type { KvdProcess } from './kvd-process.ts';
 
-/** Makes members log their elections, which the check reads. */
+/** Flags that make members log the election messages that the check reads. */
 export const logsElections: readonly string[] = ['--log-level', 'info'];
 
 /**
- * A member that hears no leader for an election timeout says this before anything else, and then
- * begins a term if others agree.
+ * A member logs this first when its election timeout expires, and starts a new term only if it wins
+ * the pre-vote.
  */
 const missedLeader = 'became pre-candidate';
 const began = 'became candidate';
 /**
- * Members that get no processor for a second elect by themselves. A stranger that disturbs does so
- * each time.
+ * Maximum number of attempts. CPU starvation causes an election occasionally, whereas a disruptive
+ * non-member causes one every time.
  */
 const rounds = 5;
 
 /**
- * Runs `round`, in which `strangers` come and go, until no member missed its leader meanwhile, at
- * most five times. No stranger may begin a term in any round, and in the last one the term and the
- * leader stay. All run with {@link logsElections}.
+ * Runs `round`, which starts and stops the non-members `strangers`, up to five times, until a round
+ * passes without an election timeout on any member. No non-member may start a term in any round,
+ * and the term and leader must not change in the last one. All processes must run with
+ * {@link logsElections}.
  */
 export async function keepsTerm(
   cluster: ChangingCluster,
@@ -52,7 +53,7 @@ function logOf(member: KvdProcess): string {
   return member.log();
 }
 
-/** The log lines of the members since `before`. */
+/** Returns what the members have logged since `before`. */
 function since(before: readonly string[], members: readonly KvdProcess[]): string {
   return members.map((member, i) => member.log().slice(before[i]!.length)).join('');
 }

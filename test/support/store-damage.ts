@@ -1,8 +1,7 @@
 /**
- * Damaged copies of a store, each opened in a process that may be ended by it. Either all rows are
- * read as they were written, or the damage is found: no missing row, no process killed by a signal,
- * none that never ends. Damage to an open store may end its process within lmdb; the next start
- * must find it then.
+ * Opens corrupted copies of a store in child processes. Either all rows must read back intact or
+ * the corruption must be detected, with no missing rows, crashes or hangs. Corrupting an open store
+ * may crash the process inside LMDB, in which case the next startup must detect it.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -12,27 +11,25 @@ import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const child = join(root, 'packages/server/dist/testing/store-damage-child.js');
-/** A child that says nothing for so long hangs. */
+/** A child that prints nothing for this long is considered hung. */
 const silenceMs = 60_000;
 
-/** When a copy is damaged: before it is opened, or while it is open. */
+/** When a copy is corrupted: before it is opened (`read`) or while it is open (`live`). */
 export type DamageTime = 'read' | 'live';
 
-/** How many copies ended how; see packages/server/src/testing/store-damage-child.ts. */
+/** Number of copies per outcome. See packages/server/src/testing/store-damage-child.ts. */
 export interface DamageSums {
   same: number;
   before: number;
   found: number;
   later: number;
-  /** By a signal, and found by the next start. */
+  /** Copies that crashed the process and were detected at the next startup. */
   killed: number;
-  /** Seed and what happened. */
+  /** The seed and a description of each unacceptable outcome. */
   readonly wrong: string[];
 }
 
-/**
- * Damages copies of one store with each seed in [from, to), as many at a time as there are `lanes`.
- */
+/** Corrupts one copy of a store for each seed in [from, to), using `lanes` parallel processes. */
 export async function openDamaged(
   time: DamageTime,
   { from, to, lanes }: { readonly from: number; readonly to: number; readonly lanes: number },
@@ -65,7 +62,7 @@ class Lane {
     this.#sums = sums;
   }
 
-  /** Goes on behind a seed that ended its process. */
+  /** Runs the seeds in [from, to). If a seed crashes the child, continues with the next seed. */
   async run(from: number, to: number): Promise<void> {
     let next = from;
     while (next < to) {
@@ -73,7 +70,8 @@ class Lane {
       const ended = await run([this.#time, this.#directory, String(next), String(to)], (line) => {
         this.#count(line);
         next = Number(line.split(' ')[0]) + 1;
-        // It ends itself, and that may fail: memory is not what it was either.
+        // The child now exits on its own, and may crash doing so because its mapped memory is
+        // corrupt too.
         isOver = this.#time === 'live' && !line.endsWith(' same');
       });
       if (next === to || isOver) continue;
@@ -89,7 +87,10 @@ class Lane {
     else this.#sums.wrong.push(line);
   }
 
-  /** A reader of an open store may end so, if the next start knows why. */
+  /**
+   * Records a crash. It is acceptable only for an open store, and if the next startup detects the
+   * corruption.
+   */
   async #died(seed: number, ended: string): Promise<void> {
     let atStart = '';
     const isSignal = /SIG(ABRT|BUS|SEGV)$/.test(ended);
@@ -103,7 +104,7 @@ class Lane {
   }
 }
 
-/** Resolves with how the child ended. */
+/** Runs the child and resolves with a description of how it exited. */
 function run(args: readonly string[], onLine: (line: string) => void): Promise<string> {
   const process = spawn(globalThis.process.execPath, [child, ...args], { stdio: ['ignore', 'pipe', 'ignore'] });
   let rest = '';

@@ -1,11 +1,12 @@
-/** Members that die and come back while something else goes on. */
+/** Repeatedly kills and restarts members while a test runs. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Random, SeededRandom } from '@quorate/base';
 import { type KvdCluster, type KvdProcess, waitFor } from './kvd-process.ts';
 import { RawClient } from './raw-client.ts';
 
 /**
- * Chance for tests of real processes, whose runs differ anyway; another run draws something else.
+ * Returns a freshly seeded generator for tests with real processes, which are nondeterministic
+ * anyway.
  */
 export function freshRandom(): Random {
   return new SeededRandom(Date.now() ^ (process.pid << 8));
@@ -16,7 +17,7 @@ interface Reachable {
   readonly running?: boolean;
 }
 
-/** Undefined when no member says of itself that it leads. */
+/** Returns the member that reports itself as leader, or undefined if none does. */
 async function findLeader<T extends Reachable>(members: readonly T[]): Promise<T | undefined> {
   for (const member of members) {
     if (member.running === false) continue;
@@ -25,7 +26,7 @@ async function findLeader<T extends Reachable>(members: readonly T[]): Promise<T
       const status = await client.status(1_000);
       if (status.leader !== 0n && status.leader === status.header?.memberId) return member;
     } catch {
-      // Down or starting; the next member may know.
+      // The member is down or still starting, so try the next one.
     } finally {
       client.close();
     }
@@ -33,7 +34,7 @@ async function findLeader<T extends Reachable>(members: readonly T[]): Promise<T
   return undefined;
 }
 
-/** The member of a cluster, of kvd or etcd, that says of itself that it leads. */
+/** Waits until a member of a kvd or etcd cluster reports itself as leader, and returns it. */
 export function leaderOf<T extends Reachable>({ members }: { readonly members: readonly T[] }): Promise<T> {
   return waitFor('a leader', 60_000, () => findLeader(members));
 }
@@ -41,17 +42,17 @@ export function leaderOf<T extends Reachable>({ members }: { readonly members: r
 export interface StormOptions {
   readonly cluster: KvdCluster;
   readonly random: Random;
-  /** The member that the n-th kill hits. */
+  /** Selects the members to kill in round `n`. */
   readonly victims: (leader: KvdProcess, n: number) => readonly KvdProcess[];
   /**
-   * Longest time a member stays down, and longest rest between all being well and the next blow.
+   * Maximum downtime of a member. `restMs` is the maximum pause between recovery and the next kill.
    */
   readonly downMs: number;
   readonly restMs: number;
   readonly until: () => boolean;
 }
 
-/** A member that was killed. */
+/** A record of one killed member. */
 export interface Death {
   readonly member: KvdProcess;
   readonly atMs: number;
@@ -59,7 +60,7 @@ export interface Death {
 }
 
 /**
- * Kills members with SIGKILL and starts them again, until it is stopped; then all members are
+ * Kills members with SIGKILL and restarts them until `until` returns true, and leaves all members
  * healthy. `onDeath` is called before each kill.
  */
 export async function storm(options: StormOptions, onDeath: (death: Death) => void = () => {}): Promise<Death[]> {

@@ -1,8 +1,8 @@
 /** Reports what a test exercised, so that `npm run fault-injection` can sum it over many runs. */
 
 /**
- * Prints numbers by what they count, in the words of a reader; lists, such as times, are put
- * together.
+ * Prints counts under human-readable labels. Lists, such as latencies, are concatenated across
+ * runs.
  */
 export function tally(counts: Readonly<Record<string, number | readonly number[]>>): void {
   console.log(`tally ${JSON.stringify(counts)}`);

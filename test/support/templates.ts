@@ -1,4 +1,4 @@
-/** The projects under examples/templates, in a folder in which the package is installed. */
+/** Runs the projects under examples/templates against the installed package. */
 import { execFile } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
@@ -12,10 +12,10 @@ const source = join(root, 'examples', 'templates');
 
 export const templates: readonly string[] = readdirSync(source);
 
-/** A Node.js that runs TypeScript, as the templates need it. */
+/** A Node.js version that can run TypeScript directly, as the templates require. */
 export const recentNode: string | undefined = otherNodes()[0]?.program;
 
-/** Copies a template into the folder `app`, and returns its place. */
+/** Copies a template into the directory `app` and returns the path of the copy. */
 export function copyTemplate(app: string, name: string): string {
   const copy = join(app, 'templates', name);
   cpSync(join(source, name), copy, { recursive: true });
@@ -24,7 +24,7 @@ export function copyTemplate(app: string, name: string): string {
   return copy;
 }
 
-/** Takes from this checkout what npm would install beside the package. */
+/** Links dependencies from this checkout instead of installing them with npm. */
 export function linkPackages(app: string, names: readonly string[]): void {
   for (const name of names) {
     const link = join(app, 'node_modules', name);
@@ -34,13 +34,13 @@ export function linkPackages(app: string, names: readonly string[]): void {
   }
 }
 
-/** Runs `npm test` in a template. Rejects when it fails. */
+/** Runs `npm test` in a template. Rejects if it fails. */
 export async function testTemplate(place: string, env: NodeJS.ProcessEnv): Promise<void> {
   const path = [dirname(recentNode!), join(root, 'node_modules', '.bin'), env['PATH']].join(delimiter);
   await promisify(execFile)('npm', ['test'], { cwd: place, env: { ...env, PATH: path } });
 }
 
-/** What compose-hosts.mjs saw of the replicas of a template. */
+/** Runs a template's replicas with compose-hosts.mjs and returns its report. */
 export async function runReplicas(place: string): Promise<unknown> {
   const compose = JSON.stringify(parse(readFileSync(join(place, 'compose.yaml'), 'utf8'), { merge: true }));
   const volumes = mkdtempSync(join(place, 'volumes-'));

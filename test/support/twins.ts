@@ -1,11 +1,10 @@
 /**
- * Two clusters of three in the same situation, one of ours and one of real etcd, and what must be
- * levelled before the outputs of one command line against both can be compared. The members of each
- * are numbered by the order of their ids, number 0 leads.
+ * Starts equivalent three-member clusters of kvd and etcd, and normalizes command output so that
+ * the two can be compared. Members are numbered in id order, and member 0 is the leader.
  *
- * Values that must differ, and are replaced by their names: cluster and member ids, ports, names
- * that go with ids, the raft term and indices (etcd begins with other entries than we do), sizes of
- * the store, the version, and how long a call took.
+ * Values that necessarily differ are replaced with placeholders: cluster and member ids, ports,
+ * member names, the Raft term and indexes (etcd bootstraps with different entries), store sizes,
+ * the version and call durations.
  */
 import {
   AlarmResponse,
@@ -26,23 +25,23 @@ interface Member {
   readonly id: bigint;
 }
 
-/** A running cluster with its members by id. */
+/** A running cluster with its members sorted by id. */
 export interface Twin {
   readonly members: readonly Member[];
   readonly clusterId: bigint;
-  /** Text to add to a failure's message. */
+  /** Returns log output to include in a failure message. */
   log(): string;
   close(): Promise<void>;
 }
 
-/** Three kvd members with a leader. */
+/** Starts three kvd members and waits for a leader. */
 export async function kvdTwin(etcdctl: string, flags: readonly string[] = []): Promise<Twin> {
   const cluster = await KvdCluster.start(3, [...calm, ...flags]);
   const log = (): string => cluster.members.map((member) => `${member.options.name}: ${member.log()}`).join('\n');
   return settled(etcdctl, cluster.endpoints, { log, close: () => cluster.close() });
 }
 
-/** Three etcd members with a leader. */
+/** Starts three etcd members and waits for a leader. */
 export async function etcdTwin(
   etcdctl: string,
   server: EtcdInstallation,
@@ -54,7 +53,7 @@ export async function etcdTwin(
   };
   const endpoints = members.map(({ endpoint }) => endpoint);
   const twin = await settled(etcdctl, endpoints, { log: () => '', close });
-  // etcd writes the version of its store seconds after it could, and says 3.5 until then.
+  // etcd sets its storage version several seconds after startup and reports 3.5 until then.
   await waitFor('stores with a version', 30_000, async () => {
     const states = await Promise.all(endpoints.map(stateOf));
     return states.every(({ storageVersion }) => ['', `${server.minor}.0`].includes(storageVersion)) || undefined;
@@ -102,7 +101,10 @@ async function stateOf(endpoint: string): Promise<State> {
   }
 }
 
-/** The output of the command line `args` with everything replaced that may differ between twins. */
+/**
+ * Normalizes the output of the command `args` by masking everything that can differ between the
+ * clusters.
+ */
 export function leveled(result: ByteResult, twin: Twin, args: readonly string[]): ByteResult {
   const decoded = args.includes('protobuf') ? protobufText(result.stdout, args) : result.stdout;
   const inOrder = isAbout('health', args) ? sortedLines : (text: string): string => text;
@@ -113,14 +115,14 @@ export function leveled(result: ByteResult, twin: Twin, args: readonly string[])
   };
 }
 
-/** Whether `word` is part of the command, if only by its beginning. */
+/** Returns whether the command contains `word` or an abbreviation of it. */
 function isAbout(word: string, args: readonly string[]): boolean {
   return args.some((arg) => arg.length >= 3 && word.startsWith(arg));
 }
 
 /**
- * Log lines of the Go client carry times and addresses of its own objects, and so does the trace of
- * a panic.
+ * Removes the Go client's log lines and panic traces, which contain timestamps and memory
+ * addresses.
  */
 function withoutDiagnostics(stderr: string): string {
   return stderr
@@ -144,7 +146,7 @@ function leveledText(text: string, twin: Twin, args: readonly string[]): string 
   out = withEvenAlarms(out);
   if (isAbout('member', args)) out = leveledMembers(out);
   if (isAbout('status', args)) out = out.split('\n').map(leveledStatusRow).join('\n');
-  // A table's columns are as wide as what stands in them.
+  // Column widths depend on the cell contents.
   return args.includes('table')
     ? out
         .replace(/ +/g, ' ')
@@ -153,25 +155,28 @@ function leveledText(text: string, twin: Twin, args: readonly string[]): string 
     : out;
 }
 
-/** Alarms as text: since 3.7, the blanks in them depend on the build of etcd. */
+/** Normalizes the spacing in alarm text, which depends on the etcd build since 3.7. */
 export function withEvenAlarms(text: string): string {
   return text.replace(/ {2}alarm:/g, ' alarm:').replace(/(alarm:[A-Z]+) /g, '$1');
 }
 
-/** In decimal and in hex. */
+/** Replaces an id in both its decimal and hex forms. */
 function replaceId(text: string, id: bigint, by: string): string {
   return text.replace(new RegExp(`\\b(?:${id}n?|${id.toString(16)})\\b`, 'g'), by);
 }
 
 /**
- * Names and peer ports go with ids, whose order is chance; which address belongs to which member is
- * checked elsewhere.
+ * Masks member names and peer ports, which follow the random order of the ids. Other tests check
+ * which address belongs to which member.
  */
 function leveledMembers(text: string): string {
   return text.replace(/\bm[1-3]\b/g, '<name>').replace(/http:\/\/127\.0\.0\.1:\d+/g, '<peer>');
 }
 
-/** By column: `endpoint, id, version, size, leader, learner, term, index, applied index, errors`. */
+/**
+ * Masks by column: `endpoint, id, version, size, leader, learner, term, index, applied index,
+ * errors`.
+ */
 const statusMasks: ReadonlyMap<number, string> = new Map([
   [2, '<version>'],
   [3, '<size>'],
@@ -180,8 +185,8 @@ const statusMasks: ReadonlyMap<number, string> = new Map([
   [8, '<index>'],
 ]);
 /**
- * Since 3.6 the version of the storage stands behind the version, what is in use, its share and the
- * quota behind the size, and a downgrade at the end.
+ * Masks for the layout of 3.6 and later, which adds the storage version after the version, the
+ * bytes in use, a percentage and the quota after the size, and downgrade columns at the end.
  */
 const longStatusMasks: typeof statusMasks = new Map([
   [2, '<version>'],
@@ -193,7 +198,7 @@ const longStatusMasks: typeof statusMasks = new Map([
   [12, '<index>'],
 ]);
 
-/** A row of a status, between commas or in a table. */
+/** Masks a status row in either comma-separated or table format. */
 function leveledStatusRow(row: string): string {
   if (!row.includes('<client') || row.includes('"')) return row;
   const inTable = row.startsWith('|') || row.startsWith('\xe2\x94\x82');
@@ -203,7 +208,7 @@ function leveledStatusRow(row: string): string {
   return inTable ? `| ${masked.join(' | ')} |` : masked.join(', ');
 }
 
-/** Answers come in the order in which they arrive. */
+/** Sorts output whose order depends on when the responses arrive. */
 function sortedLines(text: string): string {
   return text
     .replaceAll('},{', '},\n{')
@@ -222,7 +227,7 @@ const answers: Readonly<Record<string, Codec<unknown>>> = {
   alarm: AlarmResponse,
 };
 
-/** A message as text, so that ids in it can be replaced. */
+/** Decodes a protobuf message to text so that its ids can be masked. */
 function protobufText(bytes: string, args: readonly string[]): string {
   const codec = args.map((word) => answers[word]).find((found) => found !== undefined);
   if (codec === undefined || bytes === '') return bytes;

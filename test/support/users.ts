@@ -1,14 +1,14 @@
-/** Users for tests of clusters with authentication. The password of each is its name. */
+/** Creates users for tests with authentication. Each user's password is its name. */
 import { type Access, Client } from '@quorate/client';
 
 export interface TestUser {
   readonly name: string;
-  /** The access to keys that begin with `prefix`; undefined: no role. */
+  /** Access to the keys under `prefix`. If undefined, the user gets no role. */
   readonly access?: Access;
   readonly prefix?: string;
 }
 
-/** Adds root and `users`, each with a role of its name. Authentication stays as it is. */
+/** Adds root and `users`, each with a role of the same name. Does not enable authentication. */
 export async function addUsers(endpoint: string, users: readonly TestUser[]): Promise<void> {
   const client = new Client({ endpoints: [endpoint] });
   const { auth } = client;
@@ -27,7 +27,7 @@ export async function addUsers(endpoint: string, users: readonly TestUser[]): Pr
   }
 }
 
-/** The same, and turns authentication on. */
+/** Adds root and `users`, then enables authentication. */
 export async function enableUsers(endpoint: string, users: readonly TestUser[]): Promise<void> {
   await addUsers(endpoint, users);
   const client = new Client({ endpoints: [endpoint] });

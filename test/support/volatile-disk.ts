@@ -1,6 +1,6 @@
 /**
- * A disk with a volatile cache, as real ones have it: what was written since the last flush may be
- * lost when the power fails, sector by sector.
+ * A disk with a volatile write cache. On a power failure, any sector written since the last flush
+ * may be lost.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
@@ -10,7 +10,7 @@ const sectorBytes = 512;
 
 export class VolatileDisk implements FuseContent {
   readonly #content: Buffer;
-  /** What sectors held at the last flush, for those written since. */
+  /** Contents at the last flush of each sector that has been written since. */
   readonly #flushed = new Map<number, Buffer>();
   readonly #random: Random;
   #isOn = true;
@@ -18,7 +18,7 @@ export class VolatileDisk implements FuseContent {
   #failed: () => void = () => {};
   #stalled: Promise<void> = Promise.resolve();
 
-  /** Takes over `content`. */
+  /** Takes ownership of `content`. */
   constructor(content: Buffer, random: Random) {
     this.#content = content;
     this.#random = random;
@@ -32,7 +32,7 @@ export class VolatileDisk implements FuseContent {
     return this.#content.length;
   }
 
-  /** Lets the power fail at the `count`-th write or flush from now, and resolves when it has. */
+  /** Cuts the power at the `count`-th write or flush from now, and resolves when that happens. */
   failAfter(count: number): Promise<void> {
     this.#requestsLeft = count;
     return new Promise((resolve) => {
@@ -40,9 +40,9 @@ export class VolatileDisk implements FuseContent {
     });
   }
 
-  /** The power fails: so does every request until {@link powerOn}. */
+  /** Cuts the power. Every request fails until {@link powerOn}. */
   fail(): void {
-    // Any part of what was not flushed, and often all or nothing.
+    // Lose a random subset of the unflushed sectors, often all or none.
     const lostPercent = [0, 50, 90, 100][this.#random.below(4)]!;
     for (const [sector, flushed] of this.#flushed) {
       if (this.#random.below(100) < lostPercent) flushed.copy(this.#sector(sector));
@@ -57,7 +57,7 @@ export class VolatileDisk implements FuseContent {
     this.#isOn = true;
   }
 
-  /** Answers nothing for `ms`. */
+  /** Blocks all requests for `ms`. */
   stall(ms: number): void {
     this.#stalled = pause(ms);
   }

@@ -1,4 +1,4 @@
-// Command coredns is CoreDNS with no more plugins than it needs to answer from etcd.
+// Command coredns is a CoreDNS build with only the plugins needed to serve records from etcd.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Command traefik prints each configuration that Traefik's provider makes of the keys in etcd, as a line of JSON.
+// Command traefik prints each configuration from Traefik's etcd provider as a line of JSON.
 //
 //	traefik host:port
 package main

@@ -1,4 +1,5 @@
-// Package vault has Vault's storage on etcd do what Vault's own tests ask of it. Those start a container.
+// Package vault runs Vault's storage checks against its etcd backend. Vault's own test for that
+// backend requires a container.
 package vault
 
 import (
@@ -19,7 +20,7 @@ func TestLocks(t *testing.T) {
 	physical.ExerciseHABackend(t, open(t).(physical.HABackend), open(t).(physical.HABackend))
 }
 
-// open returns the storage of one Vault of several.
+// open returns the storage backend for one of several Vault instances.
 func open(t *testing.T) physical.Backend {
 	backend, err := etcd.NewEtcdBackend(map[string]string{"ha_enabled": "true"}, hclog.Default())
 	if err != nil {

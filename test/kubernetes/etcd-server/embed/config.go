@@ -1,5 +1,5 @@
-// Package embed stands in for etcd's package of this name: where the tests of a Go program start an
-// embedded etcd, they start a server as processes instead, such as kvd. It has what Kubernetes' tests use.
+// Package embed replaces etcd's embed package, so that Go tests that start an embedded etcd start
+// external server processes, such as kvd, instead. It covers the API that the Kubernetes tests use.
 package embed
 
 import (
@@ -19,19 +19,19 @@ type Config struct {
 	ListenClientUrls, AdvertiseClientUrls []url.URL
 	ClientTLSInfo                         transport.TLSInfo
 
-	// When these are 0, the server has its own defaults.
+	// A value of 0 selects the server's default.
 	QuotaBackendBytes           int64
 	WatchProgressNotifyInterval time.Duration
 
-	// InitialCluster is not used: all members of a new cluster are started here.
+	// InitialCluster is ignored, because this package starts all members of a new cluster.
 	InitialCluster string
-	// UnsafeNoFsync is not used: members keep what they acknowledge.
+	// UnsafeNoFsync is ignored: members always sync acknowledged writes.
 	UnsafeNoFsync bool
-	// ZapLoggerBuilder is not used: members log to standard error.
+	// ZapLoggerBuilder is ignored: members log to standard error.
 	ZapLoggerBuilder func(*Config) error
 }
 
-// NewConfig returns a member named as etcd names it.
+// NewConfig returns a configuration with etcd's default member name.
 func NewConfig() *Config {
 	return &Config{Name: "default"}
 }

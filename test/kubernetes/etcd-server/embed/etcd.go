@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Etcd is a cluster of members, each a process.
+// Etcd is a cluster with one process per member.
 type Etcd struct {
 	Server *Server
 
@@ -24,19 +24,20 @@ type Etcd struct {
 	failed  chan error
 }
 
-// Server answers what tests ask of an embedded server.
+// Server implements the methods that tests call on an embedded server.
 type Server struct {
 	etcd  *Etcd
 	ready chan struct{}
 }
 
-// Cluster names the members' addresses.
+// Cluster holds the members' addresses.
 type Cluster struct {
 	clientURLs []string
 }
 
-// StartEtcd starts QUORATE_MEMBERS members of a new cluster, or one, with the program QUORATE_SERVER: kvd, or
-// anything with etcd's flags. The first member has the URLs of the configuration, the others have ports of their own.
+// StartEtcd starts a new cluster of QUORATE_MEMBERS members (default 1). QUORATE_SERVER names the
+// program: kvd, or any server that accepts etcd's flags. The first member uses the configured URLs,
+// and the others get free ports.
 func StartEtcd(config *Config) (*Etcd, error) {
 	count := 1
 	if text := os.Getenv("QUORATE_MEMBERS"); text != "" {
@@ -68,7 +69,7 @@ func StartEtcd(config *Config) (*Etcd, error) {
 	return e, nil
 }
 
-// plan gives every member its name, directory and addresses.
+// plan assigns each member a name, a directory and addresses.
 func plan(config *Config, count int) ([]*member, error) {
 	members := []*member{{
 		name:      config.Name,
@@ -92,8 +93,8 @@ func plan(config *Config, count int) ([]*member, error) {
 	return members, nil
 }
 
-// freePorts takes ports below the range from which the kernel takes those of outgoing connections:
-// one of these could take a port before the member listens there.
+// freePorts picks ports below the kernel's ephemeral range, where an outgoing connection could take
+// a port before the member listens on it.
 func freePorts(count int) ([]string, error) {
 	const first, end = 20_000, 32_000
 	var ports []string
@@ -102,7 +103,7 @@ func freePorts(count int) ([]string, error) {
 		if err != nil {
 			continue
 		}
-		// Only when all are found, so that none is found twice.
+		// Keep each listener open until all ports are found, so that none is picked twice.
 		defer listener.Close()
 		ports = append(ports, listener.Addr().String())
 		if len(ports) == count {
@@ -123,7 +124,7 @@ func initialCluster(members []*member) string {
 	return strings.Join(all, ",")
 }
 
-// watch reports a member that ends before the cluster is closed.
+// watch reports a member that exits before the cluster is closed.
 func (e *Etcd) watch(m *member) {
 	err := m.command.Wait()
 	select {
@@ -131,7 +132,7 @@ func (e *Etcd) watch(m *member) {
 	default:
 		e.failed <- fmt.Errorf("member %s ended: %v", m.name, err)
 	}
-	// Last, because Close waits for it before it closes the channel of failures.
+	// This must come last: Close waits for it before closing the error channel.
 	close(m.ended)
 }
 
@@ -143,7 +144,7 @@ func healthClient(config *Config) (*http.Client, error) {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: tls, DisableKeepAlives: true}}, nil
 }
 
-// awaitHealth tells that the cluster is ready once every member serves and has a leader.
+// awaitHealth signals readiness once every member is serving and has a leader.
 func (e *Etcd) awaitHealth(client *http.Client) {
 	for _, m := range e.members {
 		for !isHealthy(client, m.clientURL) {
@@ -172,7 +173,7 @@ func isHealthy(client *http.Client, member url.URL) bool {
 	return response.StatusCode == http.StatusOK
 }
 
-// Close ends all members.
+// Close stops all members.
 func (e *Etcd) Close() {
 	e.close.Do(func() {
 		close(e.closing)
@@ -183,16 +184,16 @@ func (e *Etcd) Close() {
 	})
 }
 
-// Err gives the error of a member that ended by itself; it is closed with the cluster.
+// Err returns a channel that reports unexpected member exits. Close closes the channel.
 func (e *Etcd) Err() <-chan error { return e.failed }
 
-// ReadyNotify gives a channel that is closed when the cluster serves.
+// ReadyNotify returns a channel that is closed when the cluster is ready.
 func (s *Server) ReadyNotify() <-chan struct{} { return s.ready }
 
-// Stop ends all members.
+// Stop stops all members.
 func (s *Server) Stop() { s.etcd.Close() }
 
-// Cluster gives the members.
+// Cluster returns the cluster's membership.
 func (s *Server) Cluster() *Cluster {
 	c := &Cluster{}
 	for _, m := range s.etcd.members {
@@ -201,5 +202,5 @@ func (s *Server) Cluster() *Cluster {
 	return c
 }
 
-// ClientURLs gives the addresses for clients, those of all members.
+// ClientURLs returns the client URLs of all members.
 func (c *Cluster) ClientURLs() []string { return c.clientURLs }

@@ -7,14 +7,14 @@ import (
 	"strconv"
 )
 
-// member is one process.
+// member is one server process.
 type member struct {
 	name      string
 	directory string
 	clientURL url.URL
 	peerURL   url.URL
 	command   *exec.Cmd
-	// ended is closed when the process is gone.
+	// ended is closed when the process has exited.
 	ended chan struct{}
 }
 
@@ -44,7 +44,7 @@ func (m *member) start(config *Config, cluster string) error {
 	return m.command.Start()
 }
 
-// stop ends the process at once: the data is deleted with the test.
+// stop kills the process immediately, since its data is discarded after the test.
 func (m *member) stop() {
 	if m.command == nil || m.command.Process == nil {
 		return

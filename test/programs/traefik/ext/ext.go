@@ -1,9 +1,9 @@
-// Package ext stands in for a module that is part of Traefik's repository and not published: extensions of its
-// configuration, which are empty there, too.
+// Package ext replaces an unpublished module in Traefik's repository. It defines configuration
+// extensions, which are empty upstream too.
 package ext
 
 type (
-	// HTTP extends what is configured for HTTP.
+	// HTTP extends the HTTP configuration.
 	HTTP struct{}
 	// Router extends routers.
 	Router struct{}
