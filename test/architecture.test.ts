@@ -191,9 +191,7 @@ describe('packages', () => {
 });
 
 describe('import cycles', () => {
-  const exempt = ['client', 'quorate'];
-
-  test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
+  test.each(packageNames)('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);
   });
 

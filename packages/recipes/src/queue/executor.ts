@@ -3,11 +3,12 @@ import { Deferred } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import { callListener, errorText, warn } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
+import { backoffMsOf } from './backoff.ts';
 import { isNoSpace, isTooLarge } from './errors.ts';
 import type { Job, JobHandler, WorkOptions } from './job.ts';
 import type { Claim, ClaimResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
-import { backoffMsOf, invalidRecordMessage } from './stored-job.ts';
+import { invalidRecordMessage } from './stored-job.ts';
 import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 

@@ -9,10 +9,11 @@
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
 import { pause } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
+import { backoffMsOf } from './backoff.ts';
 import { isNoSpace, isTooLarge } from './errors.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { QueueKeys } from './keys.ts';
-import { backoffMsOf, type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
+import { type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
 import { type JobTxn, type JobTxnResult, TxnBatcher } from './txn-batcher.ts';
 
 /** The exclusive right to run a job and record its outcome. */

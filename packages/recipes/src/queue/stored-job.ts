@@ -1,5 +1,4 @@
 /** The stored record of a job. It also runs in browsers, so it uses no Node.js API. */
-import { backoffDelayMs } from '@quorate/base';
 import { priorityMax } from './keys.ts';
 
 /** Options that control how a job is processed. */
@@ -55,8 +54,6 @@ export interface DecodedJob<Data> {
 
 export const invalidRecordMessage = 'the stored value is not a valid job record';
 
-const backoffMsMax = 3_600_000;
-
 /** Never throws, so that one invalid record cannot block a queue. */
 export function decodeJob<Data>(text: string): DecodedJob<Data> {
   try {
@@ -68,15 +65,6 @@ export function decodeJob<Data>(text: string): DecodedJob<Data> {
   const error = { message: invalidRecordMessage, atMs: 0 };
   const stored = { data: text as Data, priority: 0, attempts: 1, backoffMs: 0, failed: 0, error, place: '' };
   return { stored, isValid: false };
-}
-
-/**
- * Returns the delay before the next attempt of a job that just failed, or undefined when it has no
- * attempts left. `random`, in [0, 1), adds jitter so that jobs that failed together spread out.
- */
-export function backoffMsOf({ attempts, backoffMs, failed }: StoredJob<unknown>, random: number): number | undefined {
-  if (failed >= attempts) return undefined;
-  return backoffDelayMs({ initialMs: backoffMs, maxMs: backoffMsMax }, failed - 1) * (1 + random / 4);
 }
 
 function isJobRecord(value: Partial<StoredJob<unknown>> | null): boolean {
