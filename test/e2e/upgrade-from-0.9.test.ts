@@ -86,7 +86,7 @@ test('a data directory opens whole, after a clean stop and after a crash', withH
     try {
       expect(await contentsOf(db, 60)).toEqual(expected);
       // An unreadable saved index is logged, and then rebuilt from the store.
-      expect(messages.filter((message) => message.includes('reading the store'))).toEqual([]);
+      expect(messages.filter((message) => message.includes('rebuilding it from the store'))).toEqual([]);
       expect((await alice.kv.get('key/1')).kvs).toHaveLength(1);
       await expect(alice.kv.get('leased')).rejects.toThrow('permission denied');
     } finally {

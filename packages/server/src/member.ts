@@ -439,8 +439,8 @@ export class Member implements MemberServices {
       problems.report('backups', maintenance.unfinishedBackup);
     });
     const labels = { version: runtime.release?.version ?? release.version };
-    meter.gauge({ name: 'quorate_version', help: 'Which version of kvd is running.', labels }).set(1);
-    const leaseGauge = { name: 'quorate_leases', help: 'Leases that exist.' };
+    meter.gauge({ name: 'quorate_version', help: 'The running kvd version, in the version label.', labels }).set(1);
+    const leaseGauge = { name: 'quorate_leases', help: 'Current number of leases.' };
     meter.observedGauge(leaseGauge, () => (live.isServing ? leases.load.count : 0));
   }
 }

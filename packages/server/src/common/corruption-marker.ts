@@ -15,8 +15,8 @@ export const damageNote = 'store-damaged';
 
 /** Advice to the operator, for logs and errors. */
 export const rebuildAdvice: string =
-  'this member must not serve what it stores; the others go on without it. To rebuild it from them, start it once with ' +
-  '--rebuild-store=damaged; of a cluster of one, restore a backup';
+  'this member must not serve its data; the other members continue without it. To rebuild it from them, start it once with ' +
+  '--rebuild-store=damaged; in a single-member cluster, restore a backup';
 
 /** Whether `error` says that the store, and not the log, holds other bytes than were written. */
 export function isStoreDamage(error: unknown): error is CorruptionError {

@@ -31,7 +31,7 @@ test('among entries, the request that probably took longest is named', () => {
     rangeEnd: 'r0',
   });
   const header = RequestHeader.create({ username: 'ann' });
-  const ended = { request: 'end of a lease', lease: 7n, user: 'ann' };
+  const ended = { request: 'lease revoke', lease: 7n, user: 'ann' };
   expect(slowestText([entry({ header, leaseRevoke: { id: 7n } })])).toEqual(ended);
   expect(slowestText([entry({ range: RangeRequest.create(keys) })])).toEqual({
     request: 'range',

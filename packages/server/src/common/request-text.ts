@@ -45,7 +45,7 @@ export function slowestText(entries: readonly Entry[]): Facts {
 const names: Readonly<Partial<Record<string, string>>> = {
   deleteRange: 'delete',
   txn: 'transaction',
-  leaseRevoke: 'end of a lease',
+  leaseRevoke: 'lease revoke',
 };
 
 /** Of any kind: messages have one name for one thing. */

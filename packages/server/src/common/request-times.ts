@@ -28,7 +28,7 @@ export class RequestTimes {
 
   #histogram(isAnswered: boolean): Histogram {
     const labels = { type: this.#type, success: String(isAnswered) };
-    const help = 'How long requests took, from their arrival to their answer.';
+    const help = 'Request latency in seconds, from arrival to response.';
     return this.#meter.histogram({ name: 'etcd_server_request_duration_seconds', help, labels }, secondsBuckets);
   }
 }

@@ -26,13 +26,13 @@ export class EarlyElection {
   /** The process of `peer` has ended: its silence would prove nothing more. */
   processEnded(peer: MemberId): void {
     const { config, rawNode } = this.#options;
-    if (peer === rawNode.leader && config.preVote) this.#replaceLeader('its process has ended');
+    if (peer === rawNode.leader && config.preVote) this.#replaceLeader('its process exited');
   }
 
   /** To be called on every tick of raft. */
   tick(): void {
     const { config, rawNode } = this.#options;
-    if (rawNode.isLeaderSilent && config.preVote) this.#replaceLeader('it has been silent for an election time-out');
+    if (rawNode.isLeaderSilent && config.preVote) this.#replaceLeader('no contact for an election timeout');
   }
 
   /**
@@ -42,7 +42,7 @@ export class EarlyElection {
    */
   #replaceLeader(reason: string): void {
     const { config, runtime, rawNode, node } = this.#options;
-    runtime.logger.info('the leader is lost', { leader: formatId(rawNode.leader), reason });
+    runtime.logger.info('detected leader failure', { leader: formatId(rawNode.leader), reason });
     node.call(() => rawNode.forgetLeader());
     if (!rawNode.learner) this.#campaignSoon(Math.max(1, Math.floor(config.electionMs / 5)));
   }

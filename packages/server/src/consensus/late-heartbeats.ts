@@ -25,7 +25,7 @@ export class LateHeartbeats {
     this.#limitMs = 2 * heartbeatMs;
     this.#failures = meter.counter({
       name: 'etcd_server_heartbeat_send_failures_total',
-      help: 'Heartbeats that left this member, as the leader, later than two intervals after the one before.',
+      help: 'Heartbeats that this leader sent more than two heartbeat intervals after the previous one.',
     });
   }
 

@@ -112,7 +112,7 @@ export class LeadershipTransfer {
   #leaveHangingDisk(heir: MemberId, forMs: number): void {
     const { logger, electionMs, clock, leadership, rawNode, node } = this.#options;
     const to = formatId(heir);
-    logger.warn('handing leadership over: the disk of this leader hangs', { forMs: Math.round(forMs), to });
+    logger.warn('transferring leadership because the disk is stalled', { forMs: Math.round(forMs), to });
     this.transfer(heir);
     clock.after(electionMs, () => {
       if (leadership.isLeader) node.call(() => rawNode.stepDown());

@@ -97,7 +97,7 @@ export class LogCompactor {
     const index = this.#lastToDrop(durable);
     if (index <= this.#lastCompacted || index < storage.firstIndex()) return;
     const term = storage.term(index);
-    invariant(term !== undefined, 'the log ends before what is durable', { index });
+    invariant(term !== undefined, 'durable index is beyond the end of the log', { index });
     const confState = snapshot.confState();
     // The mark first: until it is on disk, a restart still needs every segment from the former mark
     // on.
@@ -113,7 +113,7 @@ export class LogCompactor {
     this.tick();
     await wal.release(index);
     await this.#spill(index, roomBytes);
-    logger.debug('compacted the log', { index });
+    logger.debug('compacted raft log', { index });
   }
 
   /**

@@ -130,8 +130,8 @@ export class LogRetention {
     }
     for (const [member, index] of this.#lacking()) {
       const isAway = !this.#receivers.has(member) && bytesFrom(index + 1) > awayBytes;
-      if (diskBytesFrom(index + 1) > roomBytes) this.#giveUp(member, 'the disk has no room for more');
-      else if (isAway) this.#giveUp(member, 'it has been away for too long');
+      if (diskBytesFrom(index + 1) > roomBytes) this.#giveUp(member, 'not enough disk space');
+      else if (isAway) this.#giveUp(member, 'the member has been unreachable for too long');
     }
   }
 
@@ -139,7 +139,7 @@ export class LogRetention {
   lost(index: number): void {
     this.#word = undefined;
     for (const [member, has] of this.#lacking()) {
-      if (has < index) this.#giveUp(member, 'a file of kept entries failed');
+      if (has < index) this.#giveUp(member, 'a spill file failed');
     }
   }
 
@@ -183,7 +183,7 @@ export class LogRetention {
 
   #giveUp(member: MemberId, reason: string): void {
     this.#options.logger.warn(
-      'stopped keeping the log for a member that has not caught up: it may need another snapshot',
+      'stopped retaining the log for a lagging member; it may need another snapshot',
       { member: formatId(member), reason },
     );
     this.#givenUp.set(member, this.#options.matchOf(member) ?? 0);

@@ -315,7 +315,7 @@ export class Proposals {
   }
 
   #answer(proposal: Proposal, outcome: ApplyResult | KvError): void {
-    invariant(proposal.waiting, 'proposal answered twice', { number: proposal.id });
+    invariant(proposal.waiting, 'proposal completed twice', { number: proposal.id });
     proposal.waiting = false;
     this.#pending.delete(proposal.id);
     proposal.done(outcome, proposal.data);

@@ -234,7 +234,7 @@ export class RaftNode {
   }
 
   #turn(): void {
-    invariant(!this.#inTurn, 'turns do not nest');
+    invariant(!this.#inTurn, 'raft turn was reentered');
     this.#inTurn = true;
     const { rawNode, clock } = this.#options;
     const startedMs = clock.nowMs();

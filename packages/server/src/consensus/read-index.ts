@@ -77,7 +77,7 @@ export class ReadIndex {
     const counter = (name: string, help: string): Counter => options.meter.counter({ name, help });
     this.#slow = counter(
       'etcd_server_slow_read_indexes_total',
-      'Read-index rounds that had to be asked again, and linearizable reads that timed out.',
+      'Retried ReadIndex requests and timed-out linearizable reads.',
     );
     this.#failed = counter(
       'etcd_server_read_indexes_failed_total',

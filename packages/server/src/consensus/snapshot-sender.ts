@@ -51,7 +51,7 @@ export class SnapshotSender {
       const failures = this.#failures.get(to) ?? 0;
       const pauseMs = backoffDelayMs(retryBackoff, failures);
       this.#failures.set(to, failures + 1);
-      logger.warn('could not send a snapshot', { to: formatId(to), reason: String(error), nextInMs: pauseMs });
+      logger.warn('failed to send snapshot', { to: formatId(to), reason: String(error), nextInMs: pauseMs });
       clock.after(pauseMs, () => this.#inTerm(message, () => rawNode.reportSnapshot(to, false)));
     }
   }

@@ -140,7 +140,7 @@ export class SpilledLog {
     const { disk } = this.#options;
     const files = this.#files;
     const last = files.at(-1);
-    invariant(last === undefined || index === last.last + 1, 'kept entries have a gap', { index, last: last?.last });
+    invariant(last === undefined || index === last.last + 1, 'spilled log entries are not contiguous', { index, last: last?.last });
     if (last !== undefined && last.sizeBytes < fileBytesMax) return last;
     await disk.remove(fileName);
     const kept = { file: await disk.create(fileName), pages: [], sizeBytes: 0, last: index - 1 };
@@ -170,7 +170,7 @@ export class SpilledLog {
     const end = kept.pages[at + 1]?.position ?? kept.sizeBytes;
     const entries = decodePage(await kept.file.read(position, end - position));
     if (!this.#holds(this.#files, kept)) return;
-    invariant(entries[0]?.index === from, 'a kept entry is not the one that was written', { index: from });
+    invariant(entries[0]?.index === from, 'spilled log entry has an unexpected index', { index: from });
     this.#pages.push({ from, entries });
     if (this.#pages.length > pagesMax) this.#pages.shift();
   }
@@ -185,12 +185,12 @@ export class SpilledLog {
 
   #close({ file }: KeptFile): void {
     file.close().catch((error: unknown) => {
-      this.#options.logger.warn('cannot close a file with entries for lagging members', { reason: String(error) });
+      this.#options.logger.warn('failed to close log spill file', { reason: String(error) });
     });
   }
 
   #fail(error: unknown): void {
-    this.#options.logger.warn('cannot keep entries for lagging members', { reason: String(error) });
+    this.#options.logger.warn('failed to retain log entries for lagging members', { reason: String(error) });
     this.clear();
     this.#options.onFailure();
   }

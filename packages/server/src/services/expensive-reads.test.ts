@@ -25,7 +25,7 @@ test('the longest of many reads is logged with its keys and client, seldom, and 
   const cost = { keys: 400, bytes: 5_000, tookMs: 310 };
   const line = { client: '10.0.0.9:5123', key: 'b/', rangeEnd: 'b/0', ...cost, others: 100, allBytes: 20_500_000 };
   expect(lines).toEqual([line]);
-  expect(reads.problem).toMatchObject({ message: 'expensive reads hold up other requests', facts: line });
+  expect(reads.problem).toMatchObject({ message: 'expensive reads are delaying other requests', facts: line });
   clock.advance(20_000);
   expect(reads.problem).toBeUndefined();
 });

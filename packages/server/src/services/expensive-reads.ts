@@ -46,7 +46,7 @@ export class ExpensiveReads {
   get problem(): Problem | undefined {
     const isOver = this.#options.clock.nowMs() >= this.#nextLineMs + pauseMs;
     if (this.#lastLine === undefined || isOver) return undefined;
-    return { level: 'warn', message: 'expensive reads hold up other requests', facts: this.#lastLine, isLogged: true };
+    return { level: 'warn', message: 'expensive reads are delaying other requests', facts: this.#lastLine, isLogged: true };
   }
 
   answered(cost: ReadCost): void {
@@ -68,6 +68,6 @@ export class ExpensiveReads {
     const allBytes = others === 0 ? undefined : this.#bytes;
     const cost = { keys, bytes, tookMs: Math.round(tookMs) };
     this.#lastLine = { client, ...keysText(request), ...cost, others, allBytes };
-    this.#options.logger.warn('expensive read: it holds up other requests', this.#lastLine);
+    this.#options.logger.warn('expensive read delayed other requests', this.#lastLine);
   }
 }

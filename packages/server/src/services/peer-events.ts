@@ -147,7 +147,7 @@ async function answerHash(live: LiveState, ask: PeerHashRequest): Promise<HashAn
   try {
     const { store, compactionHashes } = live.state;
     const found = ask.ofCompaction ? compactionHashes?.get(ask.revision) : await store.hashKv(ask.revision);
-    if (found === undefined) return HashAnswer.create({ error: 'no hash is kept of that compaction' });
+    if (found === undefined) return HashAnswer.create({ error: 'no hash was recorded for that compaction' });
     return HashAnswer.create({ ...found, revision: store.currentRevision });
   } catch (error) {
     if (!(error instanceof KvError)) throw error;

@@ -79,7 +79,7 @@ export class ReadTimes {
     const known = this.#reading[Number(isDone)];
     if (known !== undefined) return known;
     const labels = { success: String(isDone) };
-    const spec = { name: 'etcd_server_range_duration_seconds', help: 'How long reading a range took.', labels };
+    const spec = { name: 'etcd_server_range_duration_seconds', help: 'Time spent reading a range, in seconds.', labels };
     const made = this.#meter.histogram(spec, readingBuckets);
     this.#reading[Number(isDone)] = made;
     return made;

@@ -27,7 +27,7 @@ export class SharedRuns {
   /** Resolves with the result of a computation for `key` that starts after this call. */
   run<T>(key: string, call: Pick<ServerCall, 'onCancel'>, compute: Compute<T>): Promise<T> {
     if (!this.#waiting.has(key) && this.#waiting.size >= waitingRunsMax) {
-      const text = `etcdserver: too many hashes are asked for at once, at most ${waitingRunsMax} wait`;
+      const text = `etcdserver: too many concurrent hash requests, at most ${waitingRunsMax} can be queued`;
       return Promise.reject(new StatusError(Status.RESOURCE_EXHAUSTED, text));
     }
     const run = this.#waiting.get(key) ?? { compute, result: new Deferred<unknown>(), callers: 0 };

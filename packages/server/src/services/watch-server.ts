@@ -83,11 +83,11 @@ class AnswerTimes {
     const histogram = (name: string, help: string): Histogram => meter.histogram({ name, help }, sendLoopBuckets);
     this.control = histogram(
       'etcd_debugging_server_watch_send_loop_control_stream_duration_seconds',
-      'How long it took to send the answer to a request of a watch stream.',
+      'Time spent sending a control response on a watch stream, in seconds.',
     );
     this.progress = histogram(
       'etcd_debugging_server_watch_send_loop_progress_duration_seconds',
-      'How long it took to notify the idle watches of a stream of progress.',
+      'Time spent sending progress notifications to the idle watches of a stream, in seconds.',
     );
   }
 }

@@ -44,7 +44,7 @@ export class CompactionHashes {
       for (const old of this.revisions().slice(keptMax)) this.#hashes.delete(old);
     } catch (error) {
       if (!(error instanceof KvError)) return;
-      this.#logger.debug('could not hash the data at a compaction', { revision, reason: error.message });
+      this.#logger.debug('failed to compute compaction hash', { revision, reason: error.message });
     }
   }
 }

@@ -122,7 +122,7 @@ export class HistoryCompactor {
     const { runtime, onRoom, propose } = this.#options;
     const { clock, logger } = runtime;
     const { count, sizeBytes } = historyOf(store);
-    logger.info('compacting to make room', { revision, history: count, historyBytes: sizeBytes });
+    logger.info('compacting history to free space', { revision, history: count, historyBytes: sizeBytes });
     this.#isProposing = true;
     const compaction = CompactionRequest.create({ revision, physical: true });
     propose(InternalRaftRequest.create({ compaction }), (outcome) => {

@@ -84,7 +84,7 @@ export async function writeIndexFile(
     else await disk.remove(unfinishedName);
     return isWhole;
   } catch (error) {
-    logger.warn('cannot save the key index: the next start takes longer', { reason: String(error) });
+    logger.warn('failed to save the key index; the next startup will be slower', { reason: String(error) });
     await disk.remove(unfinishedName).catch(() => {});
     return false;
   }
@@ -124,10 +124,10 @@ export async function takeIndexFile(runtime: IndexFileRuntime): Promise<FoundInd
   try {
     const file = await disk.open(takenName, { write: false });
     const found = await readIndex(file, runtime).finally(() => file.close());
-    if (found === undefined) logger.info('the index was not written down as a whole: reading the store');
+    if (found === undefined) logger.info('saved key index is incomplete; rebuilding it from the store');
     return found;
   } catch (error) {
-    logger.warn('cannot read the index that was written down: reading the store', { reason: String(error) });
+    logger.warn('failed to read the saved key index; rebuilding it from the store', { reason: String(error) });
     return undefined;
   }
 }

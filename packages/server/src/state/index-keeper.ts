@@ -102,7 +102,7 @@ export class IndexKeeper {
     const isMuch = isOld || fresh >= much;
     if (!isMuch && startedMs - this.#writtenMs < msPerVersion * versionCount) return false;
     const { logger } = runtime;
-    const warn = (error: unknown): void => logger.warn('cannot save the key index', { reason: String(error) });
+    const warn = (error: unknown): void => logger.warn('failed to save the key index', { reason: String(error) });
     this.#writing = this.#write(state)
       .catch(warn)
       .finally(() => {

@@ -192,7 +192,7 @@ export class LiveState implements ReplicatedStateMachine {
       const knownIndex = await this.#snapshotter.swap(index);
       await this.#open(await runtime.backends.open(storeName), knownIndex);
       const applied = this.appliedIndex;
-      invariant(applied === index, 'the installed snapshot has another index', { applied, index });
+      invariant(applied === index, 'installed snapshot has an unexpected index', { applied, index });
     });
   }
 
@@ -228,7 +228,7 @@ export class LiveState implements ReplicatedStateMachine {
 
   #mustBeOpen(): StateMachine {
     const state = this.#current;
-    invariant(state !== undefined, 'no state is open');
+    invariant(state !== undefined, 'state machine is not open');
     return state;
   }
 }

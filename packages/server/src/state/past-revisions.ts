@@ -80,7 +80,7 @@ export class PastRevisions {
     const sinceMs = this.#nowMs - this.#notes[0]![0];
     for (let age = ages[this.#told]; age !== undefined && age * secondMs <= sinceMs; age = ages[++this.#told]) {
       const seconds = age;
-      const spec = { name: 'quorate_past_revision', help: 'The newest revision so many seconds ago.' };
+      const spec = { name: 'quorate_past_revision', help: 'The store revision as of seconds_ago seconds ago.' };
       const labels = { seconds_ago: String(seconds) };
       this.#meter.observedGauge({ ...spec, labels }, () => this.before(seconds) ?? 0);
     }

@@ -24,7 +24,7 @@ export class SlowApplies {
     this.#options = options;
     this.#count = options.meter.counter({
       name: 'etcd_server_slow_apply_total',
-      help: 'Batches of committed requests whose applying took longer than the warning limit.',
+      help: 'Batches of committed requests that took longer to apply than the warning threshold.',
     });
   }
 

@@ -53,7 +53,7 @@ test('no compaction is advised where the keys themselves fill the store', () => 
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   watch.check(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
   expect(watch.report.run).toBe('');
-  expect(said).toMatchObject([{ message: 'the store fills up: delete keys or raise --quota-backend-bytes' }]);
+  expect(said).toMatchObject([{ message: 'store is running out of space: delete keys or raise --quota-backend-bytes' }]);
 });
 
 test('history that nobody compacts is spoken of at half of the quota', () => {
@@ -65,7 +65,7 @@ test('history that nobody compacts is spoken of at half of the quota', () => {
   watch.check(facts(700, 8, { historyBytes: 410 }));
   expect(said).toEqual([
     expect.objectContaining({
-      message: expect.stringMatching(/^most of the store is history.*use --auto-compaction-on-nospace$/),
+      message: expect.stringMatching(/^most of the store is uncompacted history.*use --auto-compaction-on-nospace$/),
       run: 'kvctl compaction 7 --physical',
       share: '60 %',
     }),
@@ -83,5 +83,5 @@ test('where history goes by itself, only the space of the latest values is worth
   watch.check(facts(990, 6, { historyBytes: 100, isCompacting: true }));
   expect(said).toEqual([]);
   watch.check(facts(990, 6, { historyBytes: 100 }));
-  expect(said).toEqual([expect.objectContaining({ message: 'the store fills up: delete keys or raise quotaBytes' })]);
+  expect(said).toEqual([expect.objectContaining({ message: 'store is running out of space: delete keys or raise quotaBytes' })]);
 });

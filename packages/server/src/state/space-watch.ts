@@ -75,7 +75,7 @@ export class SpaceWatch {
     this.#options = options;
     this.#gauge = options.meter.gauge({
       name: 'quorate_quota_pressure',
-      help: 'How full the store is: 0 below 80 % of the quota, 1 from 80 %, 2 from 90 %, 3 when it is used up.',
+      help: 'Quota usage level: 0 below 80%, 1 from 80%, 2 from 90%, 3 when the quota is exhausted.',
     });
     this.#gauge.set(0);
     this.#report = { pressure: 'none', inUseBytes: 0, quotaBytes: options.quota.limitBytes, run: '' };
@@ -128,13 +128,13 @@ export class SpaceWatch {
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
     const sizes = { share, inUseBytes, historyBytes, quotaBytes };
     if (run === '') {
-      logger.warn(`the store fills up: delete keys or raise ${advice.quota}`, sizes);
+      logger.warn(`store is running out of space: delete keys or raise ${advice.quota}`, sizes);
       return;
     }
     const what =
       level === historyLevel
-        ? `most of the store is history, which nothing removes: compact it, or use ${advice.automatic}`
-        : `the store fills up: compact the history, then delete keys or raise ${advice.quota}`;
+        ? `most of the store is uncompacted history: compact it, or use ${advice.automatic}`
+        : `store is running out of space: compact the history, then delete keys or raise ${advice.quota}`;
     logger.warn(what, { ...sizes, run });
   }
 }

@@ -58,7 +58,7 @@ export class StoreDefragmenter {
       logger.info('finished defragmenting', { ...done, tookMs });
       return DefragmentResponse.create();
     } catch (error) {
-      logger.warn('could not defragment', { reason: String(error) });
+      logger.warn('failed to defragment', { reason: String(error) });
       throw error;
     } finally {
       this.#inflight.set(--this.#running);

@@ -23,7 +23,7 @@ export function manualMember(config: MemberConfig, stores: BackendFactory, disk:
   const failures: unknown[] = [];
   let handler: PeerHandler | undefined;
   let clusterId = 0n;
-  const nobody = (): Promise<never> => Promise.reject(new Error('nobody there'));
+  const nobody = (): Promise<never> => Promise.reject(new Error('not available in this test'));
   const peers = {
     start: (identity, ours) => {
       clusterId = identity.clusterId;

@@ -107,7 +107,7 @@ function digestOf(backend: Backend): string {
     for (const { key, value } of backend.range(bucket, { from: '' })) {
       const single = backend.get(bucket, key);
       if (single === undefined || !single.equals(value))
-        return `a read of ${bucket.name} finds another row than a walk`;
+        return `a point read and a range scan of ${bucket.name} disagree`;
       hash.update(`${bucket.id} ${key.length} ${value.length} ${key}`, 'latin1').update(value);
     }
   }
@@ -180,7 +180,7 @@ async function outcomeOfLive(directory: string, damaged: Buffer, digests: Digest
   await backend.close();
   if (outcome !== 'later') return outcome;
   const atStart = await outcomeOf(directory, digests, true);
-  return atStart.startsWith('found') ? 'later' : `wrong at a start: ${atStart}`;
+  return atStart.startsWith('found') ? 'later' : `wrong at startup: ${atStart}`;
 }
 
 /**
@@ -207,7 +207,7 @@ async function readAll(directory: string, readsValues: boolean): Promise<string>
   const again = await openBackend(directory);
   try {
     const later = digestOf(again);
-    if (later !== digest) return `what was read changed: ${later}`;
+    if (later !== digest) return `contents changed after reopening: ${later}`;
     return (await keepsRest(again)) ? digest : 'rows changed when others were removed';
   } finally {
     await again.close();
