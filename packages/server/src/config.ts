@@ -1,40 +1,39 @@
 /**
- * The settings of a member with their defaults; the flags that set them:
- * `kvd/src/flags/flag-table.ts`. Every field names the etcd flag it mirrors; defaults are etcd
- * 3.6's.
+ * Member configuration and its defaults. Each field names the flag that sets it. Flags that etcd
+ * also has default to etcd 3.6's values.
  */
 
 import { segmentSizeDefault } from '@quorate/wal';
 
-/** One member of the initial cluster: a name and where its peers reach it. */
+/** The name and peer URLs of an initial cluster member. */
 export interface InitialMember {
   readonly name: string;
   readonly peerUrls: readonly string[];
-  /** Of its data directory, where the founders agreed on it. */
+  /** Identifies the member's data directory, if the initial members exchanged it at bootstrap. */
   readonly incarnation?: bigint;
 }
 
-/** How a member without data finds its cluster by itself. */
+/** Controls how a member without data discovers and joins its cluster automatically. */
 export interface FormingSettings {
-  /** `--bootstrap-expect`: members that found a cluster together; 0: this one founds none. */
+  /** `--bootstrap-expect`: number of initial members. With 0, this member never bootstraps. */
   readonly expected: number;
-  /** `--rejoin-after-data-loss`: whether it takes the place of its former self. */
+  /** `--rejoin-after-data-loss`: whether the member replaces its previous identity. */
   readonly rejoins: boolean;
   /** `--initial-cluster` lists the initial members, so the cluster ID follows etcd's rule. */
   readonly isStatic?: boolean;
 }
 
-/** `--auto-compaction-mode` and `--auto-compaction-retention`: how much history stays. */
+/** `--auto-compaction-mode` and `--auto-compaction-retention`: how much history is retained. */
 export type AutoCompaction =
   | {
       readonly mode: 'periodic';
       readonly periodMs: number;
       /**
-       * Replaced and deleted values that may be kept, whatever the period: beyond it the oldest go
-       * at once, down to half of it. Default: any number.
+       * Maximum number of overwritten and deleted values to retain, regardless of the period. Above
+       * it, the oldest are compacted immediately until half remain. Default: unlimited.
        */
       readonly versionsMax?: number | undefined;
-      /** The same for their bytes. */
+      /** Like `versionsMax`, but limits the total size in bytes. */
       readonly versionBytesMax?: number | undefined;
     }
   | { readonly mode: 'revision'; readonly revisions: number };
@@ -43,61 +42,60 @@ export interface MemberConfig {
   /** `--name` */
   readonly name: string;
   /**
-   * `--initial-cluster`: all founding members, this one included. Read only when the member has no
-   * data yet.
+   * `--initial-cluster`: all initial members, including this one. Ignored once the member has data.
    */
   readonly initialCluster: readonly InitialMember[];
   /**
-   * `--initial-cluster-state`: `existing` takes the cluster's and the own id from the members that
-   * run. Read only when the member has no data yet.
+   * `--initial-cluster-state`: with `existing`, the cluster ID and member ID are fetched from the
+   * running members. Ignored once the member has data.
    */
   readonly initialClusterState: 'new' | 'existing';
   /**
-   * Undefined: `initialCluster` names all members. Otherwise it has this one alone, and the others
-   * are found at Runtime.findPeers. Read only when the member has no data yet.
+   * Automatic bootstrap settings. If undefined, `initialCluster` lists all members. Otherwise it
+   * lists only this one, and Runtime.findPeers discovers the others. Ignored once the member has
+   * data.
    */
   readonly forming: FormingSettings | undefined;
-  /** `--auto-promote`: whether this member becomes a voter as soon as it is level. */
+  /** `--auto-promote`: whether this learner is promoted to voter as soon as it has caught up. */
   readonly autoPromote: boolean;
-  /** `--initial-cluster-token`: goes into the member and cluster ids. */
+  /** `--initial-cluster-token`: used to derive the member and cluster IDs. */
   readonly initialClusterToken: string;
-  /** `--advertise-client-urls`: published through the log for clients to find. */
+  /** `--advertise-client-urls`: published through the Raft log for client discovery. */
   readonly advertiseClientUrls: readonly string[];
-  /** `--heartbeat-interval`: one raft tick, in milliseconds. */
+  /** `--heartbeat-interval` in milliseconds, which is also the Raft tick interval. */
   readonly heartbeatMs: number;
   /** `--election-timeout` in milliseconds; at least five heartbeats. */
   readonly electionMs: number;
   /** `--pre-vote` */
   readonly preVote: boolean;
   /**
-   * `--initial-election-tick-advance`: start just before the first election instead of waiting a
-   * whole time-out.
+   * `--initial-election-tick-advance`: fast-forwards the election timer at startup instead of
+   * waiting a full election timeout.
    */
   readonly initialElectionTickAdvance: boolean;
-  /** `--snapshot-count`: applied entries between two compactions of the log. */
+  /** `--snapshot-count`: number of applied entries between log compactions. */
   readonly snapshotCount: number;
-  /** `--snapshot-catchup-entries`: entries kept behind a compaction for slow followers. */
+  /** `--snapshot-catchup-entries`: entries retained after a log compaction for slow followers. */
   readonly snapshotCatchUpEntries: number;
   /**
-   * `--snapshot-bytes-per-second`: most bytes a second that one snapshot is sent to another member
-   * with; 0: as many as callers bear.
+   * `--snapshot-bytes-per-second`: rate limit for each snapshot sent to another member. 0 adapts
+   * the rate to the current load.
    */
   readonly snapshotBytesPerSecond: number;
   /**
-   * `--kept-log-bytes`: most bytes of the log that are kept for a member that is away; negative: as
-   * many as the store has.
+   * `--kept-log-bytes`: maximum bytes of log retained for an unreachable member. A negative value
+   * uses the size of the store.
    */
   readonly keptLogBytes: number;
-  /** Most bytes of entries kept in memory behind the applied index, whatever their number. */
+  /** Maximum bytes of applied entries kept in memory, regardless of their number. */
   readonly logWindowBytesMax: number;
   /**
-   * `--quota-backend-bytes`: 0 means the default of package quota, 2 GiB; negative switches the
-   * quota off.
+   * `--quota-backend-bytes`: 0 selects the default of 2 GiB; a negative value disables the quota.
    */
   readonly quotaBackendBytes: number;
   /** `--max-txn-ops` */
   readonly maxTxnOps: number;
-  /** `--max-request-bytes`: largest encoded request that is proposed. */
+  /** `--max-request-bytes`: maximum encoded size of a proposed request. */
   readonly maxRequestBytes: number;
   /** `--backend-batch-interval` in milliseconds. */
   readonly backendBatchIntervalMs: number;
@@ -107,7 +105,7 @@ export interface MemberConfig {
   readonly compactionBatchLimit: number;
   /** `--compaction-sleep-interval` in milliseconds. */
   readonly compactionSleepMs: number;
-  /** Undefined: history is compacted only on request. */
+  /** Automatic compaction policy. If undefined, history is compacted only on request. */
   readonly autoCompaction: AutoCompaction | undefined;
   /**
    * Whether `autoCompaction` is only a default, which does not apply to a cluster that was upgraded
@@ -115,93 +113,88 @@ export interface MemberConfig {
    */
   readonly keepsLegacyHistory: boolean;
   /**
-   * `--auto-compaction-on-nospace`: whether history is forgotten, however much of it is to be kept,
-   * before the quota refuses a write.
+   * `--auto-compaction-on-nospace`: whether to compact history, regardless of the retention
+   * setting, before the quota rejects a write.
    */
   readonly compactOnNoSpace: boolean;
   /**
-   * Whether this member takes its NOSPACE alarm back once there is room; set with
+   * Whether this member disarms its NOSPACE alarm once space is available. Set by
    * `--auto-compaction-on-nospace`.
    */
   readonly disarmNoSpace: boolean;
-  /**
-   * `--lease-checkpoint`: whether what is left of long leases outlives the leader that counts it.
-   */
+  /** `--lease-checkpoint`: persists the remaining TTL of long leases across leader changes. */
   readonly leaseCheckpoint: boolean;
   /**
-   * `--feature-gates=FastLeaseKeepAlive=true`: whether the leader renews leases while it has still
-   * to apply committed requests. It may then renew one that was revoked a moment before.
+   * `--feature-gates=FastLeaseKeepAlive=true`: whether the leader renews leases without first
+   * applying all committed entries. It may then renew a lease that was just revoked.
    */
   readonly fastLeaseKeepAlive: boolean;
   /**
-   * `--watch-progress-notify-interval` in milliseconds: how often idle watches that asked for it
-   * get a progress response.
+   * `--watch-progress-notify-interval` in milliseconds: interval between progress notifications for
+   * idle watches that requested them.
    */
   readonly watchProgressIntervalMs: number;
-  /**
-   * `--strict-reconfig-check`: whether changes of members are refused that could leave the cluster
-   * without a quorum.
-   */
+  /** `--strict-reconfig-check`: rejects membership changes that could cause quorum loss. */
   readonly strictReconfigCheck: boolean;
-  /** `--max-learners`: learners there may be at a time. */
+  /** `--max-learners`: maximum number of learners in the cluster. */
   readonly maxLearners: number;
-  /** `--force-new-cluster`: go on alone, without the members there were. */
+  /** `--force-new-cluster`: restarts as a single-member cluster, removing all other members. */
   readonly forceNewCluster: boolean;
   /**
-   * `--rebuild-store`: whether the state of another member takes the place of the own store at this
-   * start: `no` refuses a store that was found damaged, `damaged` rebuilds such a one, `yes`
-   * rebuilds whatever is there.
+   * `--rebuild-store`: whether to replace the local store with another member's snapshot at this
+   * startup. `no` refuses to start with a store marked as corrupt, `damaged` rebuilds only such a
+   * store, and `yes` always rebuilds.
    */
   readonly rebuildStore: 'no' | 'damaged' | 'yes';
   /**
-   * `--feature-gates=InitialCorruptCheck=true`: whether to compare this member with the others
-   * before it serves.
+   * `--feature-gates=InitialCorruptCheck=true`: whether to compare this member's hash with its
+   * peers' before serving clients.
    */
   readonly initialCorruptCheck: boolean;
   /**
-   * `--corrupt-check-time` in milliseconds: how often the leader compares all members; 0 means
-   * never.
+   * `--corrupt-check-time` in milliseconds: interval at which the leader compares the hashes of all
+   * members. 0 disables the check.
    */
   readonly corruptCheckMs: number;
   /**
-   * `--feature-gates=CompactHashCheck=true`: whether members keep hashes of compactions, and the
-   * leader compares them.
+   * `--feature-gates=CompactHashCheck=true`: whether members record a hash at each compaction for
+   * the leader to compare.
    */
   readonly compactHashCheck: boolean;
   /** `--compact-hash-check-time` in milliseconds. */
   readonly compactHashCheckMs: number;
   /**
-   * `--scrub-interval` in milliseconds: the pause between two searches of the store for damage; 0
-   * means none.
+   * `--scrub-interval` in milliseconds: pause between background scans of the store for corruption.
+   * 0 disables scrubbing.
    */
   readonly scrubIntervalMs: number;
-  /** `--scrub-rate-bytes`: how many bytes a search reads in a second. */
+  /** `--scrub-rate-bytes`: read rate of a scrub in bytes/s. */
   readonly scrubBytesPerSecond: number;
   /** `--warning-apply-duration` in milliseconds: an apply step that takes longer is logged. */
   readonly warningApplyMs: number;
   /**
-   * Milliseconds of a turn that an entry may take which changes very many keys; 0 for a single
-   * step. It goes on on the next turn.
+   * Time budget per event loop turn for applying an entry that changes many keys. The rest is
+   * applied on later turns. 0 runs a single step per turn.
    */
   readonly applySliceMs: number;
-  /** Keys in one step of such an entry. */
+  /** Number of keys per step when an entry is applied in slices. */
   readonly applySliceKeys: number;
-  /** `--auth-token-ttl` in seconds: how long a simple token is good for after its last use. */
+  /** `--auth-token-ttl` in seconds: how long a simple token stays valid after its last use. */
   readonly authTokenTtlSeconds: number;
-  /** `--client-cert-auth`: whether a caller's certificate names its user where it has no token. */
+  /** `--client-cert-auth`: whether the client certificate identifies a caller that has no token. */
   readonly clientCertAuth: boolean;
   /** `--bcrypt-cost` */
   readonly bcryptCost: number;
   /** Size of a WAL segment in bytes. */
   readonly walSegmentBytes: number;
   /**
-   * Versions of keys from which on a member writes down its index: fewer are read as soon from the
-   * store.
+   * Minimum number of key versions for which the index is saved to a file. A smaller index is
+   * rebuilt from the store just as quickly.
    */
   readonly indexFileVersionsMin: number;
 }
 
-/** etcd's defaults; name and cluster have none that fit two members. */
+/** Default settings. The name, cluster and URLs differ per member and have no default. */
 export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'advertiseClientUrls'> = {
   initialClusterState: 'new',
   forming: undefined,
@@ -251,8 +244,8 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
 };
 
 /**
- * How long a proposal or a linearizable read may take: etcd's ReqTimeout, 5 s + 2 election
- * time-outs.
+ * Returns the timeout for proposals and linearizable reads: 5 s plus two election timeouts, like
+ * etcd's ReqTimeout.
  */
 export function requestTimeoutMs(config: Pick<MemberConfig, 'electionMs'>): number {
   return 5_000 + 2 * config.electionMs;

@@ -1,6 +1,6 @@
 /**
- * A member of a cluster, and the only composition root of this package. It reaches its environment
- * only through its Runtime, so Node.js and the simulator run the same member.
+ * A cluster member, and the only composition root of this package. All I/O goes through its
+ * Runtime, so the same code runs on Node.js and in the simulator.
  */
 
 import { type ApplyResult, release } from '@quorate/apply';
@@ -84,7 +84,7 @@ export class Member implements MemberServices {
   readonly kv: KvServer;
   readonly leases: LeaseServer;
   readonly watch: WatchServer;
-  /** Calls the three services above from this process. */
+  /** In-process access to the KV, Lease and Watch services. */
   readonly local: LocalCaller;
   readonly locks: LockServer;
   readonly elections: ElectionServer;
@@ -117,9 +117,9 @@ export class Member implements MemberServices {
   #promotion: SelfPromotion | undefined;
 
   /**
-   * Opens or creates the data, connects to the peers and starts raft. Resolves when the member
-   * runs; {@link published} resolves when the cluster knows its name and client URLs. Throws
-   * StartError for invalid settings, and CorruptionError for inconsistent data.
+   * Opens or creates the data directory, connects to the peers and starts Raft. Resolves when the
+   * member is running; use {@link published} to wait until the cluster knows its name and client
+   * URLs. Throws StartError for invalid settings and CorruptionError for inconsistent data.
    */
   static async start(config: MemberConfig, runtime: Runtime): Promise<Member> {
     const booted = await boot(config, runtime);
@@ -272,7 +272,7 @@ export class Member implements MemberServices {
     return this.#layers.live.appliedIndex;
   }
 
-  /** For example `3.6.0`. Undefined until the cluster has decided, and unless {@link isServing}. */
+  /** The cluster version, such as `3.6.0`. Undefined until decided, or while not serving. */
   get clusterVersion(): string | undefined {
     return this.#layers.live.current?.members.clusterVersion;
   }
@@ -287,9 +287,9 @@ export class Member implements MemberServices {
   }
 
   /**
-   * Proposes this member's name and client URLs until the cluster has them, then resolves: the
-   * point at which etcd opens its client port. Resolves early when the member stops. `onWait` is
-   * told what is missing when that takes long, every five seconds.
+   * Publishes this member's name and client URLs through Raft, retrying until they are applied.
+   * This is the point at which etcd opens its client port. Resolves early if the member stops.
+   * During a long wait, `onWait` is called every five seconds with what is missing.
    */
   async published(onWait?: (missing: 'leader' | 'data') => void): Promise<void> {
     const { runtime, consensus, leadership, reads, live, features } = this.#layers;
@@ -297,7 +297,7 @@ export class Member implements MemberServices {
     const clientUrls = [...this.config.advertiseClientUrls];
     await publish({
       clock: runtime.clock,
-      // Its name, and what else of the settings is an attribute.
+      // Picks the name and any other setting that is also a member attribute.
       attributes: MemberAttributesSet.create({ ...this.config, memberId, clientUrls, incarnation }),
       leadership,
       features,
@@ -314,34 +314,34 @@ export class Member implements MemberServices {
   }
 
   /**
-   * Resolves when a learner that is to vote as soon as it is level does so, and at once for all
-   * other members. Until then, it refuses most calls.
+   * Resolves when an auto-promoting learner has become a voter, and immediately for any other
+   * member. A learner rejects most requests.
    */
   async promoted(): Promise<void> {
     await this.#promotion?.done;
   }
 
   /**
-   * Resolves when the rows of all compactions are gone here, and with them a NOSPACE alarm that
-   * ends by itself. Throws KvError when the member stopped.
+   * Resolves when all compactions have physically completed here and any self-clearing NOSPACE
+   * alarm has been disarmed. Throws KvError if the member has stopped.
    */
   compacted(): Promise<void> {
     return this.#gate.settled();
   }
 
   /**
-   * Ends what would not end by itself, watches and those who wait for a lock or an election: their
-   * clients go on elsewhere.
+   * Cancels long-lived calls (watches, and lock and election waits) so that their clients fail over
+   * to another member.
    */
   endStreams(): void {
-    // First those who wait: they would begin another watch.
+    // Cancel the waiters first, or they would open new watches.
     this.#recipes.stop();
     this.watch.stop();
   }
 
   /**
-   * Hands leadership over when leading, answers what waits, writes what was applied and closes
-   * everything. The data can be opened again as soon as this resolves.
+   * Shuts down gracefully: transfers leadership, fails pending requests, flushes the applied state
+   * and closes all files. The data directory can be reopened as soon as this resolves.
    */
   async stop(): Promise<void> {
     const { runtime, consensus, live } = this.#layers;
@@ -363,7 +363,7 @@ export class Member implements MemberServices {
     await this.#wal.close();
   }
 
-  /** Opens the state, connects to the peers and starts raft. */
+  /** Opens the state machine, connects to the peers and starts Raft. */
   async #run(booted: Booted): Promise<void> {
     const { runtime, consensus, live, access } = this.#layers;
     const { cluster } = this;
@@ -383,7 +383,7 @@ export class Member implements MemberServices {
     runtime.logger.info('member started', { name: this.config.name });
   }
 
-  /** Halts raft and reports the first fatal error to the host, which must exit. */
+  /** Halts Raft and reports the first fatal error to the host, which must exit. */
   #fail(error: unknown, host: Runtime): void {
     const { consensus, live } = this.#layers;
     if (live.stopping) return;
@@ -451,7 +451,7 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
   const { clock } = runtime;
   const isLeader = (): boolean => leadership.isLeader;
   const propose = (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void): void => {
-    // Not while the outcome is applied: writes that waited for it are proposed.
+    // Defer the callback: it proposes the waiting writes, which must not happen during apply.
     const later = (outcome: ApplyResult | KvError): void => clock.soon(() => done(outcome));
     try {
       proposals.propose(request, later, 0, access.callerOf(theMember));
@@ -480,7 +480,7 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
   return gate;
 }
 
-/** Returns a function that stops it. */
+/** Starts automatic compaction if it is configured, and returns a function that stops it. */
 function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
   const { config, runtime, leadership, live } = layers;
   if (config.autoCompaction === undefined) return () => undefined;

@@ -1,7 +1,6 @@
 /**
- * The interface `Runtime`: clock, disk, network and all else that a member gets from its
- * environment. Programs build one on Node.js, the simulator one on virtual time, network and disks;
- * the member behind it is the same code.
+ * Everything that a member needs from its environment: clock, disk, network and so on. Production
+ * code implements it on Node.js, and the simulator on virtual time, network and disks.
  */
 
 import type { Release } from '@quorate/apply';
@@ -12,122 +11,122 @@ import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
 import type { PeerTransport } from './peers/peer-transport.ts';
 
-/** bcrypt, away from the thread that serves. */
+/** Hashes and verifies passwords with bcrypt, off the serving thread. */
 export interface PasswordHasher {
-  /** As bcrypt writes it: `$2b$10$…`. */
+  /** Returns the hash in bcrypt's standard format, `$2b$10$…`. */
   hash(password: string, cost: number): Promise<string>;
   matches(password: string, hash: string): Promise<boolean>;
 }
 
-/** The user in a signed token. */
+/** The claims of a signed auth token. */
 export interface TokenClaims {
   readonly username: string;
-  /** The auth revision at which it was signed. */
+  /** The auth revision at which the token was signed. */
   readonly revision: number;
 }
 
-/** Signs and checks JSON Web Tokens. */
+/** Signs and verifies JSON Web Tokens. */
 export interface TokenSigner {
-  /** Rejects with KvError verifyOnlyKey where there is no private key. */
+  /** Signs a token. Rejects with KvError verifyOnlyKey if there is no private key. */
   sign(claims: TokenClaims): Promise<string>;
   /**
-   * Resolves with the claims and the wall-clock time at which they end; with undefined for a token
-   * that is not valid.
+   * Resolves with the claims and their wall-clock expiry time, or with undefined if the token is
+   * invalid.
    */
   verify(token: string): Promise<(TokenClaims & { readonly endsAtMs: number }) | undefined>;
 }
 
-/** Other threads, which read and encode the rows of long lists (`RowListEncoder`). */
+/** Worker threads that read and encode the rows of large range responses. */
 export interface ListThreads {
   /**
-   * Whether one can read now. The first call starts one, which takes a while: until then, and where
-   * there can be none, the thread of the member reads lists.
+   * Whether a worker is available. The first call starts one, which takes a while. Until then, or
+   * if workers are unsupported, ranges are read on the member's own thread.
    */
   areReady(): boolean;
   /**
-   * Reads rows of the file that `lend` gives when it is their turn. `done` gets undefined when that
-   * gives none or the thread failed; it is called later, never at once.
+   * Queues a read of `wanted` from the file that `lend` returns when the read starts. `done` is
+   * always called asynchronously, with undefined if `lend` returned no file or the worker failed.
    */
   read(wanted: WantedRows, lend: () => PinnedRows | undefined, done: (list: RowList | undefined) => void): void;
   /** Ends the threads; what they have not read is done with undefined. */
   close(): Promise<void>;
 }
 
-/** Where notes are from one process to the next. */
+/** Persists a small piece of text across restarts. */
 export interface NoteKeeper {
-  /** What was kept last; undefined when there is nothing. */
+  /** Returns the last saved text, or undefined if there is none. */
   load(): string | undefined;
   keep(text: string): void;
 }
 
-/** What to do against a lack of space, in the words of the program that runs the member. */
+/** Advice for a full store, phrased for the application that runs the member. */
 export interface SpaceAdvice {
-  /** The command that forgets all before `revision` and, when one stands, ends the alarm. */
+  /** Returns the command that compacts up to `revision` and disarms the alarm if it is active. */
   readonly compact: (revision: number, isAlarmed: boolean) => string;
-  /** The command that ends the alarm. */
+  /** The command that disarms the NOSPACE alarm. */
   readonly disarm: string;
-  /** The setting of the quota. */
+  /** Name of the setting that controls the quota. */
   readonly quota: string;
-  /** The setting that lets history go by itself. */
+  /** Name of the setting that enables automatic compaction. */
   readonly automatic: string;
 }
 
 export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
-  /** Root is the member's directory: the WAL lives under `wal`. */
+  /** File system rooted at the member's directory. The WAL is in `wal`. */
   readonly disk: Disk;
-  /** Root is the member's directory: the store is `db`. */
+  /** Opens backends relative to the member's directory. The store is `db`. */
   readonly backends: BackendFactory;
   readonly peers: PeerTransport;
   /**
-   * Peer URLs at which others may be found now, for members that find their cluster by themselves.
-   * Rejects when that cannot be looked up.
+   * Discovers the current peer URLs of other members, for automatic bootstrap. Rejects if the
+   * lookup fails.
    */
   readonly findPeers?: (() => Promise<readonly string[]>) | undefined;
-  /** Aborted to give up a start that waits for other members. */
+  /** Cancels a startup that is waiting for other members. */
   readonly startSignal?: AbortSignal | undefined;
-  /** Where it is said what such a start waits for. Default: {@link logger}. */
+  /** Receives messages about what startup is waiting for. Default: {@link logger}. */
   readonly startNotices?: Pick<Logger, 'warn'>;
   /** Names of settings and commands in startup errors. Default: those of kvd. */
   readonly settingNames?: SettingNames;
   readonly logger: Logger;
   readonly meter: Meter;
-  /** Where the member reports what an operator should know. Default: one of its own. */
+  /** Collects the problems that an operator should know about. Default: a new instance. */
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
-  /** CRC-32C over `bytes`, continued from `seed`: records, snapshots and HashKV. */
+  /** CRC-32C of `bytes`, continuing from `seed`. Used for WAL records, snapshots and HashKV. */
   readonly checksum: (bytes: Uint8Array, seed: number) => number;
   readonly passwords: PasswordHasher;
-  /** Default: the thread of the member reads lists, too. */
+  /** Workers for large ranges. Default: they are read on the member's own thread. */
   readonly listThreads?: ListThreads | undefined;
-  /** `--auth-token=jwt,…`; undefined: simple tokens. */
+  /** The signer for `--auth-token=jwt,…`. If undefined, simple tokens are used. */
   readonly tokenSigner?: TokenSigner | undefined;
-  /** Takes the lines of the audit log, each with its end. Undefined: there is none. */
+  /** Writes one newline-terminated audit log line. If undefined, audit logging is disabled. */
   readonly writeAudit?: ((line: string) => void) | undefined;
-  /** Remembers the times of revisions over a restart. Default: a start forgets them. */
+  /** Persists the timestamps of past revisions. Default: they are lost on restart. */
   readonly pastRevisions?: NoteKeeper;
-  /** Where it is said that space runs out, and what to do. Default: {@link logger}, for kvd. */
+  /** Logger and advice for low-space warnings. Default: {@link logger} and advice for kvd. */
   readonly spaceNotices?: { readonly logger: Logger; readonly advice: SpaceAdvice };
   /**
-   * The version of this member's kvd and its features. Default: those of this release; another one
-   * is for tests of upgrades.
+   * This member's kvd version and features. Default: the current release. Upgrade tests override
+   * it.
    */
   readonly release?: Release;
   /**
-   * Called for every change at the end of its transaction; for watchers of the whole store such as
-   * the simulator.
+   * Called with the changes of each transaction when it ends. Used by observers of the whole store,
+   * such as the simulator.
    */
   readonly onChanges?: ChangeListener;
   /**
-   * Called once when the cluster does not know this member any more: it was removed, or runs on
-   * another data directory than before. The program should stop it in good order, say why, and not
-   * start it again. Default: {@link onFatal}.
+   * Called once when the cluster no longer accepts this member, because it was removed or its data
+   * directory was replaced. The host should stop it gracefully, report the reason, and not restart
+   * it. Default: {@link onFatal}.
    */
   readonly onExpelled?: (error: StartError) => void;
   /**
-   * Called once when the member can no longer be trusted (disk error, broken invariant). The
-   * process must end.
+   * Called once on an unrecoverable error, such as a disk failure or a violated invariant. The
+   * process must exit.
    */
   readonly onFatal: (error: unknown) => void;
 }

@@ -1,31 +1,31 @@
 /**
- * One line of the audit log, and what of a request goes into it: keys, names and ids, never values
- * or passwords. A member may write 50,000 such lines a second, so they are put together by hand.
+ * Formats audit log lines. A line includes a request's keys, names and IDs, but never values or
+ * passwords. A member may write 50,000 lines/s, so the JSON is built by string concatenation.
  */
 import { isUtf8 } from 'node:buffer';
 import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
-/** What is known of a write when it is over. */
+/** A completed write request, as recorded in the audit log. */
 export interface AuditRecord {
-  /** RFC 3339, UTC. */
+  /** Timestamp in RFC 3339 format, UTC. */
   readonly ts: string;
-  /** `DeleteRange` */
+  /** RPC name, such as `DeleteRange`. */
   readonly method: string;
   readonly user: string;
-  /** Of the client; empty for what the member did by itself. */
+  /** Client address. Empty for changes that the member initiated. */
   readonly address: string;
-  /** What the request is about, from {@link subjectOf}. */
+  /** JSON fields that identify the request's target, from {@link subjectOf}. */
   readonly subject: string;
-  /** Keys that were written and removed, where the subject does not name them all. */
+  /** Keys that were written and deleted, if the subject does not already list them all. */
   readonly put?: readonly Buffer[] | undefined;
   readonly deleted?: readonly Buffer[] | undefined;
-  /** Of the store after it. */
+  /** Store revision after the request. */
   readonly revision: number | undefined;
-  /** `OK`, or the error that the client got. */
+  /** `OK`, or the error returned to the client. */
   readonly result: string;
 }
 
-/** Most keys in one list of a line. */
+/** Maximum number of keys listed in one field of a line. */
 export const keysMax = 1_000;
 
 export function auditLine(record: AuditRecord): string {
@@ -36,7 +36,7 @@ export function auditLine(record: AuditRecord): string {
   return `{"ts":"${ts}","method":"${method}",${caller}${subject}${keys}${at},"result":${quoted(result)}}\n`;
 }
 
-/** What {@link subjectOf} returns for a put. */
+/** Fast path of {@link subjectOf} for a put. */
 export function subjectOfPut({ key, lease }: PutRequest): string {
   return `,"key":${keyJson(key)}${lease === 0n ? '' : `,"lease":"${lease}"`}`;
 }
@@ -55,7 +55,7 @@ export function subjectOfRejectedTxn(request: TxnRequest): string {
   return (keys.length > 0 ? field('keys', keys) : '') + (ranges.length > 0 ? field('ranges', ranges) : '');
 }
 
-/** Fields of requests that say what is changed. Everything else stays out of the log. */
+/** Request fields that identify the target of a change. No other field is logged. */
 const shownFields = [
   'key',
   'rangeEnd',
@@ -82,12 +82,12 @@ const renamedFields: Readonly<Record<string, string>> = { user: 'name', revision
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** JSON of the fields of `request` that are shown and set, each behind a comma. */
+/** Serializes the loggable, non-empty fields of `request` as JSON, each preceded by a comma. */
 export function subjectOf(request: unknown): string {
   const own = request as Fields;
   let subject = '';
   for (const name of shownFields) {
-    // A permission and the place of a leader are messages of their own within a request.
+    // Permissions and leader keys are nested messages.
     const value = [own, own['perm'], own['leader']].map((fields) => (fields as Fields | undefined)?.[name]).find(isSet);
     if (value !== undefined) subject += field(renamedFields[name] ?? name, value);
   }
@@ -104,7 +104,7 @@ function field(name: string, value: unknown): string {
 
 function json(value: unknown): string {
   if (Buffer.isBuffer(value)) return keyJson(value);
-  // As etcd's gateway writes 64-bit numbers.
+  // 64-bit integers are strings, as in etcd's JSON gateway.
   if (typeof value === 'bigint') return `"${value}"`;
   if (!Array.isArray(value)) return JSON.stringify(value);
   const shown = value.slice(0, keysMax).map(json);
@@ -112,14 +112,14 @@ function json(value: unknown): string {
   return `[${shown.join()}]`;
 }
 
-/** As text, so that `grep` finds it; what is no text in base64. */
+/** Formats a key as text so that `grep` finds it, or as base64 if it is not valid UTF-8. */
 function keyJson(key: Buffer): string {
   const text = key.toString('latin1');
   if (isPlain.test(text)) return `"${text}"`;
   return isUtf8(key) ? JSON.stringify(key.toString()) : `{"base64":"${key.toString('base64')}"}`;
 }
 
-/** Whether JSON and UTF-8 write a text as it is. */
+/** Matches ASCII strings that need no JSON escaping. */
 const isPlain = /^[ !#-[\]-~]*$/;
 
 function quoted(text: string): string {

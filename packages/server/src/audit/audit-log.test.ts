@@ -60,8 +60,8 @@ beforeEach(() => {
 });
 
 /**
- * Calls `method`, which answers with `response` or fails with it. Resolves with what the caller
- * got.
+ * Calls `method` with a handler that returns or fails with `response`. Resolves with the result
+ * that the client sees.
  */
 function call(method: AnyMethod, request: object, response: object, token = 'new', during = (): void => {}): unknown {
   const answer: UnaryHandler<unknown, unknown> = (_request, _call, reply) => {
@@ -85,14 +85,14 @@ function call(method: AnyMethod, request: object, response: object, token = 'new
 
 const told = { ts: '2026-01-02T03:04:05.678Z', user: 'alice', address: '10.0.0.7:4711', revision: 7, result: 'OK' };
 
-test('a put is told of with its key, and its value stays out of the log', () => {
+test('logs the key of a put but not its value', () => {
   const request = PutRequest.create({ key: key('app/"a"\n'), value: key('secret'), lease: 0x7fn });
   const response = PutResponse.create({ header });
   expect(call(kv.methods.put, request, response)).toEqual(response);
   expect(lines).toEqual([{ ...told, method: 'Put', key: 'app/"a"\n', lease: '127' }]);
 });
 
-test('a deleted range names the keys that are gone', () => {
+test('lists the keys removed by a range delete', () => {
   const request = DeleteRangeRequest.create({ key: key('app/'), rangeEnd: key('app0') });
   call(kv.methods.deleteRange, request, DeleteRangeResponse.create({ header, deleted: 2 }));
   call(kv.methods.deleteRange, request, DeleteRangeResponse.create({ header, deleted: 0 }));
@@ -100,7 +100,7 @@ test('a deleted range names the keys that are gone', () => {
   expect(lines).toEqual([{ ...range, deleted: ['app/a', 'app/b'] }, range]);
 });
 
-test('a transaction names what its chosen branch changed, also within another one', () => {
+test('lists the keys changed by the executed branch of a transaction, including nested ones', () => {
   const put = { requestPut: PutRequest.create({ key: key('new') }) };
   const one = { requestDeleteRange: DeleteRangeRequest.create({ key: key('old') }) };
   const none = { requestDeleteRange: DeleteRangeRequest.create({ key: key('none') }) };
@@ -120,7 +120,7 @@ test('a transaction names what its chosen branch changed, also within another on
   expect(lines).toEqual([{ ...told, method: 'Txn', put: ['new'], deleted: ['old'] }]);
 });
 
-test('reads are not told of', () => {
+test('does not log reads', () => {
   call(kv.methods.range, RangeRequest.create({ key: key('a') }), RangeResponse.create({ header }));
   const success = [{ requestRange: RangeRequest.create({ key: key('a') }) }];
   call(kv.methods.txn, TxnRequest.create({ success: success as never }), TxnResponse.create({ header }));
@@ -128,7 +128,7 @@ test('reads are not told of', () => {
   expect(lines).toEqual([]);
 });
 
-test('keys that go with a lease are named, whoever ended it', () => {
+test('lists the keys deleted when a lease is revoked or expires', () => {
   call(lease.methods.leaseRevoke, LeaseRevokeRequest.create({ id: 5n }), LeaseRevokeResponse.create({ header }));
   log.expired(6n, [keyFromBytes(key('other'))], 8);
   expect(lines).toEqual([
@@ -137,7 +137,7 @@ test('keys that go with a lease are named, whoever ended it', () => {
   ]);
 });
 
-test('refused calls are told of with the error, and passwords never', () => {
+test('logs rejected requests with their error and never logs passwords', () => {
   const request = AuthUserAddRequest.create({ name: 'bob', password: 'secret', hashedPassword: 'secret' });
   call(auth.methods.userAdd, request, new KvError('permissionDenied'));
   call(auth.methods.userAdd, request, new KvError('invalidAuthToken'), 'old');
@@ -150,12 +150,12 @@ test('refused calls are told of with the error, and passwords never', () => {
   ]);
 });
 
-test('a key that is no text is told of in base64', () => {
+test('logs a non-UTF-8 key in base64', () => {
   call(kv.methods.put, PutRequest.create({ key: Buffer.from([0xff, 0x00]) }), PutResponse.create({ header }));
   expect(lines).toMatchObject([{ key: { base64: '/wA=' } }]);
 });
 
-test('keeps the caller and the store revision apart from request fields of the same name', () => {
+test('does not let request fields overwrite the caller or the store revision', () => {
   call(auth.methods.userGrantRole, { user: 'bob', role: 'root' }, AuthUserAddResponse.create({ header }));
   call(kv.methods.compact, { revision: 5 }, CompactionResponse.create({ header }));
   call(kv.methods.compact, { revision: 9 }, new KvError('compacted'));

@@ -1,7 +1,7 @@
 /**
- * Tells who changed what: a line for each call that may change something, with its user, the
- * address it came from, the keys and the outcome, and one for each lease whose time was over. Each
- * member tells of the calls that it answered.
+ * The audit log records who changed what. It has one line for each mutating request, with the user,
+ * client address, keys and result, and one for each expired lease. Each member logs the requests
+ * that it served.
  */
 import { type Clock, type Key, keyToBytes, type LeaseId } from '@quorate/base';
 import { isRead } from '@quorate/client/internal';
@@ -29,26 +29,26 @@ import { type AuditRecord, auditLine, keysMax, subjectOf, subjectOfPut, subjectO
 
 export interface AuditOptions {
   readonly clock: Pick<Clock, 'wallMs'>;
-  /** Takes a line with its end. */
+  /** Writes one line, including the trailing newline. */
   readonly write: (line: string) => void;
-  /** Who calls, empty where nobody has to say it. May throw KvError. */
+  /** Returns the caller's user name, or an empty string if auth is disabled. May throw KvError. */
   readonly userOf: (call: ServerCall) => string;
-  /** Throws KvError while there is none. */
+  /** Returns the state machine. Throws KvError while it is unavailable. */
   readonly state: () => Pick<StateMachine, 'leases' | 'store'>;
 }
 
-/** The member as the audit log sees it. */
+/** The parts of a member that the audit log depends on. */
 interface AuditedCore {
   readonly runtime: Pick<Runtime, 'clock' | 'writeAudit'>;
   readonly access: Pick<Access, 'callerOf'>;
-  /** Throws KvError while there is none. */
+  /** Returns the state machine. Throws KvError while it is unavailable. */
   readonly state: () => StateMachine;
 }
 
 export function auditLogOf({ runtime, access, state }: AuditedCore): AuditLog | undefined {
   const { clock, writeAudit: write } = runtime;
   if (write === undefined) return undefined;
-  // Without users, a certificate still tells who it was.
+  // With auth disabled, the client certificate still identifies the caller.
   const userOf = (call: ServerCall): string => access.callerOf(call).username || (call.commonName ?? '');
   return new AuditLog({ clock, write, userOf, state });
 }
@@ -56,7 +56,7 @@ export function auditLogOf({ runtime, access, state }: AuditedCore): AuditLog | 
 type Answer = { readonly header?: ResponseHeader | undefined };
 type Touched = Pick<AuditRecord, 'put' | 'deleted'>;
 
-/** Of a lease that ended by itself, at most as much is read for its line. */
+/** Maximum bytes read from the store to list the keys changed in one revision. */
 const changesBytesMax = 1024 * 1024;
 
 export class AuditLog {
@@ -68,7 +68,7 @@ export class AuditLog {
     this.#options = options;
   }
 
-  /** `methods`, of which those that change something are told of. */
+  /** Wraps the mutating methods in `methods` so that their calls are logged. */
   around(methods: readonly ServiceMethod[]): ServiceMethod[] {
     return methods.map((method) => {
       const facts = methodsByPath.get(method.path);
@@ -93,7 +93,7 @@ export class AuditLog {
     });
   }
 
-  /** The time of a lease was over, and its `keys` are gone with it. */
+  /** Logs that a lease expired and its `keys` were deleted. */
   expired(lease: LeaseId, keys: readonly Key[], revision: number): void {
     this.#tell(undefined, {
       method: 'lease expired',
@@ -104,7 +104,7 @@ export class AuditLog {
     });
   }
 
-  /** The keys that go with the lease that `request` ends; they are gone when it is answered. */
+  /** Returns the keys attached to the lease that `request` revokes, before they are deleted. */
   #keysOfLease(method: AnyMethod, request: unknown): readonly Key[] {
     if (method !== services.lease.methods.leaseRevoke) return [];
     const { id } = request as LeaseRevokeRequest;
@@ -112,7 +112,7 @@ export class AuditLog {
     return leases.has(id) ? leases.attachedTo(id) : [];
   }
 
-  /** A put is answered with nothing but the header, mostly. */
+  /** Fast path for puts, whose response usually contains only the header. */
   putAnswered(call: AuditedCall, bytes: Buffer): void {
     const revision = revisionOf(bytes);
     this.#tell(call, { method: 'Put', subject: subjectOfPut(call.request as PutRequest), revision, result: 'OK' });
@@ -154,12 +154,12 @@ export class AuditLog {
     try {
       return this.#options.userOf(call);
     } catch {
-      // Its token is not valid, which is the result of the call.
+      // The token is invalid, which the logged result already shows.
       return '';
     }
   }
 
-  /** The keys that the request does not name by itself. */
+  /** Returns the changed keys that the request's subject does not name. */
   #touched(method: AnyMethod, request: unknown, answer: Answer): Touched {
     const changes: Changes = { put: [], deleted: [], hasRange: false };
     if (method === services.kv.methods.txn) addTxn(changes, request as TxnRequest, answer as TxnResponse);
@@ -181,7 +181,7 @@ export class AuditLog {
 interface Changes {
   readonly put: Buffer[];
   readonly deleted: Buffer[];
-  /** Whether a range was deleted, whose keys only the store knows. */
+  /** Whether a range was deleted. Its keys must then be read from the store. */
   hasRange: boolean;
 }
 
@@ -201,7 +201,7 @@ function addDeleted(changes: Changes, { key, rangeEnd }: DeleteRangeRequest, { d
   else changes.hasRange = true;
 }
 
-/** That of the header, which every response begins with. */
+/** Reads the revision from the header, which is the first field of every encoded response. */
 function revisionOf(response: Buffer): number {
   const reader = new Reader(response);
   reader.tag();
@@ -210,10 +210,10 @@ function revisionOf(response: Buffer): number {
   return reader.int64();
 }
 
-/** Of `ResponseHeader.revision`, a varint. */
+/** Protobuf tag of `ResponseHeader.revision`, a varint. */
 const revisionTag = 3 << 3;
 
-/** Those that a line shows, and one more, so that it says that there are more. */
+/** Returns the keys that fit in a line plus one, so that the line is marked as truncated. */
 function shown(keys: readonly Key[]): Buffer[] {
   return keys.slice(0, keysMax + 1).map(keyToBytes);
 }
@@ -227,7 +227,7 @@ interface AuditedCall {
   readonly keys: readonly Key[];
 }
 
-/** Hands the answer on, and tells of it. */
+/** A reply that logs the result before forwarding it. */
 class AuditedReply implements Reply<unknown>, AuditedCall {
   readonly method: AnyMethod;
   readonly request: unknown;

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import type { ProposalDone } from '../consensus/proposals.ts';
 import { openAccessWith } from '../testing/open-access.ts';
 
-/** Proposes a request that members know once they have `agreed`. */
+/** Proposes a request that the cluster supports only after `agreed` resolves. */
 function setUp() {
   const agreed = new Deferred<void>();
   let isKnown = false;
@@ -27,13 +27,13 @@ function setUp() {
   return { agreed, answer };
 }
 
-test('a request that members may not know is proposed once they all do', async () => {
+test('delays a proposal until all members are known to support it', async () => {
   const { agreed, answer } = setUp();
   agreed.resolve();
   expect(await answer).toEqual(Buffer.from('done'));
 });
 
-test('a request that a member does not know is answered with its name', async () => {
+test('rejects a request that a member does not support and names that member', async () => {
   const { agreed, answer } = setUp();
   const older = new StatusError(9, 'all members must have kvd 0.6.0 or later; b has 0.5.0');
   agreed.reject(older);

@@ -1,7 +1,6 @@
 /**
- * Finds out which user makes a call, by token or certificate, and has its permissions checked; the
- * rules: `auth/src/decide.ts`. Only this file determines the user of a call; package auth decides
- * what that user may do.
+ * Authenticates calls by token or client certificate and checks their permissions. This is the only
+ * place that determines a call's user; the auth package decides what that user may do.
  */
 
 import type { AuthListener } from '@quorate/apply';
@@ -19,16 +18,15 @@ import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';
 /** The credentials of a call; every ServerCall has them. */
 export interface Credentials {
   readonly metadata: Metadata;
-  /** The common name in the certificate that the caller had to show. */
+  /** Common name of the verified client certificate. */
   readonly commonName: string | undefined;
-  /** Its address; undefined for a call that comes from this process. */
+  /** Client address. Undefined for an in-process call. */
   readonly peer?: string;
 }
 
 /**
- * Metadata of calls that come from this very process: from the member itself, or from the program
- * that it is embedded in. They may do everything. No call from a network has an object of this
- * kind.
+ * Metadata of in-process calls, made by the member itself or by the application that embeds it.
+ * These calls have root permissions. Network calls never carry an instance of this class.
  */
 export class OwnMetadata implements Metadata {
   readonly #fields: Readonly<Record<string, string>>;
@@ -42,16 +40,16 @@ export class OwnMetadata implements Metadata {
   }
 }
 
-/** The member itself. */
+/** Credentials for requests that the member makes on its own behalf. */
 export const theMember: Credentials = { metadata: new OwnMetadata(), commonName: undefined };
-/** Not bound to a revision: no change to users makes void what the member proposed. */
+/** Uses the maximum auth revision so that no auth change invalidates the member's proposals. */
 const memberCaller: Caller = { username: rootName, authRevision: Number.MAX_SAFE_INTEGER };
 
 export interface AccessOptions {
   readonly tokens: Tokens;
-  /** Whether certificates name users. */
+  /** Whether a client certificate's common name identifies the user. */
   readonly trustsCertificates: boolean;
-  /** Throws KvError while a received snapshot takes the place of the state. */
+  /** Returns the auth store. Throws KvError while a snapshot is being installed. */
   readonly auth: () => AuthStore;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly proposals: Pick<Proposals, 'propose'>;
@@ -59,7 +57,7 @@ export interface AccessOptions {
   readonly features: { admit(request: InternalRaftRequest): Promise<void> };
 }
 
-/** Refusals that may come of this member being behind. */
+/** Errors that may be caused by stale auth state on a lagging member. */
 const uncertain: ReadonlySet<KvErrorCode> = new Set<KvErrorCode>([
   'authOldRevision',
   'invalidAuthToken',
@@ -71,7 +69,7 @@ const uncertain: ReadonlySet<KvErrorCode> = new Set<KvErrorCode>([
 export class Access implements AuthListener {
   readonly #options: AccessOptions;
   readonly #narrowed: (() => void)[] = [];
-  /** Of the last call and its token: the next one of a connection mostly has the same. */
+  /** Caches the last call's token: consecutive calls on a connection usually share metadata. */
   #metadata: Metadata | undefined;
   #token: string | undefined;
 
@@ -79,13 +77,13 @@ export class Access implements AuthListener {
     this.#options = options;
   }
 
-  /** Whether callers must say who they are. Throws KvError while there is no state. */
+  /** Whether authentication is enabled. Throws KvError while the state machine is unavailable. */
   get isOn(): boolean {
     return this.#options.auth().enabled;
   }
 
   /**
-   * The caller: the user of its token, else the one its certificate names, else none. Throws
+   * Identifies the caller by token, then by client certificate, and otherwise as anonymous. Throws
    * KvError invalidAuthToken.
    */
   callerOf(call: Credentials | undefined): Caller {
@@ -100,7 +98,7 @@ export class Access implements AuthListener {
     }
     const { commonName, metadata } = call;
     if (commonName === undefined || !this.#options.trustsCertificates) return anonymous;
-    // The certificate of a call through the JSON gateway is the gateway's own.
+    // For a call through the JSON gateway, the certificate belongs to the gateway.
     if (metadata.get('grpcgateway-accept') !== undefined) return anonymous;
     return { username: commonName, authRevision: auth.revision };
   }
@@ -114,14 +112,14 @@ export class Access implements AuthListener {
     return this.#token;
   }
 
-  /** Resolves when {@link callerOf} can answer; undefined when it can now. */
+  /** Resolves when {@link callerOf} can validate the token. Returns undefined if it already can. */
   pending(call: Credentials): Promise<void> | undefined {
     if (!this.isOn) return undefined;
     const token = this.#tokenOf(call.metadata);
     return token === undefined ? undefined : this.#options.tokens.learn(token);
   }
 
-  /** The caller, who may do this as far as is known here. Throws KvError why not. */
+  /** Checks the permission against local auth state and returns the caller. Throws KvError. */
   check<A extends Action>(call: Credentials | undefined, action: A, subject: Subjects[A]): Caller {
     const auth = this.#options.auth();
     if (!auth.enabled) return anonymous;
@@ -132,8 +130,8 @@ export class Access implements AuthListener {
   }
 
   /**
-   * Whether a watch may go on. Only the permissions count, not whether the token is still valid: a
-   * watch that only listens does not use it.
+   * Rechecks a watcher's read permission and returns the error code if it was revoked. Token expiry
+   * is ignored, because an open watch does not refresh its token.
    */
   stillMayRead({ username }: Caller, range: Subjects['range']): KvErrorCode | undefined {
     const auth = this.#options.auth();
@@ -142,9 +140,9 @@ export class Access implements AuthListener {
   }
 
   /**
-   * Calls `run` with the caller if it may do this, else answers why not. A right that was just
-   * given may not be known here yet: unless `isCurrent`, this member catches up and looks again
-   * before a refusal.
+   * Calls `run` if the caller is authorized, and fails `reply` otherwise. A recent grant may not be
+   * applied locally yet, so unless `isCurrent` is set, the member catches up and checks again
+   * before it rejects the request.
    */
   admit<A extends Action>(
     call: Credentials | undefined,
@@ -163,7 +161,7 @@ export class Access implements AuthListener {
     }
   }
 
-  /** Apart from {@link admit}: a function made there would cost every call. */
+  /** Separate from {@link admit} so that the hot path allocates no closure. */
   #admitCurrent<A extends Action>(
     call: Credentials | undefined,
     action: A,
@@ -178,9 +176,9 @@ export class Access implements AuthListener {
   }
 
   /**
-   * Proposes `request` on behalf of its caller, and answers with what comes of it, or why it was
-   * refused. When users or roles change before it is applied, all of it is done again, and when
-   * members may not know it, once they all do. Throws KvError.
+   * Proposes `request` on behalf of its caller and replies with the result or error. Retries if
+   * users or roles change before the entry is applied, and waits if the cluster has not yet
+   * confirmed support for the request. Throws KvError.
    */
   propose(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
     if (!this.isOn) {
@@ -207,7 +205,7 @@ export class Access implements AuthListener {
     }
   }
 
-  /** Apart from {@link propose}: a function that is made there would cost every call. */
+  /** Separate from {@link propose} so that the hot path allocates no closure. */
   #proposeAgreed(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
     this.#options.features
       .admit(request)
@@ -215,7 +213,7 @@ export class Access implements AuthListener {
       .catch((error: unknown) => reply.fail(error));
   }
 
-  /** Apart from {@link propose}: a function that is made there keeps the request, too. */
+  /** Separate from {@link propose} so that the closure does not retain the decoded request. */
   #answeringUser(call: Credentials | undefined, reply: Reply<unknown>): ProposalDone {
     return (outcome, data) => {
       const isOld = outcome instanceof KvError && outcome.code === 'authOldRevision';
@@ -229,7 +227,7 @@ export class Access implements AuthListener {
     this.#options.tokens.tick();
   }
 
-  /** `listener` is called when a user has lost a permission. */
+  /** Calls `listener` whenever a user loses a permission. */
   onNarrowed(listener: () => void): void {
     this.#narrowed.push(listener);
   }
@@ -265,7 +263,7 @@ export function accessOf({ runtime, config, live, ...parts }: MemberAccessOption
   return new Access({ ...parts, tokens, trustsCertificates: config.clientCertAuth });
 }
 
-/** Apart for the same reason as the one for users. */
+/** A separate function so that the closure does not retain the decoded request. */
 function answering(reply: Reply<unknown>): ProposalDone {
   return (outcome) => answer(reply, outcome);
 }

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import type { TokenSigner } from '../runtime.ts';
 import { SignedTokens, SimpleTokens } from './tokens.ts';
 
-/** Tokens that say in clear whom and which revision they are of, `user@revision`. */
+/** Fake signed tokens in the plain-text form `user@revision`. */
 const signer: TokenSigner = {
   sign: ({ username, revision }) => Promise.resolve(`${username}@${revision}`),
   verify: (token) => {
@@ -23,7 +23,7 @@ function signedTokens() {
   return { tokens, isGood };
 }
 
-test('a signed token ends with the password it was got for, also one that was seen before', async () => {
+test('a password change invalidates a signed token, even a cached one', async () => {
   const { tokens, isGood } = signedTokens();
   expect([await isGood('root@5'), await isGood('app@5')]).toEqual([true, true]);
   tokens.revoke('root', 6);
@@ -32,7 +32,7 @@ test('a signed token ends with the password it was got for, also one that was se
   expect([await isGood('root@7'), await isGood('app@7'), await isGood('app@8')]).toEqual([false, false, true]);
 });
 
-test('a signed token ends with its time, also one that was seen before', async () => {
+test('a signed token expires, even if it is cached', async () => {
   const clock = new ManualClock();
   const endsAtMs = clock.wallMs() + 1_000;
   const claims = { username: 'app', revision: 1, endsAtMs };
@@ -46,7 +46,7 @@ test('a signed token ends with its time, also one that was seen before', async (
   expect(tokens.find('app@1')).toBeUndefined();
 });
 
-test('a signed token that is being verified while its user is deleted is not good', async () => {
+test('rejects a signed token whose user is deleted during verification', async () => {
   const { tokens } = signedTokens();
   const learning = tokens.learn('app@5');
   tokens.revoke('app', 6);
@@ -54,14 +54,14 @@ test('a signed token that is being verified while its user is deleted is not goo
   expect(tokens.find('app@5')).toBeUndefined();
 });
 
-test('however many users change their passwords, a thousand are remembered, and older tokens of all others end', async () => {
+test('tracks at most 1,000 password changes and invalidates all tokens older than those', async () => {
   const { tokens, isGood } = signedTokens();
   for (let revision = 1; revision <= 3_000; revision++) tokens.revoke(`u${revision}`, revision);
   for (const user of [1, 1_500, 2_999]) expect(await isGood(`u${user}@${user - 1}`)).toBe(false);
   expect([await isGood('other@1999'), await isGood('other@2000')]).toEqual([false, true]);
 });
 
-test('users who logged in are forgotten with their tokens', async () => {
+test('releases the memory of logins when their tokens are dropped', async () => {
   const clock = new ManualClock();
   const tokens = new SimpleTokens({ clock, ttlMs: 1_000, appliedIndex: () => 0, caughtUp: () => Promise.resolve() });
   const callers = Array.from({ length: 10 }, (_, revision) => {
@@ -71,7 +71,7 @@ test('users who logged in are forgotten with their tokens', async () => {
   clock.advance(2_000);
   tokens.tick();
   setFlagsFromString('--expose-gc');
-  // What was looked at in this turn is kept to its end.
+  // A dereferenced WeakRef target stays alive until the end of the current turn.
   await new Promise((resolve) => setImmediate(resolve));
   (runInNewContext('gc') as () => void)();
   expect(callers.filter((caller) => caller.deref() !== undefined)).toEqual([]);

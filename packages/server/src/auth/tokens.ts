@@ -1,32 +1,31 @@
 /**
- * Tokens of users that logged in: made, found, expired (`--auth-token-ttl`); the signature of JSON
- * Web Tokens: `runtime/src/jwt-signer.ts`. A simple one is agreed on through the log, so that every
- * member knows it; a signed one (JWT) says by itself whom it stands for.
+ * Tracks, validates and expires auth tokens. Simple tokens are replicated through the Raft log so
+ * that every member knows them. Signed tokens (JWT) are self-contained.
  */
 import type { Caller } from '@quorate/auth';
 import type { Clock } from '@quorate/base';
 import type { TokenSigner } from '../runtime.ts';
 
-/** Finds the users of tokens. */
+/** Maps auth tokens to users. */
 export interface Tokens {
-  /** Undefined for a token that is not valid, or that must be learnt first. */
-  find(token: string, authRevision: number): Caller | undefined;
-  /** Resolves when the answer of {@link find} is final; undefined when it is now. */
-  learn(token: string): Promise<void> | undefined;
   /**
-   * Ends the tokens that a user got before `authRevision`; those of all users when none is named.
+   * Returns the token's user, or undefined if the token is invalid or needs {@link learn} first.
    */
+  find(token: string, authRevision: number): Caller | undefined;
+  /** Resolves when the result of {@link find} is definitive. Returns undefined if it already is. */
+  learn(token: string): Promise<void> | undefined;
+  /** Invalidates tokens issued to `user` before `authRevision`, or to all users if undefined. */
   revoke(user: string | undefined, authRevision: number): void;
-  /** Forgets what ended; called once per tick. */
+  /** Drops expired tokens. Called once per tick. */
   tick(): void;
 }
 
 export interface SimpleTokensOptions {
   readonly clock: Clock;
-  /** `--auth-token-ttl` in milliseconds: how long a token is good for after its last use. */
+  /** `--auth-token-ttl` in milliseconds: how long a token stays valid after its last use. */
   readonly ttlMs: number;
   readonly appliedIndex: () => number;
-  /** Resolves when this member has applied what the cluster had committed. */
+  /** Resolves when this member has applied everything committed before the call. */
   readonly caughtUp: () => Promise<void>;
 }
 
@@ -35,9 +34,9 @@ interface Login {
   usedMs: number;
 }
 
-/** Logins that are remembered; the oldest go first. */
+/** Maximum number of simple tokens. The oldest are evicted first. */
 const loginsMax = 100_000;
-/** Milliseconds between two looks for tokens that ended, as in etcd. */
+/** Interval between sweeps for expired tokens, as in etcd. */
 const sweepMs = 1_000;
 
 export class SimpleTokens implements Tokens {
@@ -52,7 +51,7 @@ export class SimpleTokens implements Tokens {
     this.#sweptMs = this.#nowMs;
   }
 
-  /** From now on `token` stands for `user`. */
+  /** Registers `token` as belonging to `user`. */
   assign(user: string, token: string): void {
     this.#logins.set(token, { caller: { username: user, authRevision: 0 }, usedMs: this.#options.clock.nowMs() });
     const [oldest] = this.#logins.keys();
@@ -74,7 +73,7 @@ export class SimpleTokens implements Tokens {
     return login.caller;
   }
 
-  /** A token names the index of the entry that made it, which may not be applied here yet. */
+  /** A token contains the index of the entry that created it, which may not be applied here yet. */
   learn(token: string): Promise<void> | undefined {
     if (this.#logins.has(token)) return undefined;
     const index = Number(/^[a-zA-Z]+\.(\d+)$/.exec(token)?.[1] ?? 0);
@@ -95,23 +94,23 @@ interface Verified {
   readonly endsAtMs: number;
 }
 
-/** Verified tokens that are remembered; the oldest go first. */
+/** Maximum number of cached verified tokens. The oldest are evicted first. */
 const verifiedMax = 10_000;
 /**
- * Users whose end of tokens is remembered. Beyond that, the tokens of all users from before the
- * oldest one count no more: their owners log in again.
+ * Maximum number of per-user revocations tracked. When the oldest is evicted, all tokens issued
+ * before it become invalid, and their owners must authenticate again.
  */
 const revokedMax = 1_000;
 
 /**
- * A signed token cannot be taken back, and says by its revision alone how old it is. Members know
- * from the log which users changed their password or were deleted since.
+ * Validates signed tokens. A signed token cannot be deleted, so revocation compares its auth
+ * revision with the revision at which the user's password was changed or the user was deleted.
  */
 export class SignedTokens implements Tokens {
   readonly #signer: TokenSigner;
   readonly #clock: Clock;
   readonly #verified = new Map<string, Verified>();
-  /** The revision that the tokens of these users, and of all, must have at least. */
+  /** Minimum valid auth revision per user. `#oldest` is the minimum for all users. */
   readonly #oldestOf = new Map<string, number>();
   #oldest = 0;
   #wallMs: number;

@@ -22,7 +22,7 @@ const put = PutRequest.create({ key: Buffer.from('a'), value: Buffer.alloc(1_000
 const txn = TxnRequest.create({ success: [RequestOp.create({ requestPut: put })] });
 const keys = { key: Buffer.from('r/'), rangeEnd: Buffer.from('r0') };
 
-test('among entries, the request that probably took longest is named', () => {
+test('describes the request in a batch that was probably slowest', () => {
   const small = entry({ put: PutRequest.create({ key: Buffer.from('b') }) });
   expect(slowestText([small, entry({ put }), small])).toEqual({ request: 'put', key: 'a', valueBytes: 1_000 });
   expect(slowestText([entry({ put }), entry({ deleteRange: DeleteRangeRequest.create(keys) })])).toEqual({
@@ -42,7 +42,7 @@ test('among entries, the request that probably took longest is named', () => {
   expect(slowestText([{ ...small, data: Buffer.alloc(0) }])).toEqual({});
 });
 
-test('a long key is cut', () => {
+test('truncates a long key', () => {
   const text = keysText({ key: Buffer.alloc(5_000, 'x'), rangeEnd: Buffer.alloc(0) });
   expect(text).toEqual({ key: `${'x'.repeat(100)}… (5000 bytes)` });
 });

@@ -1,4 +1,4 @@
-/** Names requests in log lines: what was asked for, with keys as text, cut to a bearable length. */
+/** Describes requests in log lines, with keys shown as truncated text. */
 import type { Facts } from '@quorate/base';
 import {
   type Entry,
@@ -13,7 +13,7 @@ import {
 
 const keyBytesMax = 100;
 
-/** A range of keys; one key has no end. */
+/** A key range. `rangeEnd` is empty for a single key. */
 interface Keys {
   readonly key: Buffer;
   readonly rangeEnd: Buffer;
@@ -24,8 +24,8 @@ export function keysText({ key, rangeEnd }: Keys): Facts {
 }
 
 /**
- * The request among committed entries that probably took longest to apply: one about a range, or
- * else the largest. Empty when there is none.
+ * Describes the committed request that probably took longest to apply: a range delete if there is
+ * one, otherwise the largest. Returns no fields if `entries` contains no request.
  */
 export function slowestText(entries: readonly Entry[]): Facts {
   let slowest: InternalRaftRequest | undefined;
@@ -41,14 +41,14 @@ export function slowestText(entries: readonly Entry[]): Facts {
   return slowest === undefined ? {} : requestText(slowest);
 }
 
-/** Where people have another word for it. */
+/** Display names for request kinds whose field name is less readable. */
 const names: Readonly<Partial<Record<string, string>>> = {
   deleteRange: 'delete',
   txn: 'transaction',
   leaseRevoke: 'lease revoke',
 };
 
-/** Of any kind: messages have one name for one thing. */
+/** Describes a request of any kind, relying on field names being consistent across messages. */
 function requestText({ header, ...kinds }: InternalRaftRequest): Facts {
   const [kind, request] = Object.entries(kinds).find(([, request]) => request !== undefined) ?? [];
   if (kind === undefined) return {};

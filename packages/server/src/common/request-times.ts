@@ -1,13 +1,10 @@
-/**
- * The metric of how long writes took, by type (`etcd_server_request_duration_seconds`); that of
- * reads: `services/read-times.ts`.
- */
+/** Records request latency by type in `etcd_server_request_duration_seconds`. */
 import { exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 
-/** From 1 ms to 8 s, as etcd has them. */
+/** The same buckets as etcd, from 1 ms to 8 s. */
 const secondsBuckets = exponentialBuckets(0.001, 2, 14);
 
-/** Requests of one type. */
+/** Latency histograms for one request type. */
 export class RequestTimes {
   readonly #meter: Meter;
   readonly #type: string;
@@ -19,7 +16,7 @@ export class RequestTimes {
     this.#type = type;
   }
 
-  /** Series are made when there is something in them, as in etcd. */
+  /** Records one request. Series are created on first use, as in etcd. */
   observe(ms: number, isAnswered: boolean): void {
     if (isAnswered) this.#answered ??= this.#histogram(true);
     else this.#failed ??= this.#histogram(false);

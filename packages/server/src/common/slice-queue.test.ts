@@ -2,10 +2,11 @@ import { expect, test } from 'vitest';
 import { SliceQueue } from './slice-queue.ts';
 
 /**
- * A clock of turns: what is to run soon runs on the next one, behind it what arrived in between.
+ * A fake event loop. Each turn runs the callbacks from `soon`, then I/O that arrived since the last
+ * turn.
  */
 class Turns {
-  /** Is read at the beginning of the next turn. */
+  /** Simulates I/O that is read at the start of the next turn. */
   readonly arrived: (() => void)[] = [];
   #soon: (() => void)[] = [];
 
@@ -18,7 +19,7 @@ class Turns {
     },
   };
 
-  /** False when nothing was waiting. */
+  /** Returns false if nothing was scheduled. */
   turn(): boolean {
     const due = [...this.#soon, ...this.arrived.splice(0)];
     this.#soon = [];
@@ -27,7 +28,7 @@ class Turns {
   }
 }
 
-test('of any number of long calls, one slice runs in every other turn of the event loop, and they take turns', () => {
+test('runs one slice every other event loop turn, round-robin across calls', () => {
   const turns = new Turns();
   const queue = new SliceQueue(turns.clock);
   const ran: string[] = [];
@@ -46,7 +47,7 @@ test('of any number of long calls, one slice runs in every other turn of the eve
   expect(perTurn).toEqual([0, 1, 0, 1, 0, 1, 0, 1, 0, 1, 0, 1]);
 });
 
-test('a slice that throws leaves the others their turns', () => {
+test('keeps running other slices after one throws', () => {
   const turns = new Turns();
   const queue = new SliceQueue(turns.clock);
   let ran = 0;
@@ -69,7 +70,7 @@ test('a slice that throws leaves the others their turns', () => {
   expect(ran).toBe(2);
 });
 
-test('requests that arrive during a slice of a long call are handled before the next slice', () => {
+test('handles requests that arrive during a slice before running the next slice', () => {
   const turns = new Turns();
   const queue = new SliceQueue(turns.clock);
   const ran: string[] = [];

@@ -1,8 +1,8 @@
 /**
- * Runs long work in slices, one in a turn of the event loop, first come, first served. Ten ranges
- * at a time would otherwise hold the loop ten times as long as one. After each slice comes a turn
- * without one: what arrived during the slice is read and handled then, where it would otherwise be
- * read, and wait for the next slice to be handled.
+ * Runs long operations in slices, in FIFO order and at most one per event loop turn. Otherwise ten
+ * concurrent range scans would block the loop ten times as long as one. Every slice is followed by
+ * a free turn, so that requests that arrived during the slice are both read and handled before the
+ * next one starts.
  */
 import type { Clock } from '@quorate/base';
 
@@ -17,15 +17,15 @@ export class SliceQueue {
   }
 
   /**
-   * Calls `slice` on a later turn that has no other slice. Its length is bounded by the calls under
-   * way.
+   * Schedules `slice` for a later turn of its own. The queue length is bounded by the number of
+   * calls in flight.
    */
   add(slice: () => void): void {
     this.#waiting.push(slice);
     if (this.#waiting.length === 1) this.#clock.soon(this.#turnWithout);
   }
 
-  /** Resolves in a turn that has no other slice, for work that waits between its slices. */
+  /** Promise form of {@link add}, for async work that yields between slices. */
   readonly turn = (): Promise<void> => new Promise((resolve) => this.add(resolve));
 
   #runOne(): void {

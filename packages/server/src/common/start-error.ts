@@ -1,6 +1,6 @@
-/** The error of a member that cannot start, or continue, with its settings. */
+/** The error thrown when a member cannot start or continue with its configuration. */
 
-/** A mistake in how the member was started; the text says what to do. Nothing was written. */
+/** A startup configuration error. The message says how to fix it. No data was modified. */
 export class StartError extends Error {
   constructor(message: string) {
     super(message);

@@ -1,12 +1,12 @@
-/** Encodes and decodes changes of members as entries of the log. */
+/** Encodes and decodes the Raft log entries for membership changes. */
 import { FatalError } from '@quorate/base';
 import { ConfChange, ConfChangeV2, type Entry, EntryType } from '@quorate/proto';
 import type { ConfChangeCodec } from '@quorate/raft';
 
-/** How this server writes configuration changes into entries. */
+/** The codec that the Raft core uses for configuration change entries. */
 export const confChangeCodec: ConfChangeCodec = { v1: ConfChange, v2: ConfChangeV2 };
 
-/** Both kinds of entry as the general form. */
+/** Decodes a V1 or V2 configuration change entry into the V2 form. */
 export function confChangeOf(entry: Entry): ConfChangeV2 {
   switch (entry.type) {
     case EntryType.ENTRY_CONF_CHANGE: {

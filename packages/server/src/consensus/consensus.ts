@@ -1,7 +1,6 @@
 /**
- * Raft for one member: the core, the loop that drives it, and everything about the log, which
- * includes retention, spilling and compaction. It sees the state machine only as a
- * {@link ReplicatedStateMachine}.
+ * Assembles Raft for one member: the core, the loop that drives it, and log retention, spilling and
+ * compaction. The state machine is accessed only through {@link ReplicatedStateMachine}.
  */
 import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message } from '@quorate/proto';
@@ -153,17 +152,17 @@ export class Consensus {
     this.#restoreListeners.push(listener);
   }
 
-  /** Begins to take turns. */
+  /** Starts the Raft loop. */
   start(): void {
     const { electionMs, heartbeatMs, initialElectionTickAdvance } = this.#config;
-    // Just before the first election instead of a whole time-out away from it.
+    // Fast-forward the election timer so that startup does not wait a full election timeout.
     const ticks = initialElectionTickAdvance ? Math.floor(electionMs / heartbeatMs) - 1 : 0;
     for (let i = 0; i < ticks; i++) this.rawNode.tick();
     this.node.start();
     this.campaignIfSoleVoter();
   }
 
-  /** A lone voter campaigns at once: there is no other member to wait for or to disturb. */
+  /** Campaigns immediately if this is the only voter, since there is no leader to disrupt. */
   campaignIfSoleVoter(): void {
     const { voters } = this.rawNode.confState();
     if (voters.length !== 1 || voters[0] !== this.#memberId) return;
@@ -172,7 +171,7 @@ export class Consensus {
     });
   }
 
-  /** Answers those who wait, and whoever comes later. */
+  /** Fails all pending and future requests with `error`. */
   rejectRequests(error: KvError): void {
     this.proposals.stop(error);
     this.reads.stop(error);
@@ -180,8 +179,8 @@ export class Consensus {
   }
 
   /**
-   * Highest index known to be on the disk of `id`; undefined for strangers, and when this member
-   * does not lead.
+   * Returns the highest index known to be durable on member `id`. Undefined if the member is
+   * unknown or this member is not the leader.
    */
   matchOf(id: MemberId): number | undefined {
     return this.rawNode.progress(id)?.match;
@@ -197,7 +196,7 @@ export class Consensus {
     this.#spilled.clear();
   }
 
-  /** Voters and learners. */
+  /** Returns the IDs of all voters and learners. */
   #members(): readonly MemberId[] {
     const { voters, learners } = this.rawNode.confState();
     return [...voters, ...learners];
@@ -244,39 +243,37 @@ export class Consensus {
   }
 }
 
-/** Raft limits that no flag sets; etcd's where it has them. */
+/** Raft limits that are not configurable. They match etcd's unless noted. */
 const raftLimits = {
   /**
-   * A quarter of etcd's: on a slow network a follower must hear from its leader more often than
-   * once in an election time-out.
+   * 25% of etcd's limit, so that even on a slow network a follower receives more than one message
+   * per election timeout.
    */
   maxSizePerMsg: 256 * 1024,
-  /**
-   * Committed entries handed out at once: a slice of applying that stays within a few milliseconds.
-   */
+  /** Limits each batch of committed entries so that applying it takes only a few milliseconds. */
   maxCommittedSizePerReady: 128 * 1024,
   maxInflightMsgs: 512,
   /**
-   * Limits the entries sent ahead to a member that catches up: as messages, they are in memory a
-   * second time.
+   * Limits the entries in flight to a lagging member, because each message holds a second copy of
+   * them in memory.
    */
   maxInflightBytes: 16 * 1024 * 1024,
   maxUncommittedEntriesSize: 256 * 1024 * 1024,
 };
 
-/** The log in memory, as the disk has it. */
+/** Builds the in-memory log from the state recovered from disk. */
 function openStorage(recovered: RecoveredLog): MemoryStorage {
   const { logStart, confState, entries, hardState } = recovered;
   const storage = new MemoryStorage();
   if (logStart.index > 0) storage.applySnapshot({ data: Buffer.alloc(0), metadata: { ...logStart, confState } });
   storage.append(entries);
   storage.setHardState(hardState);
-  // The state may be ahead of where the log begins, and the configuration comes with the state.
+  // The state machine may be ahead of the log start, and its configuration takes precedence.
   storage.setConfState(confState);
   return storage;
 }
 
-/** The raft core on top of it. */
+/** Creates the Raft core on top of `storage`. */
 function openRaft(config: MemberConfig, runtime: Runtime, recovered: RecoveredLog, storage: MemoryStorage): RawNode {
   return new RawNode({
     id: recovered.identity.memberId,

@@ -1,7 +1,6 @@
 /**
- * Starts an election as soon as the leader is known to be lost, such as when its process has ended.
- * Raft alone waits for between one and two election time-outs, each member for another time, so
- * that not all ask for votes at once.
+ * Starts an election as soon as the leader is known to have failed, for example because its process
+ * exited. Plain Raft waits a random one to two election timeouts to avoid split votes.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
@@ -23,22 +22,21 @@ export class EarlyElection {
     this.#options = options;
   }
 
-  /** The process of `peer` has ended: its silence would prove nothing more. */
+  /** Reports that the process of `peer` exited, so there is no need to wait for a timeout. */
   processEnded(peer: MemberId): void {
     const { config, rawNode } = this.#options;
     if (peer === rawNode.leader && config.preVote) this.#replaceLeader('its process exited');
   }
 
-  /** To be called on every tick of raft. */
+  /** Must be called on every Raft tick. */
   tick(): void {
     const { config, rawNode } = this.#options;
     if (rawNode.isLeaderSilent && config.preVote) this.#replaceLeader('no contact for an election timeout');
   }
 
   /**
-   * Everyone who noticed stops to hold on to the leader, and after a moment, each after another,
-   * asks for votes. A member that noticed wrongly is refused by those who still hear the leader
-   * (pre-vote).
+   * Forgets the leader and campaigns after a short random delay. If the suspicion is wrong, members
+   * that still hear from the leader reject the pre-vote.
    */
   #replaceLeader(reason: string): void {
     const { config, runtime, rawNode, node } = this.#options;
@@ -48,8 +46,9 @@ export class EarlyElection {
   }
 
   /**
-   * Two that ask for votes at once may both fail, and would wait for an election time-out then. So
-   * each asks again while nobody leads, after ever longer pauses: a vote may wait for a slow disk.
+   * Campaigns after a random delay, and retries until there is a leader so that a split vote does
+   * not cost a full election timeout. Retries back off because a vote may be waiting on a slow
+   * disk.
    */
   #campaignSoon(spreadMs: number): void {
     const { config, runtime, rawNode, node } = this.#options;

@@ -2,7 +2,7 @@ import { type Logger, silentLogger } from '@quorate/base';
 import { expect, test } from 'vitest';
 import { ElectionLog } from './election-log.ts';
 
-test('an election that is repeated is logged once, until there is another leader', () => {
+test('logs repeated election messages only once until the leader changes', () => {
   const lines: string[] = [];
   const write = (level: string) => (message: string) => void lines.push(`${level} ${message}`);
   const logger: Logger = {

@@ -1,14 +1,13 @@
 /**
- * Leaves out the repeated log lines of elections that nobody wins. A member without a leader stands
- * for election every second or two, with five lines each time, which would bury the reason why
- * there is none. Until the leader changes, each kind of line is logged once, and then only for
- * debugging.
+ * Suppresses repeated log lines from failed elections. A member without a leader campaigns every
+ * second or two and logs five lines each time, which would bury the root cause. Each message is
+ * logged once at info level, and then at debug level until the leader changes.
  */
 import type { Facts, Logger } from '@quorate/base';
 
 export class ElectionLog implements Logger {
   readonly #logger: Logger;
-  /** Messages since the leader changed. */
+  /** Messages logged since the last leader change. */
   readonly #said: Set<string>;
 
   constructor(logger: Logger, said: Set<string> = new Set()) {
@@ -16,7 +15,7 @@ export class ElectionLog implements Logger {
     this.#said = said;
   }
 
-  /** What happens from now on is news. */
+  /** Resets the suppression, so that each message is logged at info level again. */
   leaderChanged(): void {
     this.#said.clear();
   }

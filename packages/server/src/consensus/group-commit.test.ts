@@ -5,10 +5,7 @@ import type { Wal } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { GroupCommit } from './group-commit.ts';
 
-/**
- * A local append thread, what it wrote since it was last looked at, and whom it answered, in the
- * order of both.
- */
+/** A GroupCommit that records its writes and responses in order. */
 function groupCommit() {
   const events: string[] = [];
   const storage = new MemoryStorage();
@@ -34,9 +31,7 @@ function groupCommit() {
       throw error;
     },
   });
-  /**
-   * Turns in which the member was asked to save, after the appends of the first were handed out.
-   */
+  /** Queues `appends`, calls `save` on each of `count` turns, and returns the recorded events. */
   const turns = async (count: number, ...appends: Message[]): Promise<string[]> => {
     for (const append of appends) groups.take(append);
     for (let i = 0; i < count; i++) groups.save();
@@ -46,7 +41,7 @@ function groupCommit() {
   return { storage, turns };
 }
 
-/** An append that allows an answer with index `answer`. */
+/** Builds an append that carries a response with the given index. */
 function append(answer: number, fields: Partial<Message>): Message {
   const responses = [Message.create({ type: MessageType.MSG_STORAGE_APPEND_RESP, index: answer })];
   return Message.create({ type: MessageType.MSG_STORAGE_APPEND, responses, ...fields });
@@ -56,7 +51,7 @@ function entries(...indices: number[]): Entry[] {
   return indices.map((index) => ({ index, term: 1, type: 0, data: Buffer.from('x') }));
 }
 
-test('a commit index alone is answered once and at once, and the next group takes the newest along', async () => {
+test('acknowledges a commit-only update immediately and writes the latest one with the next group', async () => {
   const { storage, turns } = groupCommit();
   expect(await turns(1, append(1, { term: 1, commit: 0, entries: entries(1, 2, 3) }))).toEqual([
     'write entry 1, entry 2, entry 3, commit 0',
@@ -79,7 +74,7 @@ test('a commit index alone is answered once and at once, and the next group take
   expect(await turns(1, append(6, { entries: entries(5) }))).toEqual(['write entry 5', 'sync', 'answer 6']);
 });
 
-test('an append before a new vote in the same turn is answered with it, when both are on disk', async () => {
+test('acknowledges an append and a later vote from the same turn only when both are durable', async () => {
   const { turns } = groupCommit();
   await turns(1, append(1, { term: 1, entries: entries(1) }));
   expect(await turns(1, append(2, { term: 1, commit: 1 }), append(3, { term: 2, vote: 3n, commit: 1 }))).toEqual([
@@ -91,7 +86,7 @@ test('an append before a new vote in the same turn is answered with it, when bot
   ]);
 });
 
-test('a vote waits for the disk, also when nothing else changes', async () => {
+test('syncs a vote even when nothing else changed', async () => {
   const { turns } = groupCommit();
   await turns(1, append(1, { term: 1, entries: entries(1) }));
   expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'answer 2']);

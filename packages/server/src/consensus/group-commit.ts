@@ -1,8 +1,7 @@
 /**
- * Writes what raft appends to the log, one sync for all that came meanwhile, and answers only when
- * it has returned; the files are written in package wal. One WAL sync is in flight at a time; what
- * is handed out meanwhile is the next group (group commit without a timer). Nothing leaves that an
- * append must precede: the answers it allows are delivered only when its sync has returned.
+ * Writes Raft's appends to the WAL using group commit. Only one sync is in flight at a time, and
+ * the appends that arrive during it form the next group, so no timer is needed. Responses that
+ * depend on an append are delivered only after its sync completes.
  */
 import type { CrashPoints } from '@quorate/base';
 import type { HardState, Message } from '@quorate/proto';
@@ -13,19 +12,17 @@ export interface GroupCommitOptions {
   readonly storage: MemoryStorage;
   readonly wal: Wal;
   readonly crash: CrashPoints;
-  /**
-   * A snapshot was accepted: makes it the member's state, durably, before anything later is saved.
-   */
+  /** Durably installs an accepted snapshot. Later appends wait until it resolves. */
   readonly installSnapshot: (message: Message) => Promise<void>;
-  /** Answers that appends allowed. */
+  /** Sends responses once their entries are durable. */
   readonly deliver: (responses: readonly Message[]) => void;
-  /** A group is on disk and its answers are delivered. */
+  /** Called after a group is durable and its responses have been delivered. */
   readonly saved: () => void;
-  /** Any error of the disk, or of what its success led to, is the end of the member. */
+  /** Called on any disk error or error in a completion callback. The member must stop. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Work for the log, and whether its answers must wait for a sync. */
+/** A pending WAL append, and whether its responses must wait for a sync. */
 interface Append {
   readonly message: Message;
   readonly hardState: HardState | undefined;
@@ -33,20 +30,20 @@ interface Append {
 }
 
 /**
- * Entries that make a group large. A small one may be written on this very thread, which delays all
- * waiting answers.
+ * Minimum number of entries for a group to be started early. A smaller group may be written
+ * synchronously on this thread, which would delay all pending responses.
  */
 const largeGroupMin = 16;
 
 export class GroupCommit {
   readonly #options: GroupCommitOptions;
-  /** Appends handed out by the core that no group has taken yet. */
+  /** Appends from the Raft core that are waiting for the next group. */
   #appends: Append[] = [];
-  /** The hard state handed out last: what term and vote of the next one are compared with. */
+  /** The most recently queued hard state, used to detect a change of term or vote. */
   #promised: HardState;
   /**
-   * The newest hard state whose answers needed no sync: a mere commit index, which the next group
-   * takes along.
+   * The latest hard state that was acknowledged without a sync because only its commit index
+   * changed. It is written with the next group.
    */
   #answered: HardState | undefined;
   #saving = false;
@@ -58,13 +55,13 @@ export class GroupCommit {
     this.#promised = options.storage.initialState().hardState;
   }
 
-  /** Takes a message to the local append thread into the next group. */
+  /** Queues a storage append message for the next group. */
   take(message: Message): void {
     const hardState = hardStateOf(message);
     this.#appends.push({ message, hardState, mustSync: this.#mustSync(message, hardState) });
   }
 
-  /** Starts the next group when none is under way. */
+  /** Starts writing the next group unless one is in flight. */
   save(): void {
     if (this.#saving || this.#stopped || this.#appends.length === 0) return;
     if (!this.#appends.some((append) => append.mustSync)) {
@@ -82,20 +79,20 @@ export class GroupCommit {
     );
   }
 
-  /** Nothing is written or delivered any more. */
+  /** Stops all further writes and deliveries. */
   halt(): void {
     this.#stopped = true;
   }
 
-  /** Halts; resolves when the group under way is on disk. */
+  /** Halts, and resolves when the group in flight is durable. */
   async stop(): Promise<void> {
     this.#stopped = true;
     if (this.#saving) await new Promise<void>((resolve) => (this.#idle = resolve));
   }
 
   /**
-   * Entries, snapshots, a new term or vote must be durable before anything is answered; a mere
-   * commit index need not be.
+   * Entries, snapshots and a new term or vote must be durable before any response is sent. A new
+   * commit index alone need not be.
    */
   #mustSync(message: Message, hardState: HardState | undefined): boolean {
     const promised =
@@ -105,8 +102,8 @@ export class GroupCommit {
   }
 
   /**
-   * Nothing waits that must be durable, and everything before is: what these appends allow may be
-   * answered now.
+   * Delivers responses without a sync. This is safe because all earlier appends are durable and
+   * none of the queued ones needs to be.
    */
   #answerUnsynced(): void {
     const appends = this.#appends;
@@ -150,7 +147,7 @@ export class GroupCommit {
     }
   }
 
-  /** Starts the next write at once, so that the disk works while the last group is applied. */
+  /** Starts the next write early, so that disk I/O overlaps with applying the previous group. */
   #saveLargeGroup(): void {
     let entries = 0;
     for (const { message } of this.#appends) entries += message.entries.length;
@@ -158,7 +155,7 @@ export class GroupCommit {
   }
 }
 
-/** The hard state an append carries; absent when term, vote and commit are all unset. */
+/** Returns the hard state in an append, or undefined if term, vote and commit are all unset. */
 function hardStateOf(message: Message): HardState | undefined {
   if (message.term === 0 && message.vote === 0n && message.commit === 0) return undefined;
   return { term: message.term, vote: message.vote, commit: message.commit };

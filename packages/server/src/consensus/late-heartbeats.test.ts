@@ -15,7 +15,7 @@ function setUp() {
   return { clock, heartbeats, beat, failures };
 }
 
-test('a heartbeat more than two intervals after the one before is late, for each follower', () => {
+test('counts a heartbeat sent more than two intervals after the previous one, per follower', () => {
   const { clock, beat, failures } = setUp();
   beat(2n, 3n);
   clock.advance(200);
@@ -26,7 +26,7 @@ test('a heartbeat more than two intervals after the one before is late, for each
   expect(failures()).toBe(2);
 });
 
-test('other messages are no heartbeats, and a follower that is new was never kept waiting', () => {
+test('ignores other message types and the first heartbeat to a follower', () => {
   const { clock, heartbeats, beat, failures } = setUp();
   beat(2n);
   clock.advance(150);
@@ -38,7 +38,7 @@ test('other messages are no heartbeats, and a follower that is new was never kep
   expect(failures()).toBe(1);
 });
 
-test('the silence between two leaderships is not late', () => {
+test('does not count the gap across a leader change', () => {
   const { clock, heartbeats, beat, failures } = setUp();
   beat(2n);
   heartbeats.leaderChanged();

@@ -1,7 +1,6 @@
 /**
- * Counts heartbeats that a leader sends too late: more than two of their intervals after the one
- * before, as etcd counts them. Followers that hear nothing for long elect another leader; a disk or
- * a processor that is too slow shows here first.
+ * Counts heartbeats that the leader sends more than two intervals after the previous one, as etcd
+ * does. This is an early sign of a slow disk or CPU, which can eventually trigger an election.
  */
 import type { Clock, Counter, MemberId, Meter } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
@@ -17,7 +16,7 @@ export class LateHeartbeats {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #limitMs: number;
   readonly #failures: Counter;
-  /** When each follower was sent one last, in this leadership. */
+  /** Time of the last heartbeat to each follower since the last leader change. */
   readonly #sentMs = new Map<MemberId, number>();
 
   constructor({ clock, meter, heartbeatMs }: LateHeartbeatsOptions) {
@@ -29,7 +28,7 @@ export class LateHeartbeats {
     });
   }
 
-  /** Messages that leave now. */
+  /** Records the heartbeats among the outgoing `messages`. */
   sent(messages: readonly Message[]): void {
     for (const { type, to } of messages) {
       if (type !== MessageType.MSG_HEARTBEAT) continue;
@@ -40,7 +39,7 @@ export class LateHeartbeats {
     }
   }
 
-  /** Another member leads, or this one again: silence before that is no lateness. */
+  /** Resets the send times, so that the gap across a leader change is not counted as late. */
   leaderChanged(): void {
     this.#sentMs.clear();
   }

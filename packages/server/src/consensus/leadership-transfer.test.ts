@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { LeadershipTransfer } from './leadership-transfer.ts';
 
-/** Member 1 of voters 1, 2 and 3, and learner 4, which all are connected; 3 for longest. */
+/** Member 1 in a cluster of voters 1, 2 and 3 and learner 4. All are connected, 3 the longest. */
 function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {}) {
   const clock = new ManualClock();
   clock.advance(10_000);
@@ -18,7 +18,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
   const connectedSinceMs = (id: MemberId): number | undefined => connected.get(id);
   const leadership = leadershipOfFirst(clock, connectedSinceMs);
   const done: string[] = [];
-  /** The last index on the disk of each member. */
+  /** The last durable index of each member. */
   const matches = new Map<MemberId, number>([2n, 3n, 4n].map((id) => [id, 10]));
   const leadershipTransfer = new LeadershipTransfer({
     memberId: 1n,
@@ -39,7 +39,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
   return { clock, connected, matches, leadership, done, leadershipTransfer };
 }
 
-test('a member that stops gives leadership to the voter connected longest, and waits for it to lead', async () => {
+test('a stopping leader transfers to the longest-connected voter and waits for it to take over', async () => {
   const { leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
   const handed = leadershipTransfer.toAnyone();
@@ -49,7 +49,7 @@ test('a member that stops gives leadership to the voter connected longest, and w
   await handed;
 });
 
-test('a member that stops waits for two election time-outs at most, and for nobody when there is nobody', async () => {
+test('a stopping leader waits at most two election timeouts, and not at all without a candidate', async () => {
   const { clock, connected, leadership, done, leadershipTransfer } = setUp();
   await leadershipTransfer.toAnyone();
   leadership.changed(1n);
@@ -61,7 +61,7 @@ test('a member that stops waits for two election time-outs at most, and for nobo
   expect(done).toEqual(['transfer to 3']);
 });
 
-test('a member that stops waits for nobody who stops as well', async () => {
+test('a stopping leader tries the next candidate when the first one disconnects', async () => {
   const { clock, connected, leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
   const handed = leadershipTransfer.toAnyone();
@@ -73,7 +73,7 @@ test('a member that stops waits for nobody who stops as well', async () => {
   expect(done).toEqual(['transfer to 3', 'transfer to 2']);
 });
 
-test('a member that stops prefers the voter that has most of the log', async () => {
+test('a stopping leader prefers the voter with the longest log', async () => {
   const { leadership, matches, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
   matches.set(2n, 11);
@@ -83,7 +83,7 @@ test('a member that stops prefers the voter that has most of the log', async () 
   expect(done).toEqual(['transfer to 2']);
 });
 
-test('a leader that is to be removed is succeeded by the member that was asked to remove it', async () => {
+test('a leader being removed is replaced by the member that received the removal request', async () => {
   const { leadership, done, leadershipTransfer } = setUp();
   leadership.changed(2n);
   const moved = leadershipTransfer.awayFrom(2n);
@@ -94,17 +94,17 @@ test('a leader that is to be removed is succeeded by the member that was asked t
   expect(done).toHaveLength(1);
 });
 
-test('a leader that is to be removed is not succeeded by a learner', async () => {
+test('a leader being removed is not replaced by a learner', async () => {
   const { leadership, done, leadershipTransfer } = setUp({ voters: [2n, 3n] });
   leadership.changed(2n);
   await leadershipTransfer.awayFrom(2n);
   expect(done).toEqual([]);
 });
 
-describe('a leader whose disk hangs', () => {
+describe('a leader with a stalled disk', () => {
   /**
-   * One that leads, and whose disk has hung for `forMs` by now; the disks of `writes` take an empty
-   * entry from `fromMs` until `untilMs`.
+   * Simulates a leader whose disk is stalled for `forMs`. The members in `writes` persist empty
+   * entries from `fromMs` until `untilMs`.
    */
   function hanging(options: {
     forMs: number;
@@ -123,7 +123,7 @@ describe('a leader whose disk hangs', () => {
     return { ...all, did: () => all.done.filter((what) => what !== 'append') };
   }
 
-  test('a leader whose disk hangs hands over after an election time-out when a majority writes without it, and steps down when that does not work', () => {
+  test('a leader with a stalled disk transfers after an election timeout if a quorum is writing, and steps down if that fails', () => {
     expect(hanging({ forMs: 1_000, writes: [2n, 3n] }).did()).toEqual([]);
     const { clock, did } = hanging({ forMs: 1_500, writes: [2n, 3n] });
     expect(did()).toEqual(['transfer to 3']);
@@ -131,19 +131,19 @@ describe('a leader whose disk hangs', () => {
     expect(did()).toEqual(['transfer to 3', 'step down']);
   });
 
-  test('a leader whose disk hangs does not step down once another leads', () => {
+  test('a leader with a stalled disk does not step down after a successful transfer', () => {
     const { clock, leadership, did } = hanging({ forMs: 1_100, writes: [2n, 3n] });
     leadership.changed(3n);
     clock.advance(1_000);
     expect(did()).toEqual(['transfer to 3']);
   });
 
-  test('a leader whose disk hangs stays what it is when all disks go on at once, and the others are done first', () => {
+  test('a leader with a stalled disk keeps leading when all disks resume together and the others finish first', () => {
     expect(hanging({ forMs: 1_300, writes: [2n, 3n], fromMs: 1_200 }).did()).toEqual([]);
     expect(hanging({ forMs: 1_400, writes: [2n, 3n], fromMs: 1_200 }).did()).toEqual(['transfer to 3']);
   });
 
-  test('a leader whose disk hangs stays what it is while no majority does better, or when it is alone', () => {
+  test('a leader with a stalled disk keeps leading if no quorum is writing or it is the only voter', () => {
     expect(hanging({ forMs: 9_000, writes: [] }).did()).toEqual([]);
     expect(hanging({ forMs: 9_000, writes: [3n] }).did()).toEqual([]);
     expect(hanging({ forMs: 9_000, writes: [2n, 3n], untilMs: 900 }).did()).toEqual([]);
@@ -152,7 +152,7 @@ describe('a leader whose disk hangs', () => {
   });
 });
 
-/** Time passes, and promises that can settle meanwhile do so. */
+/** Advances the clock and lets pending promises settle. */
 async function pass(clock: ManualClock, durationMs: number): Promise<void> {
   for (let passedMs = 0; passedMs < durationMs; passedMs += 50) {
     clock.advance(50);

@@ -1,12 +1,10 @@
 /**
- * Hands leadership to another member: on request, before this one stops or is removed, and while
- * its disk hangs; what raft does then: `raft/src/step-leader.ts`. A transfer takes no time that
- * clients would notice; without one they would wait for an election time-out.
+ * Transfers leadership on request, before this member stops or is removed, and when its disk
+ * stalls. Clients barely notice a transfer, whereas losing the leader costs an election timeout.
  *
- * Disks may hang on all members at once, as those on shared storage do. Then another leader would
- * do no better, and each change would cost an election. So a leader whose disk hangs asks the
- * others' disks, by an empty entry on every tick, and stays what it is unless a majority writes
- * without it.
+ * On shared storage, all members' disks may stall together. A new leader would then do no better,
+ * and each change would cost an election. A leader with a stalled disk therefore probes the other
+ * disks with an empty entry on every tick, and transfers only if a quorum is writing without it.
  */
 import { type Clock, formatId, type Logger, type MemberId, noMember } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
@@ -25,17 +23,17 @@ export interface LeadershipTransferOptions {
   readonly node: Pick<RaftNode, 'call'>;
 }
 
-/** A write that hangs, as of the last tick. */
+/** State of a stalled WAL write as of the last tick. */
 interface Hang {
   readonly forMs: number;
-  /** The last index on the disk of each voter. */
+  /** The last durable index of each voter. */
   readonly matches: ReadonlyMap<MemberId, number>;
-  /** Whether a majority had written since the tick before. */
+  /** Whether a quorum made progress since the previous tick. */
   readonly isMajorityWriting: boolean;
   readonly isHandingOver: boolean;
 }
 
-/** Milliseconds between two looks whether the heir is still there. */
+/** Interval between checks that the transferee is still connected. */
 const lookMs = 50;
 
 export class LeadershipTransfer {
@@ -46,16 +44,16 @@ export class LeadershipTransfer {
     this.#options = options;
   }
 
-  /** Asks the leader, which may be this member, to hand leadership to `to`. */
+  /** Asks the leader, which may be this member, to transfer leadership to `to`. */
   transfer(to: MemberId): void {
     const { node, rawNode } = this.#options;
     node.call(() => rawNode.transferLeader(to));
   }
 
   /**
-   * Gives leadership to the best of the other voters, if this member leads; resolves when another
-   * leads, or when there is no candidate. All members may be stopping at once: if the first
-   * candidate is gone, the next one is tried. Waits for two election time-outs at most.
+   * If this member is the leader, transfers leadership to the best other voter. Resolves when
+   * another member leads, when no candidate is left, or after two election timeouts. All members
+   * may be stopping together, so if a candidate disconnects, the next one is tried.
    */
   async toAnyone(): Promise<void> {
     const { leadership, memberId, peers, electionMs, clock } = this.#options;
@@ -72,8 +70,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Has another voter than `id` lead: the best one when this member leads, else this member itself.
-   * Resolves as above.
+   * Moves leadership away from `id`: to the best other voter if `id` is this member, and otherwise
+   * to this member. Waits at most two election timeouts.
    */
   async awayFrom(id: MemberId): Promise<void> {
     const { leadership, memberId, electionMs } = this.#options;
@@ -87,20 +85,20 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Called on every tick while a write to this leader's log has taken longer than half an election
-   * time-out.
+   * Called on every tick while one of the leader's WAL writes has been pending for more than half
+   * an election timeout.
    */
   onDiskStall(forMs: number): void {
     const { memberId, rawNode, node, electionMs } = this.#options;
     const all = this.#voters;
     if (all.length <= 1) return;
-    // Another write that hangs starts a new record.
+    // A shorter duration means that a different write is stalled, so start over.
     const before = this.#hang !== undefined && forMs > this.#hang.forMs ? this.#hang : undefined;
     const matches = new Map(all.map((id) => [id, this.#matchOf(id)]));
     const writing = all.filter((id) => id !== memberId && matches.get(id)! > (before?.matches.get(id) ?? Infinity));
     const isMajorityWriting = writing.length > all.length / 2;
     const isLate = forMs > electionMs && before?.isHandingOver !== true;
-    // Twice in a row: when all disks go on at once, this one is done by the next tick.
+    // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
     const isBehind = isMajorityWriting && before?.isMajorityWriting === true;
     const heir = isLate && isBehind ? this.#heir(writing) : undefined;
     const isHandingOver = heir !== undefined || before?.isHandingOver === true;
@@ -120,7 +118,7 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Of `among`, a voter that is connected: the one that has most of the log, and of several the one
+   * Picks the connected voter in `among` with the longest log. Ties go to the one that has been
    * connected longest.
    */
   #heir(among = this.#voters): MemberId | undefined {

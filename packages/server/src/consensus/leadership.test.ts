@@ -3,7 +3,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 
-/** Keeps what is of interest to operators. */
+/** Records info-level log lines. */
 function recorder(lines: string[]): Logger {
   return { ...silentLogger, info: (message, facts) => lines.push(`${message} ${facts?.['leader']}`) };
 }
@@ -16,7 +16,7 @@ function setUp() {
   return { clock, connected, leadership, lines };
 }
 
-test('a request that timed out is blamed on the election it started before', () => {
+test('attributes a timeout to leader failure if the request started just before an election', () => {
   const { clock, leadership } = setUp();
   clock.advance(10_000);
   const startedMs = clock.nowMs();
@@ -25,7 +25,7 @@ test('a request that timed out is blamed on the election it started before', () 
   expect(leadership.timeoutError(startedMs).code).toBe('timeoutLeaderFail');
 });
 
-test('a request that timed out is blamed on the connection when the leader is not reached since it began', () => {
+test('attributes a timeout to connection loss if the leader was not connected throughout the request', () => {
   const { clock, connected, leadership } = setUp();
   leadership.changed(2n);
   clock.advance(10_000);
@@ -37,7 +37,7 @@ test('a request that timed out is blamed on the connection when the leader is no
   expect(leadership.timeoutError(startedMs).code).toBe('timeout');
 });
 
-test('a request that timed out without a leader is blamed on its loss, or on the connection when it was lost before', () => {
+test('attributes a leaderless timeout to leader failure, or to connection loss if the leader was already gone', () => {
   const { clock, leadership } = setUp();
   leadership.changed(2n);
   clock.advance(5_000);
@@ -49,7 +49,7 @@ test('a request that timed out without a leader is blamed on its loss, or on the
   expect(leadership.timeoutError(clock.nowMs()).code).toBe('timeoutConnectionLost');
 });
 
-test('a member knows since when it has no leader, if it had one', () => {
+test('reports when the leader was lost', () => {
   const { clock, leadership } = setUp();
   expect(leadership.leaderlessSinceMs).toBe(Number.NEGATIVE_INFINITY);
   leadership.changed(2n);
@@ -60,7 +60,7 @@ test('a member knows since when it has no leader, if it had one', () => {
   expect(leadership.leaderlessSinceMs).toBe(clock.nowMs() - 500);
 });
 
-test('waiting for a leader ends with the change that fits, or with the time', async () => {
+test('waitFor resolves on a matching leader change or on timeout', async () => {
   const { clock, leadership } = setUp();
   const moved = leadership.waitFor((leader) => leader === 3n, 1_000);
   leadership.changed(2n);
@@ -71,7 +71,7 @@ test('waiting for a leader ends with the change that fits, or with the time', as
   expect(await never).toBe(false);
 });
 
-test('elections and losses are logged, once each', () => {
+test('logs each election and leader loss once', () => {
   const { leadership, lines } = setUp();
   leadership.changed(1n);
   leadership.changed(1n);

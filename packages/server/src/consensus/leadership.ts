@@ -1,7 +1,4 @@
-/**
- * Who leads and since when, for the other parts of a member, and the error for a request that timed
- * out.
- */
+/** Tracks the current leader, notifies listeners of changes, and classifies request timeouts. */
 import {
   type Clock,
   type Counter,
@@ -30,12 +27,12 @@ export class Leadership {
   readonly #hasLeader: Gauge;
   readonly #isLeader: Gauge;
   #leader: MemberId = noMember;
-  /** When the present leader became known; start of the member before that. */
+  /** When the current leader became known. Initially the member's start time. */
   #electedMs: number;
-  /** When the last leader was lost; -Infinity before the first. */
+  /** When the leader was last lost, or -Infinity if that has not happened. */
   #lostMs = Number.NEGATIVE_INFINITY;
   readonly #listeners = new Set<(leader: MemberId) => void>();
-  /** Ends every {@link waitFor} under way. */
+  /** Callbacks that cancel the pending {@link waitFor} calls. */
   readonly #waits = new Set<() => void>();
   #stopped = false;
 
@@ -57,13 +54,13 @@ export class Leadership {
     });
   }
 
-  /** The leader as known here; noMember while there is none. */
+  /** The leader as seen by this member, or noMember if there is none. */
   get leader(): MemberId {
     return this.#leader;
   }
 
   /**
-   * Since when there is no leader: -Infinity before the first one, undefined while there is one.
+   * When the leader was lost. -Infinity if there has never been one, undefined while there is one.
    */
   get leaderlessSinceMs(): number | undefined {
     return this.#leader === noMember ? this.#lostMs : undefined;
@@ -79,8 +76,8 @@ export class Leadership {
   }
 
   /**
-   * Resolves true once `condition` holds for the leader, false after `timeoutMs` and when the
-   * member stops.
+   * Resolves with true once the leader satisfies `condition`, or with false after `timeoutMs` or
+   * when the member stops.
    */
   waitFor(condition: (leader: MemberId) => boolean, timeoutMs: number): Promise<boolean> {
     if (condition(this.#leader)) return Promise.resolve(true);
@@ -103,9 +100,9 @@ export class Leadership {
   }
 
   /**
-   * The answer of `leader` to a question that any leader can answer. Resolves with undefined as
-   * soon as another member is known to lead: the one that was asked may hang for longer than its
-   * successor takes to be elected.
+   * Waits for `response` from `leader`, but resolves with undefined as soon as another member
+   * becomes leader, so that the caller can retry there. The old leader may hang for longer than it
+   * takes to elect a new one.
    */
   answerOf<T>(leader: MemberId, answer: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
@@ -119,7 +116,7 @@ export class Leadership {
     });
   }
 
-  /** Ends all waiting for a leader. */
+  /** Cancels all pending and future waits for a leader. */
   stop(): void {
     this.#stopped = true;
     for (const giveUp of [...this.#waits]) giveUp();
@@ -144,8 +141,8 @@ export class Leadership {
   }
 
   /**
-   * The time-out answer for a request that started at `startedMs` and was not answered in time,
-   * with etcd's distinctions.
+   * Returns the timeout error for a request that started at `startedMs`, distinguishing the same
+   * causes as etcd.
    */
   timeoutError(startedMs: number): KvError {
     const { electionMs, peers, memberId } = this.#options;

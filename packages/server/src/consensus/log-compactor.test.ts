@@ -15,7 +15,9 @@ function stateWith(durableIndex: Promise<number | undefined>) {
   return { appliedIndex: last, snapshot: () => ({ durableIndex, confState: () => confState, sizeBytes: () => 0 }) };
 }
 
-/** A log of 20 applied entries that is compacted when the store and the log say so. */
+/**
+ * A log of 20 applied entries. The test controls when the store commit and the WAL sync complete.
+ */
 function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.POSITIVE_INFINITY }) {
   const storage = new MemoryStorage();
   storage.append(
@@ -50,7 +52,7 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
   return { compactor, state, storage, spilled, durable, synced, marks, released, fatals, settled };
 }
 
-test('log entries go when the store holds them and the mark is on disk, but for those kept for slow followers', async () => {
+test('drops entries once the store and the snapshot record are durable, except for catch-up entries', async () => {
   const { storage, durable, synced, marks, released, fatals, settled } = start();
   durable.resolve(last);
   await settled();
@@ -63,7 +65,7 @@ test('log entries go when the store holds them and the mark is on disk, but for 
   expect(fatals).toEqual([]);
 });
 
-test('log entries stay that were applied and are not in the store on disk yet', async () => {
+test('keeps applied entries that are not yet durable in the store', async () => {
   const { storage, durable, synced, marks, settled } = start();
   durable.resolve(12);
   synced.resolve();
@@ -71,7 +73,7 @@ test('log entries stay that were applied and are not in the store on disk yet', 
   expect([storage.firstIndex(), marks]).toEqual([8, [7]]);
 });
 
-test('log entries that receivers of a state need stay in memory until they do not need them any more', async () => {
+test('keeps entries in memory for as long as a snapshot recipient needs them', async () => {
   const kept = { lastUnneeded: 7 };
   const { compactor, storage, durable, synced, released, settled } = start(settings, 0, kept);
   durable.resolve(last);
@@ -83,7 +85,7 @@ test('log entries that receivers of a state need stay in memory until they do no
   expect(storage.firstIndex()).toBe(16);
 });
 
-test('log entries that receivers need and memory has no room for are read from a file', async () => {
+test('spills retained entries to a file when they exceed the memory limit', async () => {
   const kept = { lastUnneeded: 3 };
   const { compactor, storage, durable, synced, spilled, settled } = start(
     { ...settings, logWindowBytesMax: 40_000_000 },
@@ -108,7 +110,7 @@ test('log entries that receivers need and memory has no room for are read from a
   expect([storage.firstIndex(), spilled.sizeBytes]).toEqual([16, 0]);
 });
 
-test('a compaction of the log ends with its state, and the next state has its own', async () => {
+test('abandons a compaction when the state machine closes, and compacts again with the next one', async () => {
   const { compactor, storage, durable, synced, settled, released } = start();
   durable.resolve(undefined);
   await settled();
@@ -119,7 +121,7 @@ test('a compaction of the log ends with its state, and the next state has its ow
   expect(released).toEqual([15]);
 });
 
-test('the log is bounded by bytes however few its entries are, those that a start finds included', async () => {
+test('bounds the log by bytes regardless of entry count, including entries recovered at startup', async () => {
   const few = { ...settings, snapshotCount: 10_000, snapshotCatchUpEntries: 10_000, logWindowBytesMax: 1_000 };
   const { storage, durable, synced, marks, fatals, settled } = start(few, 100);
   durable.resolve(last);
@@ -129,7 +131,7 @@ test('the log is bounded by bytes however few its entries are, those that a star
   expect([storage.firstIndex(), fatals]).toEqual([16, []]);
 });
 
-test('a log of few bytes is left as it is until more are applied', async () => {
+test('does not compact a small log until more entries are applied', async () => {
   const few = { ...settings, snapshotCount: 10_000, snapshotCatchUpEntries: 10_000, logWindowBytesMax: 5_000 };
   const { compactor, state, storage, durable, synced, marks, settled } = start(few, 100);
   durable.resolve(last);
@@ -142,7 +144,7 @@ test('a log of few bytes is left as it is until more are applied', async () => {
   expect([storage.firstIndex(), marks]).toEqual([1, []]);
 });
 
-test('a snapshot that is installed while the store is written ends the compaction: no mark goes behind its own', async () => {
+test('a snapshot installed during the store commit cancels the compaction before its WAL record', async () => {
   const { compactor, storage, durable, marks, released, fatals, settled } = start();
   compactor.restartsAt(18);
   durable.resolve(last);
@@ -155,7 +157,7 @@ test('a snapshot that is installed while the store is written ends the compactio
   });
 });
 
-test('a snapshot that is installed while the mark is written leaves the rest to the installation', async () => {
+test('a snapshot installed while the WAL record is syncing cancels the rest of the compaction', async () => {
   const { compactor, storage, durable, synced, marks, released, fatals, settled } = start();
   durable.resolve(last);
   await settled();

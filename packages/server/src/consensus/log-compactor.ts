@@ -1,9 +1,8 @@
 /**
- * Removes old entries of the write-ahead log (`--snapshot-count`), but for those that followers
- * which are a little late may need (`--snapshot-catchup-entries`); old revisions of keys go by
- * `state/auto-compactor.ts`. Entries may go once the store holds their effect durably. What members
- * need that lag (log-retention.ts) stays as well, but not in the WAL: in memory while it is little,
- * else in files of its own (spilled-log.ts).
+ * Compacts the Raft log (`--snapshot-count`), keeping recent entries for slightly lagging followers
+ * (`--snapshot-catchup-entries`). An entry can be dropped once its effect is durable in the store.
+ * Older entries that lagging members still need leave the WAL but are retained in memory or, if
+ * they are large, in spill files.
  */
 import { type CrashPoints, type Disk, invariant, type Logger } from '@quorate/base';
 import { ConfState } from '@quorate/proto';
@@ -29,15 +28,15 @@ export interface LogCompactorOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Memory of an entry besides its data. */
+/** Estimated memory overhead of an entry, excluding its data. */
 const entryCostBytes = 256;
 
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
   #lastCompacted: number;
   /**
-   * Since the last time, at least: what a start finds counts from the beginning, and again where it
-   * is applied again.
+   * Upper bound on the bytes applied since the last compaction. Entries recovered at startup are
+   * counted once then, and again if they are reapplied.
    */
   #bytesApplied: number;
   #running = false;
@@ -48,12 +47,12 @@ export class LogCompactor {
     this.#bytesApplied = bytesHeld(options.storage);
   }
 
-  /** Entries with this many bytes of data were applied. */
+  /** Records that entries with `bytes` of data were applied. */
   applied(bytes: number): void {
     this.#bytesApplied += bytes;
   }
 
-  /** Compacts when enough was applied since the last time. Cheap when there is nothing to do. */
+  /** Starts a compaction if enough has been applied since the last one. Otherwise it is cheap. */
   maybeCompact(state: Pick<ReplicatedStateMachine, 'appliedIndex' | 'snapshot'>): void {
     const { config, onFatal } = this.#options;
     if (this.#running) return;
@@ -62,7 +61,7 @@ export class LogCompactor {
     if (!isLarge && grown < config.snapshotCount + config.snapshotCatchUpEntries) return;
     this.#running = true;
     this.#bytesApplied = 0;
-    // Memory is what must not wait.
+    // Under memory pressure, do not wait for the next scheduled commit.
     this.#compact(state.snapshot(isLarge))
       .catch(onFatal)
       .finally(() => {
@@ -70,21 +69,21 @@ export class LogCompactor {
       });
   }
 
-  /** Drops entries that no member needs any more. To be called all the time. */
+  /** Drops entries that no member needs anymore. Must be called on every tick. */
   tick(): void {
     const { retention, spilled, storage } = this.#options;
     storage.compact(Math.min(snapshotIndex(storage.snapshot()), retention.lastUnneeded));
     spilled.release(storage.firstIndex() - 1);
   }
 
-  /** Drops the entries that were moved out of memory: they cannot be read any more. */
+  /** Drops the spilled entries after their files have become unreadable. */
   spilledLost(): void {
     const { retention, storage } = this.#options;
     retention.lost(storage.firstInMemory() - 1);
     this.tick();
   }
 
-  /** The log starts after `index` from now on, because a snapshot is being installed there. */
+  /** Records that the log now starts after `index`, where a snapshot is being installed. */
   restartsAt(index: number): void {
     this.#lastCompacted = index;
     this.#bytesApplied = 0;
@@ -99,8 +98,8 @@ export class LogCompactor {
     const term = storage.term(index);
     invariant(term !== undefined, 'durable index is beyond the end of the log', { index });
     const confState = snapshot.confState();
-    // The mark first: until it is on disk, a restart still needs every segment from the former mark
-    // on.
+    // Write the snapshot record first. Until it is durable, a restart needs every segment since the
+    // previous one.
     wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();
     const freeBytes = await disk.freeBytes();
@@ -117,7 +116,8 @@ export class LogCompactor {
   }
 
   /**
-   * Last index that may go: durable, with the catch-up entries kept as far as their bytes allow.
+   * Returns the last index that can be dropped. Keeps as many catch-up entries before `durable` as
+   * fit in the byte limit.
    */
   #lastToDrop(durable: number): number {
     const { config, storage } = this.#options;
@@ -133,8 +133,8 @@ export class LogCompactor {
   }
 
   /**
-   * What is kept up to `last` may take half of the free disk. A member that is away is not sent
-   * more of the log than a whole state has, unless that is little.
+   * Limits the entries retained up to `last` to half of the free disk space. By default, an
+   * unreachable member gets no more log than the size of a snapshot, unless that is small.
    */
   #boundKept(last: number, stateBytes: number, roomBytes: number): void {
     const { config, retention, spilled, storage } = this.#options;
@@ -150,10 +150,7 @@ export class LogCompactor {
     });
   }
 
-  /**
-   * Moves entries up to `last` out of memory if they are large: they are kept for members that lag
-   * alone.
-   */
+  /** Spills entries up to `last` to disk if they are large. Only lagging members need them. */
   async #spill(last: number, roomBytes: number): Promise<void> {
     const { config, spilled, storage } = this.#options;
     const from = storage.firstInMemory();
@@ -161,21 +158,21 @@ export class LogCompactor {
     const entries = storage.entries(from, last + 1, Number.POSITIVE_INFINITY);
     const bytes = entries.reduce((sum, { data }) => sum + data.length + entryCostBytes, 0);
     if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, roomBytes))) return;
-    // Another state may have been installed meanwhile, with a log of its own.
+    // A snapshot may have been installed during the write, replacing the log.
     if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.offload(last, spilled.entries);
     this.tick();
   }
 }
 
 /**
- * Bytes of data of all entries: without those that a start finds, starts that follow each other
- * soon would let the log grow.
+ * Returns the data size of all entries in the log. Recovered entries must count toward the next
+ * compaction, or frequent restarts would let the log grow without bound.
  */
 function bytesHeld(storage: MemoryStorage): number {
   return bytesOf(storage, storage.firstIndex(), storage.lastIndex() + 1);
 }
 
-/** Bytes of data of entries [from, to). */
+/** Returns the data size of entries [from, to). */
 function bytesOf(storage: MemoryStorage, from: number, to: number): number {
   if (from >= to) return 0;
   return storage.entries(from, to, Number.POSITIVE_INFINITY).reduce((sum, { data }) => sum + data.length, 0);

@@ -43,7 +43,7 @@ function pass(seconds: number, entriesPerSecond = 0): void {
   }
 }
 
-test('a member that went is kept the log from what it has, and one that has not answered the leader all there is', () => {
+test("retains the log from a lagging member's match index, and all of it for a member that has not responded", () => {
   matches.set(2n, 420);
   matches.set(3n, 0);
   expect(kept.lastUnneeded).toBe(100);
@@ -55,7 +55,7 @@ test('a member that went is kept the log from what it has, and one that has not 
   expect(kept.lastUnneeded).toBe(900);
 });
 
-test('nothing is kept for a member whose entries are gone already, nor for one that left', () => {
+test('retains nothing for a removed member or one whose entries are already compacted', () => {
   matches.set(2n, 99);
   expect(kept.lastUnneeded).toBe(1_000);
   matches.set(2n, 100);
@@ -67,7 +67,7 @@ test('nothing is kept for a member whose entries are gone already, nor for one t
   expect(kept.lastUnneeded).toBe(699);
 });
 
-test('the log is kept from where a state stands until its receiver is level, however much it is meanwhile', () => {
+test('retains the log from the snapshot index until the recipient catches up, however large it grows', () => {
   matches.set(2n, 10);
   kept.keep(2n, 500);
   pass(30, 3_000);
@@ -78,7 +78,7 @@ test('the log is kept from where a state stands until its receiver is level, how
   pass(1, 3_000);
   kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([800, []]);
-  // As steady writes leave it: never at the end of the log, and never far from it.
+  // Under steady writes, a follower is always slightly behind the end of the log.
   matches.set(2n, lastIndex);
   pass(1, 3_000);
   matches.set(2n, 900);
@@ -86,7 +86,7 @@ test('the log is kept from where a state stands until its receiver is level, how
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
-test('a member that goes soon after it took a state is kept no more than any that is away', () => {
+test('treats a member that stalls after receiving a snapshot like any unreachable member', () => {
   kept.keep(2n, 500);
   kept.arrived(2n);
   matches.set(2n, 500);
@@ -98,7 +98,7 @@ test('a member that goes soon after it took a state is kept no more than any tha
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
-test('what is kept is bounded by the disk, and by the size of a state for whom is not being sent one', () => {
+test('limits retention by disk space, and by snapshot size for members not receiving one', () => {
   matches.set(2n, 299);
   kept.keep(3n, 199);
   matches.set(3n, 50);
@@ -108,13 +108,13 @@ test('what is kept is bounded by the disk, and by the size of a state for whom i
   expect([kept.lastUnneeded, warnings.length]).toEqual([299, 1]);
   kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([Number.POSITIVE_INFINITY, 2]);
-  // Given up once: not again before it has more.
+  // Retention does not resume until the member makes progress.
   kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
   matches.set(2n, 350);
   expect([kept.lastUnneeded, warnings.length]).toEqual([350, 2]);
 });
 
-test('followers keep what the leader says, for a while after its last word', () => {
+test('followers retain what the leader requests until the request expires', () => {
   isLeader = false;
   expect(kept.lastUnneeded).toBe(Number.POSITIVE_INFINITY);
   kept.neededFrom(421);
@@ -127,7 +127,7 @@ test('followers keep what the leader says, for a while after its last word', () 
   expect(kept.lastUnneeded).toBe(Number.POSITIVE_INFINITY);
 });
 
-test('a follower keeps no more than its own disk has room for', () => {
+test('a follower limits retention to its own free disk space', () => {
   isLeader = false;
   kept.neededFrom(421);
   kept.bound(sizes, { roomBytes: 579, awayBytes: 0 });
@@ -147,7 +147,7 @@ test.each(['leader', 'follower'])('a %s counts the unneeded start of a file agai
   expect(kept.lastUnneeded).toBeGreaterThanOrEqual(1_000);
 });
 
-test('the word of a leader outlives its office, and goes on with the heartbeats of the next', () => {
+test("the retained index survives a leader change and is carried in the next leader's heartbeats", () => {
   matches.set(2n, 420);
   expect(kept.firstNeeded).toBe(0);
   kept.tick();
@@ -160,7 +160,7 @@ test('the word of a leader outlives its office, and goes on with the heartbeats 
   expect(kept.firstNeeded).toBe(301);
 });
 
-test('kept entries that are lost are kept for nobody', () => {
+test('stops retaining for members whose spilled entries were lost', () => {
   matches.set(2n, 420);
   kept.tick();
   kept.lost(421);

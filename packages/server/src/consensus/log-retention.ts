@@ -1,28 +1,29 @@
 /**
- * Keeps the log for members that lag. Without these entries they would need a whole state: one that
- * restarts under writes, and one that is being sent a state another as soon as it has it, for ever
- * if the writes go on. The log is kept from what such a member has, as far as the disk has room.
+ * Retains log entries for lagging members so that they can catch up without a snapshot. Otherwise a
+ * member that restarts under write load would need a snapshot, and a member that has just received
+ * one could need the next, indefinitely. The log is retained from each member's match index, as far
+ * as disk space allows.
  *
- * Each member keeps it, since each may lead next: the leader's heartbeats say from where on.
+ * Any member may become the leader, so all of them retain it. Heartbeats carry the first index.
  */
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 
-/** Milliseconds for which the last word of a leader counts. */
+/** How long the retention index from the leader's last heartbeat stays valid. */
 const wordMs = 30_000;
-/** Milliseconds of writes that a level member may lack. */
+/** A member counts as caught up if it lags by no more than this much time. */
 const levelMs = 1_000;
-/** Milliseconds after which a member that took a state, and then nothing more, counts as away. */
+/** A snapshot recipient that makes no progress for this long is treated as unreachable. */
 const standstillMs = 30_000;
 
 export interface LogRetentionOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
   readonly isLeader: () => boolean;
-  /** All members that are sent the log. */
+  /** Returns all members that the log is replicated to. */
   readonly members: () => readonly MemberId[];
   /**
-   * Highest index known to be on the disk of a member; undefined for strangers, and when this
-   * member does not lead.
+   * Returns the highest index known to be durable on a member. Undefined if the member is unknown
+   * or this member is not the leader.
    */
   readonly matchOf: (id: MemberId) => number | undefined;
   readonly firstIndex: () => number;
@@ -31,69 +32,69 @@ export interface LogRetentionOptions {
 
 /** Size of the log from an index up to the last entry that could otherwise be dropped. */
 export interface RetainedSizes {
-  /** What a member would be sent. */
+  /** Bytes that would be sent to a member. */
   readonly bytesFrom: (index: number) => number;
-  /** What it occupies on disk, including earlier entries that share a file with it. */
+  /** Bytes occupied on disk, including earlier entries in the same file. */
   readonly diskBytesFrom: (index: number) => number;
 }
 
-/** Bytes that may be kept for one member. */
+/** Limits on the bytes retained for one member. */
 export interface RetentionLimits {
   readonly roomBytes: number;
-  /** For a member that is not being sent a state: it is sent one when it lacks more. */
+  /** Limit for a member that is not receiving a snapshot. Beyond it, the member will need one. */
   readonly awayBytes: number;
 }
 
 interface Receiver {
-  /** It has, or is being sent, what the entries up to here did. */
+  /** Index of the snapshot that the member has received or is receiving. */
   readonly stateIndex: number;
-  /** Once it has its state, what it lacks is in the log: what it had of that, and since when. */
+  /** Set once the snapshot has arrived: the member's match index and when it last changed. */
   following?: { readonly match: number; readonly sinceMs: number };
 }
 
 export class LogRetention {
   readonly #options: LogRetentionOptions;
-  /** Members that are being sent a state, or were and are not level yet. */
+  /** Members that are receiving a snapshot, or have received one and are still catching up. */
   readonly #receivers = new Map<MemberId, Receiver>();
-  /** What members had when they were given up. */
+  /** Members for which retention was abandoned, with their match index at that time. */
   readonly #givenUp = new Map<MemberId, number>();
-  /** Last index that no member needs, by the word of the last leader: perhaps this member. */
+  /** Last index that no member needs, according to the latest leader, which may be this member. */
   #word: { readonly index: number; readonly atMs: number } | undefined;
-  /** What a level member has: the end of the log a while ago. */
+  /** A recent last index of the log. A member that has reached it counts as caught up. */
   #level = { index: Number.POSITIVE_INFINITY, atMs: 0 };
 
   constructor(options: LogRetentionOptions) {
     this.#options = options;
   }
 
-  /** A state that stands at `stateIndex` is being sent to `member`. */
+  /** Starts retaining the log for `member`, which is being sent a snapshot at `snapshotIndex`. */
   keep(member: MemberId, stateIndex: number): void {
     this.#receivers.set(member, { stateIndex });
   }
 
-  /** The state of `member` arrived: it needs the log until it is level. */
+  /** Records that `member` has received its snapshot. It needs the log until it catches up. */
   arrived(member: MemberId): void {
     const receiver = this.#receivers.get(member);
     if (receiver === undefined) return;
     receiver.following = { match: this.#options.matchOf(member) ?? 0, sinceMs: this.#options.clock.nowMs() };
   }
 
-  /** `member` is not being sent a state any more. */
+  /** Records that the snapshot transfer to `member` was aborted. */
   release(member: MemberId): void {
     this.#receivers.delete(member);
   }
 
-  /** The leader says that some member needs the log from `index` on. */
+  /** Records the leader's report that some member needs the log from `index` on. */
   neededFrom(index: number): void {
     this.#word = { index: index - 1, atMs: this.#options.clock.nowMs() };
   }
 
-  /** What this member says when it leads: the first index that some member needs; 0 for none. */
+  /** The first index that some member needs, or 0 if none. The leader sends it in heartbeats. */
   get firstNeeded(): number {
     return this.#word === undefined ? 0 : this.#word.index + 1;
   }
 
-  /** Last index that no member needs; infinite when none of them needs anything. */
+  /** The last index that no member needs, or Infinity if nothing has to be retained. */
   get lastUnneeded(): number {
     const { clock, isLeader, firstIndex } = this.#options;
     if (isLeader()) return this.#lastOfAll();
@@ -102,7 +103,7 @@ export class LogRetention {
     return counts ? word.index : Number.POSITIVE_INFINITY;
   }
 
-  /** To be called all the time. */
+  /** Must be called on every tick. */
   tick(): void {
     const { clock, isLeader, lastIndex } = this.#options;
     if (!isLeader()) {
@@ -124,7 +125,7 @@ export class LogRetention {
   /** Stops retaining the log for members that need more than the limits allow. */
   bound({ bytesFrom, diskBytesFrom }: RetainedSizes, { roomBytes, awayBytes }: RetentionLimits): void {
     if (!this.#options.isLeader()) {
-      // The leader judges who is away for too long, but this disk is ours.
+      // The leader decides which members to abandon, but it cannot see this member's disk.
       if (diskBytesFrom(this.firstNeeded) > roomBytes) this.#word = undefined;
       return;
     }
@@ -135,7 +136,7 @@ export class LogRetention {
     }
   }
 
-  /** Gives up all members that need entries up to `index`, because these are lost. */
+  /** Abandons all members that need entries up to `index`, which have been lost. */
   lost(index: number): void {
     this.#word = undefined;
     for (const [member, has] of this.#lacking()) {
@@ -143,7 +144,7 @@ export class LogRetention {
     }
   }
 
-  /** Keeps nothing any more, without a report. */
+  /** Stops all retention without logging a warning. */
   clear(): void {
     this.#receivers.clear();
     this.#word = undefined;
@@ -163,7 +164,7 @@ export class LogRetention {
     return Math.min(...this.#lacking().map(([, index]) => index));
   }
 
-  /** Members that are sent the log, each with the last index that it does not need. */
+  /** Returns the members that need the log, each with the last index that it does not need. */
   #lacking(): (readonly [MemberId, number])[] {
     const { members, matchOf, firstIndex } = this.#options;
     const before = firstIndex() - 1;
@@ -173,9 +174,9 @@ export class LogRetention {
       const receiver = this.#receivers.get(member);
       if (receiver !== undefined) lacking.push([member, Math.max(receiver.stateIndex, match)]);
       else if (this.#givenUp.get(member) === match) continue;
-      // A member that has not answered this leader yet may need anything of the log.
+      // A member that has not responded to this leader yet may need the whole log.
       else if (match === 0) lacking.push([member, before]);
-      // Else it needs entries that are gone, and will be sent a state.
+      // A member further behind needs compacted entries and will get a snapshot instead.
       else if (match >= before) lacking.push([member, match]);
     }
     return lacking;

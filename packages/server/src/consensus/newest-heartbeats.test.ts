@@ -6,7 +6,7 @@ function message(type: number, commit: number, fields: Partial<Message> = {}): M
   return Message.create({ type, commit, from: 1n, term: 2, ...fields });
 }
 
-test('of waiting heartbeats of one leader only the last is answered, and other messages stay in order', () => {
+test("keeps only a leader's last queued heartbeat and preserves the order of other messages", () => {
   const { MSG_HEARTBEAT, MSG_APP, MSG_VOTE } = MessageType;
   const messages = [
     message(MSG_HEARTBEAT, 1, { from: 3n, term: 1 }),
@@ -20,7 +20,7 @@ test('of waiting heartbeats of one leader only the last is answered, and other m
   expect(newestHeartbeats(messages).map(({ commit }) => commit)).toEqual([1, 3, 5, 6, 7]);
 });
 
-test('waiting messages with one heartbeat at most are left alone', () => {
+test('returns the queue unchanged if it has at most one heartbeat', () => {
   const { MSG_HEARTBEAT, MSG_APP } = MessageType;
   for (const types of [[], [MSG_HEARTBEAT], [MSG_APP, MSG_APP], [MSG_APP, MSG_HEARTBEAT]]) {
     const messages = types.map((type) => message(type, 1));

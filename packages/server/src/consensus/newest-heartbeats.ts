@@ -1,12 +1,12 @@
 /**
- * Drops all but the last of the heartbeats that came while this member was busy. The last one says
- * all that the others said: its commit index is the highest, and the answer to its read confirms
- * all earlier reads. So only that one is taken in, and answered. A leader of kvd 0.4 or older sends
- * up to a megabyte for each answer of a member that it probes.
+ * Coalesces heartbeats that queued up while this member was busy. The last one supersedes the
+ * others: it has the highest commit index, and its response confirms all earlier reads. This
+ * matters because a leader on kvd 0.4 or older sends up to 1 MB for each response from a member
+ * that it is probing.
  */
 import { type Message, MessageType } from '@quorate/proto';
 
-/** `messages` in order, without heartbeats that are followed by another one of the same leader. */
+/** Returns `messages` in order, without heartbeats superseded by one from the same leader. */
 export function newestHeartbeats(messages: readonly Message[]): readonly Message[] {
   if (messages.length < 2) return messages;
   const last = messages.findLast(isHeartbeat);

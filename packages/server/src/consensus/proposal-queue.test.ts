@@ -4,7 +4,10 @@ import { type RawNode, Role } from '@quorate/raft';
 import { expect, test } from 'vitest';
 import { ProposalQueue } from './proposal-queue.ts';
 
-/** The queue of member 1, which leads and hands leadership over; what raft took is in `taken`. */
+/**
+ * The queue of member 1, a leader that is transferring leadership. `taken` records the proposals
+ * that Raft accepted.
+ */
 function handingOver() {
   const clock = new ManualClock();
   const taken: string[][] = [];
@@ -38,7 +41,7 @@ function handingOver() {
   return { clock, taken, raft, queue };
 }
 
-test('a proposal forwarded while leadership moves goes to the next leader, or into the log when it stays', () => {
+test('sends a proposal forwarded during a transfer to the next leader, or appends it if the transfer fails', () => {
   for (const leader of [1n, 3n]) {
     const { taken, raft, queue } = handingOver();
     expect(taken).toEqual([]);
@@ -49,7 +52,7 @@ test('a proposal forwarded while leadership moves goes to the next leader, or in
   }
 });
 
-test('a proposal that no leader takes while its caller waits is dropped', () => {
+test('drops a forwarded proposal that no leader accepts in time', () => {
   const { clock, taken, raft, queue } = handingOver();
   clock.advance(3_001);
   queue.propose();

@@ -1,6 +1,6 @@
 /**
- * Queues requests on their way into raft: those of this member's callers, those that followers
- * forwarded to it as the leader, and changes of members. All requests of a turn make one append.
+ * Queues proposals for Raft: local requests, requests forwarded by followers, and membership
+ * changes. All requests from one turn are batched into a single append.
  */
 import type { Clock, MemberId } from '@quorate/base';
 import { EntryType, KvError, type Message, MessageType } from '@quorate/proto';
@@ -17,8 +17,8 @@ export interface ProposalQueueOptions {
 }
 
 /**
- * Milliseconds for which forwarded requests wait for a leader: longer than a transfer of
- * leadership, shorter than callers wait.
+ * How long forwarded requests wait for a leader. This is longer than a leadership transfer and
+ * shorter than the request timeout.
  */
 const forwardedKeptMs = 3_000;
 
@@ -26,15 +26,12 @@ export class ProposalQueue {
   readonly #options: ProposalQueueOptions;
   #own: Proposal[] = [];
   /**
-   * Requests forwarded by followers, and since when some of them wait: a leader that hands over
-   * accepts none.
+   * Requests forwarded by followers, and when they first had to wait. A leader accepts no proposals
+   * during a leadership transfer.
    */
   #forwarded: Buffer[] = [];
   #forwardedMs: number | undefined;
-  /**
-   * Changes of configuration not yet proposed, and the one whose answer is awaited: one goes at a
-   * time.
-   */
+  /** Queued configuration changes, and the one in flight. Only one is proposed at a time. */
   #changes: Proposal[] = [];
   #changeUnderWay: Proposal | undefined;
 
@@ -48,9 +45,9 @@ export class ProposalQueue {
   }
 
   /**
-   * Takes requests that a follower forwarded to this leader, which go with those of its own
-   * callers: by itself each message would make an append. False for everything else, changes of
-   * configuration too: that is raft's.
+   * Queues requests that a follower forwarded to this leader, so that they are batched with local
+   * ones instead of causing one append per message. Returns false for any other message, including
+   * configuration changes, which the caller must pass to Raft.
    */
   takeForwarded({ type, to, entries }: Message): boolean {
     const { memberId, rawNode } = this.#options;
@@ -60,16 +57,17 @@ export class ProposalQueue {
     return true;
   }
 
-  /** Hands everything to raft that it takes now. */
+  /** Proposes everything that Raft can currently accept. */
   propose(): void {
     this.#proposeRequests();
     this.#proposeChange();
   }
 
   /**
-   * Proposes all requests that wait, in one batch. If raft refuses them (no leader, a transfer) or
-   * they cannot be forwarded to the leader now, they stay for a later turn: a tick is never far.
-   * Those forwarded by followers stay too: they are in no log, and go to the next leader from here.
+   * Proposes all queued requests in one batch. If Raft rejects them (no leader, or a transfer in
+   * progress) or the leader is unreachable, they are retried by the next tick at the latest.
+   * Forwarded requests are kept too: they are in no log yet, so this member passes them on to the
+   * next leader.
    */
   #proposeRequests(): void {
     if (this.#own.length === 0 && this.#forwarded.length === 0) return;
@@ -93,8 +91,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Keeps forwarded requests for a limited time: a caller that has given up must not find its
-   * request written long after.
+   * Keeps forwarded requests only for a limited time, so that a request is not applied long after
+   * its client has given up.
    */
   #keepForwarded(): void {
     if (this.#forwarded.length === 0) return;
@@ -106,8 +104,8 @@ export class ProposalQueue {
   }
 
   /**
-   * One change of configuration at a time: raft accepts no second one before the first is applied,
-   * and a leader silently drops one that it is sent all the same.
+   * Proposes one configuration change at a time. Raft does not accept another until the first is
+   * applied, and a leader silently drops one that is forwarded anyway.
    */
   #proposeChange(): void {
     if (this.#changeUnderWay?.waiting === true || this.#changes.length === 0) return;
@@ -123,8 +121,8 @@ export class ProposalQueue {
   }
 
   /**
-   * A proposal that is lost on its way to the leader cannot be sent again: whether it was lost is
-   * not known to raft.
+   * Whether the leader is reachable. A proposal lost in transit cannot be resent, because Raft does
+   * not know that it was lost.
    */
   #reachesLeader(): boolean {
     const { rawNode, memberId, peers } = this.#options;

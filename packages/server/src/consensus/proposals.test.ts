@@ -7,7 +7,7 @@ import { applyLagMax, type Proposal, Proposals, type ProposalsOptions } from './
 
 interface Overrides extends Partial<ProposalsOptions> {
   readonly applyLag?: () => number;
-  /** Term of another member that leads. */
+  /** Term of the leader, if another member leads. */
   readonly forwardTerm?: number;
 }
 
@@ -40,14 +40,14 @@ function put(valueBytes = 1): InternalRaftRequest {
   });
 }
 
-/** The id its entry is answered under. */
+/** Returns the request ID in the proposal's entry. */
 function idOf({ data, change }: Proposal): number {
   return change?.id ?? InternalRaftRequest.decode(data).header!.id;
 }
 
 const applied = { response: Buffer.from('r'), revision: 5 } as never;
 
-test('requests are timed by type from their arrival, and those without an outcome apart', () => {
+test('records request latency by type from arrival, with failures in a separate series', () => {
   const meter = new CountingMeter();
   const seconds: number[] = [];
   const histogram: CountingMeter['histogram'] = (spec) => {
@@ -76,7 +76,7 @@ test('requests are timed by type from their arrival, and those without an outcom
 });
 
 describe('a proposal', () => {
-  test('a proposal is encoded with its own id and the proposer, and answered once with the result of that id', () => {
+  test('a proposal carries its ID and proposer, and completes once with the result for that ID', () => {
     const { queued, proposals } = setUp();
     const answers: unknown[] = [];
     proposals.propose(put(), (outcome) => answers.push(outcome));
@@ -90,7 +90,7 @@ describe('a proposal', () => {
     expect(proposals.pendingCount).toBe(1);
   });
 
-  test('a proposal is told that its time is up, and is not handed to raft any more', () => {
+  test('a proposal times out and is then no longer passed to Raft', () => {
     const { clock, queued, proposals } = setUp();
     const answers: unknown[] = [];
     proposals.propose(put(), (outcome) => answers.push(outcome));
@@ -106,7 +106,7 @@ describe('a proposal', () => {
     expect(answers).toHaveLength(1);
   });
 
-  test('above the size limit is refused, exactly at it is not', () => {
+  test('accepts a proposal at the size limit and rejects a larger one', () => {
     const { proposals, queued } = setUp();
     proposals.propose(put(), () => {});
     const overhead = queued[0]!.data.length - 1;
@@ -117,7 +117,7 @@ describe('a proposal', () => {
     expect(() => proposals.propose(put(largest + 1), () => {})).toThrow(new KvError('requestTooLarge'));
   });
 
-  test('a proposal is refused while applying lags more than 5,000 entries behind, at 5,000 it is not', () => {
+  test('a proposal is rejected when the apply backlog exceeds 5,000 entries', () => {
     const lag = { now: applyLagMax };
     const { proposals } = setUp({ applyLag: () => lag.now });
     proposals.propose(put(), () => {});
@@ -125,7 +125,7 @@ describe('a proposal', () => {
     expect(() => proposals.propose(put(), () => {})).toThrow(new KvError('tooManyRequests'));
   });
 
-  test('leases are revoked at twice that lag, too', () => {
+  test('lease revocations are accepted up to twice the backlog limit', () => {
     const lag = { now: 2 * applyLagMax };
     const { proposals } = setUp({ applyLag: () => lag.now });
     const revoke = (): unknown => proposals.propose(InternalRaftRequest.create({ leaseRevoke: { id: 7n } }), () => {});
@@ -135,7 +135,7 @@ describe('a proposal', () => {
   });
 });
 
-test('a new run of a member never reuses the ids of the one before', () => {
+test('a restarted member does not reuse request IDs', () => {
   const first = setUp();
   for (let i = 0; i < 10_000; i++) first.proposals.propose(put(), () => {});
   const clock = new ManualClock();
@@ -145,7 +145,7 @@ test('a new run of a member never reuses the ids of the one before', () => {
   expect(idOf(second.queued[0]!)).toBeGreaterThan(idOf(first.queued.at(-1)!));
 });
 
-test('stopping answers everything that waits and refuses what comes later', () => {
+test('stop fails all pending proposals and rejects new ones', () => {
   const { proposals } = setUp();
   const answers: unknown[] = [];
   proposals.propose(put(), (outcome) => answers.push(outcome));
@@ -154,7 +154,7 @@ test('stopping answers everything that waits and refuses what comes later', () =
   expect(() => proposals.propose(put(), () => {})).toThrow(new KvError('stopped'));
 });
 
-test('each proposal is answered once, also when one caller has others refused', () => {
+test('completes each proposal once, even if a callback rejects other proposals', () => {
   for (const end of [(all: Proposals) => all.stop(new KvError('stopped')), (all: Proposals) => all.expire()]) {
     const { clock, queued, proposals } = setUp();
     const answers: number[] = [];
@@ -171,13 +171,13 @@ test('each proposal is answered once, also when one caller has others refused', 
   }
 });
 
-describe('a change of leaders', () => {
+describe('a leader change', () => {
   /** The headers of queued proposals. */
   function headersOf(queued: readonly Proposal[]) {
     return queued.map(({ data }) => InternalRaftRequest.decode(data).header!);
   }
 
-  test('a change of leaders has what went into the log of the old term proposed again, which holds in one term alone', () => {
+  test('a leader change retries proposals from the old term, each attempt valid in only one term', () => {
     const { queued, proposals } = setUp({ forwardTerm: 4 });
     const answers: unknown[] = [];
     proposals.propose(put(), (outcome) => answers.push(outcome));
@@ -190,15 +190,14 @@ describe('a change of leaders', () => {
     proposals.termBegins(6);
     for (const proposal of queued) proposal.stampTerm(6, true);
     expect(headersOf(queued).map(({ leaderTerm }) => leaderTerm)).toEqual([6, 6]);
-    // Entries of the first attempt that arrive all the same are refused, without an answer to a
-    // caller.
+    // Late entries from the first attempt are rejected without completing the proposal.
     for (const { id } of before) proposals.resolve(id, new KvError('leaderChanged'));
     expect(answers).toEqual([]);
     for (const { id } of headersOf(queued)) proposals.resolve(id, applied);
     expect(answers).toEqual([applied, applied]);
   });
 
-  test('a change of leaders leaves alone what waits for a leader, and what a received state may contain', () => {
+  test('a leader change does not retry proposals that are still queued or may be in a received snapshot', () => {
     const { queued, proposals } = setUp();
     proposals.propose(put(), () => {});
     proposals.termBegins(6);
@@ -208,7 +207,7 @@ describe('a change of leaders', () => {
     expect(queued).toHaveLength(1);
   });
 
-  test('a change of leaders refuses what only the old leader could decide', () => {
+  test("a leader change rejects proposals bound to the old leader's term", () => {
     const { queued, proposals } = setUp();
     const answers: unknown[] = [];
     proposals.propose(put(), (outcome) => answers.push(outcome), 4);
@@ -228,7 +227,7 @@ function encodedFits(proposals: Proposals, valueBytes: number): boolean {
   }
 }
 
-test('a change of members names its proposer and is answered under its own id, like any proposal', () => {
+test('a membership change carries its proposer and completes under its own ID', () => {
   const { clock, queued, proposals } = setUp();
   const answers: unknown[] = [];
   const type = ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE;

@@ -1,15 +1,15 @@
 /**
- * Brings requests into the log and answers their callers: refuses what is too large, or too much
- * (`too many requests`), repeats what was lost with a leader, and times out. It gives each request
- * its id and encodes it once: that buffer is the log entry's data, the WAL payload and what peers
- * are sent. A proposal whose time is up is answered with a time-out although its entry may still
- * commit: its outcome is then unknown, as in etcd.
+ * Tracks proposals from submission to response. Rejects requests that are too large or arrive while
+ * the apply backlog is too long, retries those lost in a leader change, and enforces the timeout.
+ * Each request gets an ID and is encoded once; the same buffer is the entry's data, the WAL payload
+ * and the message to peers. As in etcd, a timed-out proposal may still commit, so its outcome is
+ * unknown.
  *
- * A change of leaders loses what is under way: the old leader drops it, dies with it, or its entry
- * is overwritten. It is proposed again, and yet applied once at most: what a leader appends is an
- * entry of its term, and what is forwarded to a leader names that leader's term, so that no member
- * applies it in another. Once an entry of a later term was applied here, every older one that
- * counts was, too, and what is still not answered never will be.
+ * A leader change can lose proposals in flight: the old leader drops them, crashes, or has its
+ * entries overwritten. Retrying still applies each at most once. A leader appends only entries of
+ * its own term, and a forwarded request names the leader's term and is not applied in any other.
+ * Once an entry of a later term has been applied here, so have all valid older entries, and any
+ * proposal that is still pending can never complete.
  */
 
 import { type ApplyResult, kindOf } from '@quorate/apply';
@@ -30,40 +30,37 @@ import type { Leadership } from './leadership.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 /**
- * Receives the applied result, or the reason why there is none, and the encoded request, for those
- * who propose it again and do not keep the request itself until then.
+ * Receives the result or error, and the encoded request so that callers can retry without retaining
+ * the decoded one.
  */
 export type ProposalDone = (outcome: ApplyResult | KvError, data: Buffer) => void;
 
 /**
- * A proposal from its registration to its answer. Of a class, not a literal: when a burst of calls
- * keeps thousands of a literal's objects alive at a time, V8 makes all later ones in the old
- * generation, where each keeps its caller, promise and data until the next full collection.
+ * A pending proposal. This is a class instead of an object literal to avoid V8's pretenuring: after
+ * a burst keeps thousands of a literal's objects alive, V8 allocates all later ones in the old
+ * generation, where each retains its caller, promise and data until the next full GC.
  */
 export class Proposal {
-  /**
-   * Its number among the proposals of this run, from 1. The id of the request is derived from it:
-   * see {@link Proposals}.
-   */
+  /** Sequence number within this process, starting at 1. The request ID is derived from it. */
   id: number;
-  /** Encoded request, owned: becomes the entry's data. */
+  /** The encoded request. The proposal owns this buffer, which becomes the entry's data. */
   data: Buffer;
-  /** The term that {@link data} names, in which alone it holds; 0 for any. */
+  /** The only term in which {@link data} may be applied, or 0 for any term. */
   leaderTerm: number;
-  /** Whether that is the term of who proposed it, so that it must not be proposed in another. */
+  /** Whether the proposer fixed that term, so that the proposal must not be retried in another. */
   readonly isBound: boolean;
   /**
-   * In which it was handed to raft; 0 before that, and {@link unknownTerm} when its fate cannot be
-   * determined any more.
+   * Term in which the proposal was passed to Raft. It is 0 before that, and {@link unknownTerm}
+   * once the outcome can no longer be determined.
    */
   term = 0;
-  /** The change of configuration that {@link data} is the encoding of; undefined for requests. */
+  /** The configuration change that {@link data} encodes. Undefined for normal requests. */
   readonly change: ConfChange | undefined;
-  /** Where to count the time it took; undefined for changes of configuration. */
+  /** Latency histograms for this request type. Undefined for configuration changes. */
   readonly times: RequestTimes | undefined;
   readonly startedMs: number;
   readonly done: ProposalDone;
-  /** False once answered; a proposal without a waiting caller is not handed to raft. */
+  /** False once completed. A completed proposal is no longer passed to Raft. */
   waiting = true;
 
   constructor(id: number, request: EncodedRequest, startedMs: number, done: ProposalDone) {
@@ -77,13 +74,13 @@ export class Proposal {
     this.done = done;
   }
 
-  /** Makes it fit to be handed to raft now, by the leader of `term` or, `forwarded`, for it. */
+  /** Sets the header's leader term: `term` if the proposal is `forwarded`, and otherwise 0. */
   stampTerm(term: number, forwarded: boolean): void {
     if (this.isBound || (forwarded ? this.leaderTerm === term : this.leaderTerm === 0)) return;
     this.rewriteHeader({ leaderTerm: forwarded ? term : 0 });
   }
 
-  /** Changes what the header of the request says. */
+  /** Re-encodes the request with new header fields. */
   rewriteHeader(fields: { readonly id?: number; readonly leaderTerm: number }): void {
     const request = InternalRaftRequest.decode(this.data);
     request.header = RequestHeader.create({ ...request.header, ...fields });
@@ -92,7 +89,7 @@ export class Proposal {
   }
 }
 
-/** A request as it goes into the log. */
+/** A request encoded for the Raft log. */
 interface EncodedRequest {
   readonly data: Buffer;
   readonly leaderTerm: number;
@@ -107,7 +104,7 @@ export interface ProposalsOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Milliseconds after which a request times out. */
+  /** Request timeout in milliseconds. */
   readonly timeoutMs: number;
   /** `--max-request-bytes` */
   readonly maxRequestBytes: number;
@@ -122,40 +119,42 @@ export interface ProposalGate {
   check(request: InternalRaftRequest): void;
 }
 
-/** Beyond this lag new proposals are refused: etcd's maxGapBetweenApplyAndCommitIndex. */
+/** Proposals are rejected above this apply backlog (etcd: maxGapBetweenApplyAndCommitIndex). */
 export const applyLagMax = 5_000;
 /**
- * The same for revocations of leases: ended leases are load that goes away. What etcd does with the
- * feature gate PriorityRequest.
+ * Lease revocations have a higher backlog limit because they reduce load, as with etcd's
+ * PriorityRequest feature gate.
  */
 const revokeLagMax = 2 * applyLagMax;
 
 export class Proposals {
   readonly #options: ProposalsOptions;
   readonly #pending = new IdTable<Proposal>();
-  /** Of entries alone: the log keeps thousands, and would keep the answers among them, too. */
+  /**
+   * A slab for entries only. The log retains thousands, and would pin responses in a shared slab.
+   */
   readonly #slab = slabForKept();
   /** Term of the leader to which proposals are forwarded; 0 on the leader itself. */
   #forwardTerm = 0;
   #gate: ProposalGate | undefined;
   readonly #failed: Counter;
-  /** By type of request. */
+  /** Latency histograms by request type. */
   readonly #times = new Map<string, RequestTimes>();
   /**
-   * The id of a request is this and the number of its proposal. Small numbers are numbers to V8,
-   * large ones objects, which would be made and looked into for every proposal.
+   * A request ID is this base plus the proposal's sequence number. Proposals store only the small
+   * number, because V8 would allocate a heap object for each large one.
    */
   readonly #idsBefore: number;
   #lastNumber = 0;
-  /** When the proposals for the next turn were made: looked up for the first of them. */
+  /** Start time shared by all proposals for the next turn, read when the first one is made. */
   #nowMs: number | undefined;
   #stopped: KvError | undefined;
 
   constructor(options: ProposalsOptions) {
     this.#options = options;
-    // Ids must not repeat over a restart while entries of the former run may still be applied: they
-    // start from the wall clock, which moves on faster (4,096 per millisecond) than any run can use
-    // them up. They repeat after 34 years.
+    // IDs must not repeat across a restart while entries from the previous process may still be
+    // applied. They are seeded from the wall clock, which advances faster (4,096 per millisecond)
+    // than any process can use them. They wrap after 34 years.
     this.#idsBefore = (Math.floor(options.clock.wallMs()) * 4096) % 2 ** 52;
     this.#failed = options.meter.counter({
       name: 'etcd_server_proposals_failed_total',
@@ -167,7 +166,7 @@ export class Proposals {
     );
   }
 
-  /** Has `gate` check every later request. */
+  /** Installs `gate` to check all subsequent requests. */
   setGate(gate: ProposalGate): void {
     this.#gate = gate;
   }
@@ -177,9 +176,9 @@ export class Proposals {
   }
 
   /**
-   * Proposes `request` (its header is filled here) and calls `done` exactly once, never before this
-   * returns. With a `leaderTerm` it is refused, when it comes to be applied, unless its entry is of
-   * that term; and unless `caller` may do it then. Throws KvError when refused.
+   * Fills in the header of `request`, proposes it, and calls `done` exactly once, never
+   * synchronously. At apply time, the request is rejected if `leaderTerm` is set and differs from
+   * the entry's term, or if `caller` lacks permission. Throws KvError if it cannot be proposed.
    */
   propose(request: InternalRaftRequest, done: ProposalDone, leaderTerm = 0, caller: Caller = anonymous): Proposal {
     this.#mustTakeMore(request);
@@ -188,7 +187,7 @@ export class Proposals {
     const isBound = leaderTerm !== 0;
     const term = isBound ? leaderTerm : this.#forwardTerm;
     const id = this.#nextId();
-    // Field by field: to spread the caller takes as long as the rest of this function.
+    // Copy the fields individually: spreading `caller` would double the cost of this function.
     const { username, authRevision } = caller;
     const proposer = this.#options.memberId;
     request.header = RequestHeader.create({ id, username, authRevision, proposer, leaderTerm: term });
@@ -200,9 +199,8 @@ export class Proposals {
   }
 
   /**
-   * Proposes a change of configuration of kind `type` (a number of ConfChangeType) to the member
-   * described; who waits for it is filled in here. Otherwise like {@link propose}; the outcome's
-   * response has only a header.
+   * Proposes a configuration change of `type` (a ConfChangeType) for the member in `record`, with
+   * this member as the proposer. Behaves like {@link propose}, but the response has only a header.
    */
   proposeChange(type: number, record: Partial<MemberRecord> & { readonly id: MemberId }, done: ProposalDone): Proposal {
     if (this.#stopped !== undefined) throw this.#stopped;
@@ -216,12 +214,12 @@ export class Proposals {
     );
   }
 
-  /** A turn takes what was proposed. */
+  /** Called on each Raft turn, which ends the current batch of proposals. */
   turn(): void {
     this.#nowMs = undefined;
   }
 
-  /** Throws KvError. */
+  /** Throws KvError if the member is stopped or the apply backlog is too long. */
   #mustTakeMore({ leaseRevoke }: InternalRaftRequest): void {
     if (this.#stopped !== undefined) throw this.#stopped;
     const most = leaseRevoke === undefined ? applyLagMax : revokeLagMax;
@@ -229,7 +227,7 @@ export class Proposals {
     if (rawNode.committedIndex - state.appliedIndex > most) throw new KvError('tooManyRequests');
   }
 
-  /** Looks up what is the same for all proposals of a turn. */
+  /** Caches the values shared by all proposals of a turn. */
   #beginTurn(): void {
     if (this.#nowMs !== undefined) return;
     const { clock, leadership, rawNode } = this.#options;
@@ -246,8 +244,8 @@ export class Proposals {
   }
 
   /**
-   * The entry of request `id` was applied. Ids without a waiting caller are fine: the caller timed
-   * out or another run proposed it. A refusal is an answer, too.
+   * Completes request `id` with its apply result. Unknown IDs are ignored: the request timed out or
+   * was proposed before a restart.
    */
   resolve(id: number, result: ApplyResult, nowMs: number = this.#options.clock.nowMs()): void {
     const proposal = this.#pending.get(id - this.#idsBefore);
@@ -257,9 +255,8 @@ export class Proposals {
   }
 
   /**
-   * The next entry to be applied here is of `term`, and all older ones were applied: proposes again
-   * what went into the log of an older term and is not answered. What held in that term alone is
-   * refused.
+   * Called before the first entry of `term` is applied. Retries pending proposals from older terms,
+   * and rejects those that were bound to their term.
    */
   termBegins(term: number): void {
     for (const proposal of this.#pending.all()) {
@@ -270,14 +267,14 @@ export class Proposals {
   }
 
   /**
-   * Entries up to now may have been applied unseen, as a part of a received state: what waits may
-   * or may not be among them.
+   * Called when a snapshot is installed. It may or may not include the pending proposals, so they
+   * must not be retried.
    */
   markOutcomesUnknown(): void {
     for (const proposal of this.#pending.all()) if (proposal.term > 0) proposal.term = unknownTerm;
   }
 
-  /** Under a new id: an entry under the old one may still come, and be refused. */
+  /** Retries under a new ID, because an entry with the old ID may still arrive and be rejected. */
   #proposeAgain(proposal: Proposal): void {
     this.#pending.delete(proposal.id);
     proposal.term = 0;
@@ -287,12 +284,14 @@ export class Proposals {
     this.#options.node.propose(proposal);
   }
 
-  /** Answers with `error`, whatever becomes of its entry. Fine when its caller waits no more. */
+  /**
+   * Fails a pending proposal, even if its entry commits later. Does nothing if it has completed.
+   */
   reject(proposal: Proposal, error: KvError): void {
     if (proposal.waiting) this.#fail(proposal, error);
   }
 
-  /** Answers those whose time is up; called once per tick. */
+  /** Fails proposals that have timed out. Called once per tick. */
   expire(): void {
     const deadline = this.#options.clock.nowMs() - this.#options.timeoutMs;
     for (const proposal of this.#pending.all()) {
@@ -302,10 +301,10 @@ export class Proposals {
     }
   }
 
-  /** Answers all and refuses what comes later. */
+  /** Fails all pending and future proposals with `error`. */
   stop(error: KvError): void {
     this.#stopped = error;
-    // Refusing one proposal may lead its caller to refuse others.
+    // One proposal's callback may reject others.
     for (const proposal of this.#pending.all()) this.reject(proposal, error);
   }
 
@@ -331,7 +330,7 @@ export class Proposals {
     return times;
   }
 
-  /** For the proposal that is made next. */
+  /** Allocates the request ID for the next proposal. */
   #nextId(): number {
     return this.#idsBefore + ++this.#lastNumber;
   }

@@ -17,7 +17,7 @@ import { confChangeCodec, confChangeOf } from './conf-change.ts';
 import { Proposal } from './proposals.ts';
 import { RaftNode, type RaftNodeHooks, type RaftNodeOptions } from './raft-node.ts';
 
-/** Member 1 of a group with these voters, whose log begins behind a snapshot at index 5. */
+/** Member 1 of a group with the given voters. Its log starts after a snapshot at index 5. */
 function coreWith(voters: bigint[]) {
   const storage = new MemoryStorage();
   const confState = ConfState.create({ voters });
@@ -38,7 +38,7 @@ function coreWith(voters: bigint[]) {
 type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'> & {
   readonly wal: Pick<Wal, 'append' | 'sync' | 'syncStartedAtMs'>;
   readonly apply?: RaftNodeOptions['state']['apply'];
-  /** Hooks that are left out do nothing. */
+  /** Omitted hooks do nothing. */
   readonly hooks?: Partial<RaftNodeHooks>;
 };
 
@@ -74,7 +74,7 @@ function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftN
   return node;
 }
 
-/** Member 1 of three, which follows member 2 once it heard from it. */
+/** Member 1 of three. It follows member 2 after the first message from it. */
 function follower() {
   const clock = new ManualClock();
   const connected = new Set<MemberId>();
@@ -97,7 +97,7 @@ function follower() {
   return { clock, node, connected, forwarded };
 }
 
-/** A log on a disk that takes `takesMs` for a sync and never finishes once it hangs. */
+/** A WAL whose syncs take `takesMs`, or never finish once it is set to hang. */
 class SlowLog {
   readonly #clock: ManualClock;
   hangs = false;
@@ -124,14 +124,14 @@ class SlowLog {
   }
 }
 
-/** A lone voter with id 1 that leads, on a {@link SlowLog}. `onApply` gets each entry. */
+/** A single-voter leader with ID 1 on a {@link SlowLog}. `onApply` receives each entry. */
 function leader() {
   const clock = new ManualClock();
   const disk = new SlowLog(clock);
   const callers: { onApply?: (entry: Entry) => void; takeLong?: boolean } = {};
   const { storage, rawNode } = coreWith([1n]);
   const refused: number[] = [];
-  /** How long a write had taken at each tick that reported it to the leader. */
+  /** The stall durations reported to the leader, one per tick. */
   const hangs: number[] = [];
   const applied: Entry[] = [];
   const apply = (entries: readonly Entry[]): boolean => {
@@ -176,7 +176,7 @@ function change(id: number, type: number, nodeId: bigint): Proposal {
   return made(id, ConfChange.encode(conf), conf);
 }
 
-test('changes of members go one at a time: the next waits until the one before it was answered', async () => {
+test('proposes membership changes one at a time', async () => {
   const { node, settle, changes } = leader();
   await settle();
   const [first, second] = [10n, 11n].map((id, i) => change(i, ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, id));
@@ -189,7 +189,7 @@ test('changes of members go one at a time: the next waits until the one before i
   expect(changes()).toEqual([10n, 11n]);
 });
 
-test('what followers forward and what callers ask here in one turn is one append; a forwarded change of members is not mixed in', async () => {
+test('batches forwarded and local proposals from one turn into one append, except for membership changes', async () => {
   const { node, settle, appends, changes } = leader();
   await settle();
   appends.length = 0;
@@ -212,7 +212,7 @@ test('what followers forward and what callers ask here in one turn is one append
   expect(appends.flat()).toContain('e');
 });
 
-test('a change that does not fit the configuration is refused, one nobody waits for is left out', async () => {
+test('rejects an invalid configuration change and skips an abandoned one', async () => {
   const { node, settle, changes, refused } = leader();
   await settle();
   const last = change(1, ConfChangeType.CONF_CHANGE_REMOVE_NODE, 1n);
@@ -225,7 +225,7 @@ test('a change that does not fit the configuration is refused, one nobody waits 
   expect(changes()).toEqual([]);
 });
 
-test('a leader is told on every tick that a write hangs, from half an election time-out on, and goes on to lead', async () => {
+test('reports a stalled write on every tick after half an election timeout, and keeps leading', async () => {
   const { node, rawNode, disk, hangs, settle } = leader();
   await settle();
   disk.hangs = true;
@@ -238,7 +238,7 @@ test('a leader is told on every tick that a write hangs, from half an election t
   expect(rawNode.role).toBe(Role.leader);
 });
 
-test('a hundred callers who ask again as soon as they are answered share each sync', async () => {
+test('100 closed-loop clients share each sync', async () => {
   const { node, disk, callers, settle, appends } = leader();
   await settle();
   disk.takesMs = 5;
@@ -252,7 +252,7 @@ test('a hundred callers who ask again as soon as they are answered share each sy
   expect(new Set(appends.slice(0, 5).map((group) => group.length))).toEqual(new Set([100]));
 });
 
-test('while an entry takes long to apply, ticks and appends go on, and what is behind it waits', async () => {
+test('keeps ticking and appending during a slow apply, while later entries wait', async () => {
   const { clock, node, callers, settle, appends, applied } = leader();
   await settle();
   callers.takeLong = true;
@@ -273,7 +273,7 @@ function proposal(text: string): Proposal {
   return made(1, Buffer.from(text));
 }
 
-test('proposals are kept until there is a way to the leader, then forwarded once and in order', () => {
+test('queues proposals until the leader is reachable, then forwards them once and in order', () => {
   const { clock, node, connected, forwarded } = follower();
   node.propose(proposal('first'));
   clock.advance(250);
@@ -287,7 +287,7 @@ test('proposals are kept until there is a way to the leader, then forwarded once
   expect(forwarded()).toHaveLength(2);
 });
 
-test('a proposal whose caller has gone meanwhile is not forwarded', () => {
+test('does not forward an abandoned proposal', () => {
   const { clock, node, connected, forwarded } = follower();
   const gone = proposal('gone');
   node.propose(gone);

@@ -1,14 +1,13 @@
 /**
- * The loop around the raft core: one turn takes in all messages, proposals and reads, asks the core
- * what to do, and does it. Disk work follows raft's asynchronous storage writes: the core hands out
- * an append as a message to the local append thread together with the answers it allows, and goes
- * on ({@link GroupCommit}). The leader's own messages to followers go out at once, so that all
- * disks work in parallel.
+ * The loop that drives the Raft core. Each turn feeds it all queued messages, proposals and reads,
+ * and then processes its Ready. Disk writes use Raft's asynchronous storage mode: the core emits an
+ * append together with the responses that depend on it, and continues while {@link GroupCommit}
+ * writes it. The leader sends entries to followers immediately, so that all disks write in
+ * parallel.
  *
- * Committed entries are applied within the turn. A turn that takes longer than its budget continues
- * on the next turn of the event loop, after heartbeats and requests that wait. So does an entry
- * that takes long to apply: ticks, messages, proposals and syncs go on meanwhile, and the entries
- * behind it wait.
+ * Committed entries are applied within the turn. A turn that exceeds its time budget yields to the
+ * event loop, so that heartbeats and requests are not starved. A slow entry is applied over several
+ * turns: ticks, messages, proposals and syncs continue, while later entries wait.
  */
 
 import { type Clock, type CrashPoints, invariant, type MemberId, type Meter, type Timer } from '@quorate/base';
@@ -42,14 +41,14 @@ export interface RaftNodeOptions {
   readonly storage: MemoryStorage;
   readonly wal: Wal;
   readonly peers: Pick<PeerTransport, 'send' | 'takesRequests'>;
-  /** Milliseconds of one tick. */
+  /** Tick interval in milliseconds. */
   readonly tickMs: number;
   /**
-   * A sync that takes longer than half of this stops the ticks of all but the leader: a member
-   * whose disk hangs must not campaign.
+   * Election timeout. A sync that takes more than half of it pauses ticks on non-leaders, because a
+   * member with a stalled disk must not campaign.
    */
   readonly electionMs: number;
-  /** Milliseconds after which a proposal or a linearizable read times out. */
+  /** Timeout for proposals and linearizable reads, in milliseconds. */
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
@@ -58,7 +57,7 @@ export interface RaftNodeOptions {
   readonly retention: Pick<LogRetention, 'firstNeeded' | 'neededFrom'>;
   readonly historyReaders: RevisionReports;
   readonly hooks: RaftNodeHooks;
-  /** Any error here is the end of the member. */
+  /** Called on any error in the loop. The member must stop. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -84,9 +83,9 @@ export interface RaftNodeHooks {
   onApplied(entries: readonly Entry[]): void;
 }
 
-/** Milliseconds a turn may hold the event loop before it lets others in. */
+/** How long a turn may block the event loop before it yields. */
 const turnBudgetMs = 5;
-/** Milliseconds between two turns that only go on with an entry which takes long. */
+/** Pause between turns that only continue applying a slow entry. */
 const applyPauseMs = 1;
 
 export class RaftNode {
@@ -99,22 +98,20 @@ export class RaftNode {
   #inbox: Message[] = [];
   #calls: (() => void)[] = [];
   /**
-   * Committed entries, as raft handed them out. The first ones are being applied, the others wait
-   * for them.
+   * Batches of committed entries from Raft. The first is being applied and the others are waiting.
    */
   readonly #unapplied: Message[] = [];
   #isPausing = false;
-  /** Received snapshots for the next turn to give to raft. */
+  /** Received snapshots to pass to Raft on the next turn. */
   #offers: { readonly message: Message; readonly resolve: (taken: boolean) => void }[] = [];
   #nextTick: Timer | undefined;
   #turnScheduled = false;
   #inTurn = false;
-  /** A group was saved since the event loop turned last. */
+  /** Whether a group commit has completed in the current event loop turn. */
   #hasSaved = false;
   #stopped = false;
   /**
-   * One for all turns: a closure made in {@link wake} would cost every call of it, also those that
-   * have nothing to do.
+   * Allocated once: a closure in {@link wake} would cost every call, even those that return early.
    */
   readonly #onTurn = (): void => this.#guardedTurn();
   readonly #onLoop = (): void => {
@@ -147,13 +144,13 @@ export class RaftNode {
     this.wake();
   }
 
-  /** Stops taking turns; resolves when the group under way is on disk. */
+  /** Stops the loop. Resolves when the group commit in flight is durable. */
   async stop(): Promise<void> {
     this.#endTurns();
     await this.#groups.stop();
   }
 
-  /** Takes no turn any more: nothing is written, sent or applied from now on. */
+  /** Stops the loop immediately. Nothing more is written, sent or applied. */
   halt(): void {
     this.#endTurns();
     this.#groups.halt();
@@ -165,16 +162,16 @@ export class RaftNode {
     for (const { resolve } of this.#offers) resolve(false);
   }
 
-  /** Messages from other members. */
+  /** Queues messages from other members. */
   receive(messages: readonly Message[]): void {
     for (const message of messages) this.#inbox.push(message);
     this.wake();
   }
 
   /**
-   * Hands a received snapshot to raft; resolves with whether raft took it. Then it is being
-   * installed, or was already, unless the member stops before. Raft ignores one that is behind its
-   * log or from a deposed leader.
+   * Offers a received snapshot to Raft and resolves with whether it was accepted. An accepted
+   * snapshot is installed unless the member stops first. Raft ignores a snapshot that is older than
+   * its log or comes from a deposed leader.
    */
   offerSnapshot(message: Message): Promise<boolean> {
     if (this.#stopped) return Promise.resolve(false);
@@ -184,7 +181,7 @@ export class RaftNode {
     });
   }
 
-  /** Runs `fn`, which speaks to the core, outside of any turn's work, and then takes a turn. */
+  /** Runs `fn` at the start of the next turn, when it is safe to call the Raft core. */
   call(fn: () => void): void {
     if (this.#stopped) return;
     this.#calls.push(fn);
@@ -196,7 +193,7 @@ export class RaftNode {
     this.wake();
   }
 
-  /** Takes a turn soon; many calls before it make one turn. */
+  /** Schedules a turn. Multiple calls before it runs are coalesced. */
   wake(): void {
     if (this.#turnScheduled || this.#stopped) return;
     this.#turnScheduled = true;
@@ -219,9 +216,9 @@ export class RaftNode {
   }
 
   /**
-   * Continues at once when a write is durable, but only once in a turn of the event loop: where
-   * writes do not wait for another thread, callers that ask again would make the next write at
-   * once, for ever, and nothing else in this process would run.
+   * Runs a turn as soon as a write is durable, but only once per event loop turn. With synchronous
+   * writes, clients that send their next request immediately would otherwise trigger write after
+   * write and starve the rest of the process.
    */
   #onSaved(): void {
     if (this.#hasSaved) {
@@ -256,7 +253,7 @@ export class RaftNode {
     if (this.#unapplied.length > 0) this.#goOnApplying();
   }
 
-  /** At the latest after a pause, which leaves the processor to others. */
+  /** Schedules a turn to continue applying, after a pause that yields the CPU. */
   #goOnApplying(): void {
     if (this.#isPausing) return;
     this.#isPausing = true;
@@ -280,7 +277,7 @@ export class RaftNode {
     for (const message of messages) {
       if (this.#queue.takeForwarded(message)) continue;
       rawNode.step(message);
-      // Members of 0.6.0 and before leave the index of a heartbeat at 0.
+      // Members on 0.6.0 and earlier leave a heartbeat's index at 0.
       const isFromLeader = message.type === MessageType.MSG_HEARTBEAT && message.term === rawNode.term;
       if (isFromLeader && message.index > 0) retention.neededFrom(message.index);
       if (message.type === MessageType.MSG_HEARTBEAT_RESP) historyReaders.reported(message.from, message.index);
@@ -317,7 +314,7 @@ export class RaftNode {
     if (!isApplying) this.#apply();
   }
 
-  /** Applies what was handed out, up to an entry that takes longer than this turn. */
+  /** Applies committed entries until none are left or one does not finish in this turn. */
   #apply(): void {
     const { crash, state, hooks } = this.#options;
     for (let message = this.#unapplied[0]; message !== undefined; message = this.#unapplied[0]) {
@@ -334,15 +331,14 @@ export class RaftNode {
     }
   }
 
-  /**
-   * A snapshot takes the place of the state, and has the effect of all entries handed out before
-   * it.
-   */
+  /** Discards the unapplied entries, because the snapshot being installed already includes them. */
   #dropUnapplied(): void {
     for (const { responses } of this.#unapplied.splice(0)) this.#deliver(responses);
   }
 
-  /** Answers that a storage message allowed: to ourselves at once, to peers over the network. */
+  /**
+   * Delivers the responses of a storage message: local ones to the inbox, others to their peers.
+   */
   #deliver(responses: readonly Message[]): void {
     if (responses.length === 0) return;
     const outgoing: Message[] = [];
@@ -381,9 +377,9 @@ export class RaftNode {
   }
 
   /**
-   * One tick per timer, however late it fires: a loop that was held up must not count the others'
-   * silence as theirs. A leader whose disk hangs ticks on: it is for the hook to say who else could
-   * do better, and until then its followers are not to be without a leader.
+   * Ticks once per timer, however late it fires, so that a stalled event loop is not mistaken for
+   * silent peers. A leader with a stalled disk keeps ticking, so that its followers have a leader
+   * until `onDiskStall` finds a better one.
    */
   #tick(): void {
     const { rawNode, clock, hooks, wal, electionMs } = this.#options;

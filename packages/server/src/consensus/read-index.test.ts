@@ -39,7 +39,7 @@ function read(reads: ReadIndex): { outcome: Outcome } {
   return result;
 }
 
-test('linearizable reads of one turn share a round and run once its index is applied', () => {
+test('linearizable reads from one turn share a round and run once its index is applied', () => {
   const { state, contexts, reads } = setUp();
   const [a, b] = [read(reads), read(reads)];
   reads.turn();
@@ -51,7 +51,7 @@ test('linearizable reads of one turn share a round and run once its index is app
   expect([a.outcome, b.outcome]).toEqual([undefined, undefined]);
 });
 
-test('an eager read runs once the leader is confirmed, and is told what is not applied yet', () => {
+test('an eager read runs once leadership is confirmed, and learns whether the member is lagging', () => {
   const { state, contexts, reads } = setUp();
   const said: unknown[] = [];
   for (const isEager of [true, false]) {
@@ -71,7 +71,7 @@ test('an eager read runs once the leader is confirmed, and is told what is not a
   ]);
 });
 
-test('linearizable reads never join a round that began before they arrived', () => {
+test('linearizable reads never join a round that started before they arrived', () => {
   const { contexts, reads } = setUp();
   const early = read(reads);
   reads.turn();
@@ -84,7 +84,7 @@ test('linearizable reads never join a round that began before they arrived', () 
   expect(late.outcome).toBeUndefined();
 });
 
-test('linearizable reads are confirmed by the first answer, however often they were asked for', () => {
+test('linearizable reads are confirmed by the first response to any attempt', () => {
   const { clock, contexts, reads } = setUp();
   const early = read(reads);
   reads.turn();
@@ -92,7 +92,7 @@ test('linearizable reads are confirmed by the first answer, however often they w
   reads.tick();
   const late = read(reads);
   reads.turn();
-  // Once more for the first one, and a round for the one that came meanwhile.
+  // One retry for the first read, and a new round for the read that arrived since.
   expect(new Set(contexts.map(String)).size).toBe(3);
   reads.onReadState(contexts[0]!, 5);
   expect([early.outcome, late.outcome]).toEqual([undefined, 'waiting']);
@@ -102,7 +102,7 @@ test('linearizable reads are confirmed by the first answer, however often they w
   expect(late.outcome).toBeUndefined();
 });
 
-test('linearizable reads succeed when each answer takes longer than the pause between two attempts', () => {
+test('linearizable reads succeed when responses take longer than the retry interval', () => {
   const { clock, contexts, reads } = setUp();
   const result = read(reads);
   for (let ms = 0; ms < 2_000; ms += 100) {
@@ -115,7 +115,7 @@ test('linearizable reads succeed when each answer takes longer than the pause be
   expect(result.outcome).toBeUndefined();
 });
 
-test('linearizable reads without an answer end in time, and are not asked for again', () => {
+test('linearizable reads time out without a response and are then no longer retried', () => {
   const { clock, contexts, reads } = setUp();
   const result = read(reads);
   reads.turn();
@@ -136,7 +136,7 @@ test('linearizable reads ignore contexts of other members', () => {
   expect(result.outcome).toBe('waiting');
 });
 
-test('linearizable reads wait for a leader, and start over when it changes', () => {
+test('linearizable reads wait for a leader and restart when it changes', () => {
   const { state, contexts, reads } = setUp();
   state.hasLeader = false;
   const result = read(reads);
@@ -151,7 +151,7 @@ test('linearizable reads wait for a leader, and start over when it changes', () 
   expect(result.outcome).toBeUndefined();
 });
 
-test('linearizable reads give up when their time is over, wherever they wait', () => {
+test('linearizable reads time out at any stage', () => {
   const { clock, state, contexts, reads } = setUp();
   const confirmed = read(reads);
   reads.turn();
@@ -165,7 +165,7 @@ test('linearizable reads give up when their time is over, wherever they wait', (
   expect(leaderless.outcome).toEqual(new KvError('timeout'));
 });
 
-test('linearizable reads that wait for their index to be applied are not forgotten at a tick', () => {
+test('linearizable reads that are waiting for apply survive a tick', () => {
   const { clock, contexts, reads } = setUp();
   const [early, late] = [read(reads), read(reads)];
   reads.turn();
@@ -176,7 +176,7 @@ test('linearizable reads that wait for their index to be applied are not forgott
   expect([early.outcome, late.outcome]).toEqual([undefined, undefined]);
 });
 
-test('linearizable reads run in the order of their indices as applying catches up', () => {
+test('linearizable reads run in index order as entries are applied', () => {
   const { contexts, reads } = setUp();
   const high = read(reads);
   reads.turn();
@@ -190,7 +190,7 @@ test('linearizable reads run in the order of their indices as applying catches u
   expect(high.outcome).toBeUndefined();
 });
 
-test('linearizable reads are told when the member stops', () => {
+test('linearizable reads fail when the member stops', () => {
   const { reads } = setUp();
   const waiting = read(reads);
   reads.stop(new KvError('stopped'));
@@ -198,7 +198,7 @@ test('linearizable reads are told when the member stops', () => {
   expect(read(reads).outcome).toEqual(new KvError('stopped'));
 });
 
-test('linearizable reads are not confirmed by answers to a former run of their member', () => {
+test('linearizable reads are not confirmed by responses from before a restart', () => {
   const former = setUp();
   read(former.reads);
   former.reads.turn();

@@ -1,10 +1,9 @@
 /**
- * Linearizable reads: when one may be answered, and when it times out. All reads that arrive in one
- * turn share one read-index round: the leader confirms with a majority that it still leads, names
- * its commit index, and the reads run once that index is applied here. A round never serves a read
- * that arrived after the round began (Raft thesis 6.4). One that is late is asked again; whichever
- * answer comes first will do, so reads also succeed where the leader takes longer to reach than the
- * pause between two attempts.
+ * Implements linearizable reads with Raft's ReadIndex. All reads that arrive in one turn share a
+ * round: the leader confirms its leadership with a quorum and returns its commit index, and the
+ * reads run once that index is applied locally. A round never serves a read that arrived after it
+ * started (Raft thesis 6.4). A slow round is retried, and a response to any attempt completes it,
+ * so reads succeed even if the round trip exceeds the retry interval.
  */
 
 import type { Clock, Counter, MemberId, Meter } from '@quorate/base';
@@ -14,8 +13,8 @@ import type { Leadership } from './leadership.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 /**
- * Called once: undefined when the read may run now, else why not. `isBehind`: see
- * {@link ReadIndex.confirm}.
+ * Called once, with undefined when the read may run or with the error that prevents it. See
+ * {@link ReadIndex.confirm} for `isLagging`.
  */
 export type ReadDone = (error: KvError | undefined, isBehind?: boolean) => void;
 
@@ -23,9 +22,9 @@ export interface ReadIndexOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Milliseconds a read may wait in all. */
+  /** Total timeout of a read in milliseconds. */
   readonly timeoutMs: number;
-  /** Its next turn calls {@link ReadIndex.turn}. */
+  /** The Raft loop, whose next turn calls {@link ReadIndex.turn}. */
   readonly node: { wake(): void };
   readonly rawNode: Pick<RawNode, 'readIndex'>;
   readonly leadership: Pick<Leadership, 'timeoutError'>;
@@ -35,44 +34,44 @@ export interface ReadIndexOptions {
 interface Read {
   readonly startedMs: number;
   readonly done: ReadDone;
-  /** Does not wait for what is not applied here. */
+  /** Whether the read runs without waiting for the read index to be applied. */
   readonly isEager: boolean;
 }
 
 interface Round {
-  /** Numbers of its attempts, all of which began after its reads had arrived. */
+  /** IDs of the round's attempts. All of them started after its reads arrived. */
   readonly ids: number[];
   reads: Read[];
   sentMs: number;
   isLate: boolean;
 }
 
-/** Milliseconds after which an unanswered round is asked again (etcd: readIndexRetryTime). */
+/** Delay before a round without a response is retried (etcd: readIndexRetryTime). */
 const retryMs = 500;
 /**
- * Rounds under way at once. More than one keeps a read from waiting two round trips; a bound keeps
- * heartbeats few.
+ * Maximum number of rounds in flight. Allowing several saves a read from waiting two round trips,
+ * and the limit bounds heartbeat traffic.
  */
 const roundsMax = 4;
 
 export class ReadIndex {
   readonly #options: ReadIndexOptions;
-  /** Reads that no round has taken yet. */
+  /** Reads waiting for the next round. */
   #arriving: Read[] = [];
-  /** Under way, in order of their start, {@link roundsMax} at most. */
+  /** Rounds in flight, oldest first. At most {@link roundsMax}. */
   #rounds: Round[] = [];
-  /** Confirmed, waiting for their index to be applied; ascending. */
+  /** Confirmed reads waiting for their index to be applied, in ascending index order. */
   readonly #confirmed: { readonly index: number; reads: Read[] }[] = [];
   readonly #slow: Counter;
   readonly #failed: Counter;
   #lastAttempt: number;
-  /** When the first read for the next turn arrived: looked up for all of them. */
+  /** Start time shared by all reads for the next turn, read when the first one arrives. */
   #nowMs: number | undefined;
   #stopped: KvError | undefined;
 
   constructor(options: ReadIndexOptions) {
     this.#options = options;
-    // As with proposal ids: a context of a former run of this member must not come back.
+    // Seeded from the wall clock like proposal IDs, so that contexts do not repeat after a restart.
     this.#lastAttempt = (Math.floor(options.clock.wallMs()) * 4096) % Number.MAX_SAFE_INTEGER;
     const counter = (name: string, help: string): Counter => options.meter.counter({ name, help });
     this.#slow = counter(
@@ -87,8 +86,8 @@ export class ReadIndex {
 
   /**
    * Calls `done` when a linearizable read may run, synchronously within the turn that allows it.
-   * `isEager`: already when a majority has confirmed who leads; `done` is told whether this member
-   * has still to apply something that was committed before.
+   * With `isEager`, `done` is called as soon as a quorum confirms the leader, and its second
+   * argument says whether this member still has earlier committed entries to apply.
    */
   confirm(done: ReadDone, isEager = false): void {
     if (this.#stopped !== undefined) {
@@ -101,8 +100,7 @@ export class ReadIndex {
   }
 
   /**
-   * Asks again for late rounds, and starts one for what arrived, if it may start. Called on every
-   * turn of the raft node.
+   * Retries slow rounds, and starts a round for new reads if possible. Called on every Raft turn.
    */
   turn(): void {
     this.#nowMs = undefined;
@@ -124,7 +122,7 @@ export class ReadIndex {
     return true;
   }
 
-  /** Raft confirmed an attempt with this context at `index`. Unknown contexts are ignored. */
+  /** Handles Raft's confirmation of the attempt `context` at `index`. Ignores unknown contexts. */
   onReadState(context: Buffer, index: number): void {
     const id = attemptOf(this.#options.memberId, context);
     const at = this.#rounds.findIndex(({ ids }) => id !== undefined && ids.includes(id));
@@ -141,23 +139,21 @@ export class ReadIndex {
     if (this.#arriving.length > 0) this.#options.node.wake();
   }
 
-  /** The applied index moved: runs the reads that waited for it. */
+  /** Runs the reads that were waiting for `index` to be applied. */
   onApplied(index: number): void {
     while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= index) {
       finish(this.#confirmed.shift()!.reads, undefined);
     }
   }
 
-  /** The leader changed: rounds under way will not be answered; their reads join the next round. */
+  /** Moves the reads of all rounds in flight to the next round: the old leader will not respond. */
   onLeaderChange(): void {
     for (const round of this.#rounds) this.#arriving.push(...round.reads);
     this.#rounds = [];
     if (this.#arriving.length > 0) this.#options.node.wake();
   }
 
-  /**
-   * Finds rounds that are late, and gives up reads whose time is over. Called once per tick.
-   */
+  /** Marks slow rounds for retry and fails reads that have timed out. Called once per tick. */
   tick(): void {
     const now = this.#options.clock.nowMs();
     this.#arriving = this.#dropExpired(this.#arriving, now);
@@ -202,8 +198,8 @@ function finish(reads: readonly Read[], error: KvError | undefined, isBehind = f
 }
 
 /**
- * Member id and number of the attempt: unique over the cluster, because the leader keeps those of
- * all members in one place.
+ * Encodes the member ID and attempt number. The context must be unique across the cluster, because
+ * the leader tracks all members' requests in one table.
  */
 function encodeContext(memberId: MemberId, attempt: number): Buffer {
   const context = Buffer.allocUnsafe(16);
@@ -212,7 +208,7 @@ function encodeContext(memberId: MemberId, attempt: number): Buffer {
   return context;
 }
 
-/** Resolves when this member has applied what the cluster had committed. Rejects with KvError. */
+/** Resolves once everything committed before the call is applied here. Rejects with KvError. */
 export function caughtUp(reads: Pick<ReadIndex, 'confirm'>): Promise<void> {
   return new Promise((resolve, reject) => {
     reads.confirm((error) => {

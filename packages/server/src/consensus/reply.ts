@@ -1,13 +1,10 @@
-/** Passes the outcome of a proposal to its caller. */
+/** Sends the outcome of a proposal to the client. */
 import type { ApplyResult } from '@quorate/apply';
 import { KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { ProposalDone } from './proposals.ts';
 
-/**
- * Runs `propose` and answers `reply` with the outcome; a refusal thrown by `propose` is an answer
- * too.
- */
+/** Runs `propose` and sends its outcome to `reply`, including any error that it throws. */
 export function answerProposal(reply: Reply<unknown>, propose: (done: ProposalDone) => void): void {
   try {
     propose((outcome) => answer(reply, outcome));
@@ -16,7 +13,7 @@ export function answerProposal(reply: Reply<unknown>, propose: (done: ProposalDo
   }
 }
 
-/** Answers a caller with the result of its proposal. */
+/** Sends a proposal's result or error to `reply`. */
 export function answer(reply: Reply<unknown>, outcome: ApplyResult | KvError): void {
   if (outcome instanceof KvError) reply.fail(outcome);
   else if (reply.takesMessages === true && outcome.message !== undefined) reply.ok(outcome.message);

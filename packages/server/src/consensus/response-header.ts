@@ -1,6 +1,6 @@
 /**
- * The header of every response: cluster id, member id, term and revision. All but the revision
- * change rarely, so they are encoded once and the revision is appended per answer.
+ * Builds response headers: cluster ID, member ID, term and revision. Only the revision changes
+ * often, so the other fields are encoded once and the revision is appended to each response.
  */
 import type { ClusterId, MemberId } from '@quorate/base';
 import { encodeHeaderPrefix, type HeaderPrefix, ResponseHeader } from '@quorate/proto';
@@ -19,14 +19,14 @@ export class HeaderSource {
     this.#last = this.#make(0);
   }
 
-  /** Encoded header but for the revision. */
+  /** Returns the encoded header without the revision. */
   prefix(): HeaderPrefix {
     return this.#prefix;
   }
 
   /**
-   * A header with `revision`, one and the same while nothing changes; 0 leaves it out, as the
-   * Cluster service does.
+   * Returns a header with `revision`, reusing the same object until a field changes. Revision 0
+   * omits the field, as in Cluster service responses.
    */
   header(revision: number): ResponseHeader {
     if (this.#last.revision !== revision || this.#last.raftTerm !== this.#term) this.#last = this.#make(revision);

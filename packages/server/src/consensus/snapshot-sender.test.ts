@@ -7,7 +7,9 @@ import { SnapshotSender } from './snapshot-sender.ts';
 
 const message = Message.create({ to: 2n, term: 5 });
 
-/** A leader of term 5 whose snapshots stand at index 70 and end as `ends` says. */
+/**
+ * A leader in term 5 whose snapshots are at index 70. `ends` determines how each transfer finishes.
+ */
 function start(ends: (hooks: SendHooks) => Promise<void>) {
   const clock = new ManualClock();
   const events: string[] = [];
@@ -38,13 +40,13 @@ function start(ends: (hooks: SendHooks) => Promise<void>) {
   return { clock, events, raft, sender };
 }
 
-test('the log is kept from where the state stands, and raft goes on from there', async () => {
+test('retains the log from the snapshot index and reports that index to Raft', async () => {
   const { events, sender } = start(() => Promise.resolve());
   await sender.send(message);
   expect(events).toEqual(['keep for 2 from 70', 'raft: 2 at 70', 'arrived at 2', 'raft: 2 has it']);
 });
 
-test('a member that does not take a snapshot is tried again after pauses that grow to ten seconds', async () => {
+test('retries a failed snapshot with exponential backoff up to 10 s', async () => {
   const { clock, events, sender } = start(() => Promise.reject(new Error('busy')));
   const pausesMs: number[] = [];
   for (let i = 0; i < 7; i++) {
@@ -57,7 +59,7 @@ test('a member that does not take a snapshot is tried again after pauses that gr
   expect(pausesMs).toEqual([500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
 });
 
-test('a member that leads no more ends the snapshot that it sends, and reports nothing of it in another term', async () => {
+test('a deposed leader cancels its snapshot transfer and does not report it in a later term', async () => {
   const { clock, events, raft, sender } = start(async ({ isWanted }) => {
     expect(isWanted()).toBe(true);
     raft.term = 6;

@@ -1,7 +1,6 @@
 /**
- * Sends a snapshot, which `snapshotter.ts` reads out, to a member that lags, again after a failure,
- * and tells raft how it went. A failure is reported after a pause that grows, because raft asks for
- * the next snapshot at once.
+ * Sends snapshots to lagging members and reports the outcome to Raft. Failures are reported with
+ * exponential backoff, because Raft requests the next snapshot immediately.
  */
 import { type Backoff, backoffDelayMs, type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { Message } from '@quorate/proto';
@@ -31,7 +30,7 @@ export class SnapshotSender {
     this.#options = options;
   }
 
-  /** Sends a snapshot to the member that raft's `message` is for. */
+  /** Sends a snapshot to the recipient of Raft's `message`. */
   async send(message: Message): Promise<void> {
     const { clock, logger, rawNode, state, retention } = this.#options;
     const { to } = message;
@@ -57,8 +56,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Reports to raft only in the term of the message: in a later one raft may wait for another
-   * snapshot.
+   * Runs `fn` only if the term is still that of the message. In a later term, Raft may be waiting
+   * for a different snapshot.
    */
   #inTerm({ term }: Message, fn: () => void): void {
     const { node, rawNode } = this.#options;

@@ -3,7 +3,7 @@ import { Entry } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { SpilledLog } from './spilled-log.ts';
 
-/** Gives files of 5 MB. */
+/** Results in files of 5 MB. */
 const budgetBytes = 40_000_000;
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -21,7 +21,7 @@ function logOn(disk: MemoryDisk) {
   return { failures, log: new SpilledLog({ disk, logger: silentLogger, pause, onFailure }) };
 }
 
-test('two receivers are given all entries in order, in pieces of the size they ask for, from a file without a name', async () => {
+test('serves two readers all entries in order, in batches of the requested size, from an unlinked file', async () => {
   const disk = new MemoryDisk();
   const { log, failures } = logOn(disk);
   const all = entries(10, 90, 100_000);
@@ -45,7 +45,7 @@ test('two receivers are given all entries in order, in pieces of the size they a
   expect([log.sizeBytes, log.entries(10, 90, 1), failures]).toEqual([0, [], []]);
 });
 
-test('the room of entries that nobody needs any more is free again, file by file', async () => {
+test('frees the disk space of released entries one file at a time', async () => {
   const { log } = logOn(new MemoryDisk());
   const all = entries(1, 31, 1_000_000);
   for (let at = 0; at < all.length; at += 5) expect(await log.add(all.slice(at, at + 5), budgetBytes)).toBe(true);
@@ -62,7 +62,7 @@ test('the room of entries that nobody needs any more is free again, file by file
   expect(log.sizeBytes).toBe(0);
 });
 
-test('a disk that takes nothing ends no member: what was kept is given up', async () => {
+test('drops the retained entries instead of crashing when the disk is full', async () => {
   const disk = new MemoryDisk();
   disk.create = () => Promise.reject(new Error('no space left on device'));
   const { log, failures } = logOn(disk);
@@ -70,7 +70,7 @@ test('a disk that takes nothing ends no member: what was kept is given up', asyn
   expect([log.sizeBytes, failures]).toEqual([0, ['failed']]);
 });
 
-test('a file that is being written stays, although all before it is released meanwhile', async () => {
+test('keeps a file that is being written when all earlier entries are released', async () => {
   const { log } = logOn(new MemoryDisk());
   const added = log.add(entries(5, 8, 10), budgetBytes);
   for (let turn = 0; turn < 20; turn++) {
@@ -81,7 +81,7 @@ test('a file that is being written stays, although all before it is released mea
   expect(log.bytesFrom(5)).toBeGreaterThan(30);
 });
 
-test('a log that is cleared while its first file is made takes other entries afterwards', async () => {
+test('accepts new entries after being cleared while its first file was being created', async () => {
   const disk = new MemoryDisk();
   const { log, failures } = logOn(disk);
   const create = disk.create.bind(disk);

@@ -1,35 +1,34 @@
 /**
- * Keeps entries of the log in files, for members that lag, when there are too many for memory.
- * Until such a member is level, callers may write more than there is memory for. Entries are
- * written in order, read in pages ahead of the members, and their room is free again when no member
- * needs them. Nothing depends on the files: without them a member is sent a whole state. They have
- * no names, so that they are gone with their process.
+ * Spills log entries retained for lagging members to disk, because clients may write more than fits
+ * in memory before such a member catches up. Entries are written in order, read ahead in pages, and
+ * freed when no member needs them. The files are only an optimization: without them, the member
+ * gets a snapshot. They are unlinked on creation, so they disappear with the process.
  */
 import { type Disk, type DiskFile, invariant, type Logger } from '@quorate/base';
 import { Entry } from '@quorate/proto';
 
-/** In the member's directory, for a moment. */
+/** Name that a spill file has in the member's directory until it is unlinked. */
 const fileName = 'log.kept';
-/** Bytes that are encoded in one step, and read at once; a larger entry alone. */
+/** Bytes encoded per step and read per I/O. A larger entry is never split. */
 const pageBytes = 2 * 1024 * 1024;
-/** Pages in memory: two for each of two members. */
+/** Maximum number of cached pages: two each for two members. */
 const pagesMax = 4;
 /** Space is freed only file by file, so one file takes at most this part of the budget. */
 const fileBudgetFraction = 1 / 8;
 const fileBytesLimit = 256 * 1024 * 1024;
-/** Before each entry: its length. */
+/** Size of the length prefix of each entry. */
 const lengthBytes = 4;
 
 export interface SpilledLogOptions {
   readonly disk: Disk;
   readonly logger: Logger;
-  /** Lets other work run between two steps. */
+  /** Yields to other work between steps. */
   readonly pause: () => Promise<void>;
-  /** A file cannot be written or read: nothing that was kept can be had any more. */
+  /** Called when a file cannot be written or read. All spilled entries are then lost. */
   readonly onFailure: () => void;
 }
 
-/** Entries in memory. */
+/** A cached run of consecutive entries. */
 interface Page {
   readonly from: number;
   readonly entries: readonly Entry[];
@@ -37,7 +36,7 @@ interface Page {
 
 interface KeptFile {
   readonly file: DiskFile;
-  /** First entry of each page, and where it begins. */
+  /** The first index and file offset of each page. */
   readonly pages: { readonly from: number; readonly position: number }[];
   sizeBytes: number;
   last: number;
@@ -53,12 +52,12 @@ export class SpilledLog {
     this.#options = options;
   }
 
-  /** Bytes in the files. */
+  /** Total size of the spill files. */
   get sizeBytes(): number {
     return this.#files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   }
 
-  /** Bytes of the entries from `index` on, to the page. */
+  /** Returns the size of the entries from `index` on, rounded up to whole pages. */
   bytesFrom(index: number): number {
     let bytes = 0;
     for (const { last, pages, sizeBytes } of this.#files) {
@@ -102,8 +101,8 @@ export class SpilledLog {
   }
 
   /**
-   * Entries of [lo, hi) that are in memory from `lo` on; what follows them is read ahead. See
-   * EntrySource.
+   * Returns the cached prefix of the entries [lo, hi), which may be empty, and starts reading the
+   * following page. Implements EntrySource.
    */
   readonly entries = (lo: number, hi: number, maxBytes: number): Entry[] => {
     const page = this.#pages.find(({ from, entries }) => from <= lo && lo < from + entries.length);
@@ -120,22 +119,22 @@ export class SpilledLog {
     return found;
   };
 
-  /** Nobody needs entries up to `index` any more. */
+  /** Frees the files that contain only entries up to `index`. */
   release(index: number): void {
-    // A file without pages is being written.
+    // A file without pages is still being written.
     while (this.#files[0] !== undefined && this.#files[0].pages.length > 0 && this.#files[0].last <= index) {
       this.#close(this.#files.shift()!);
     }
   }
 
-  /** Forgets all entries. */
+  /** Drops all entries. */
   clear(): void {
     for (const kept of this.#files) this.#close(kept);
     this.#files = [];
     this.#pages = [];
   }
 
-  /** The file whose next entry is `index`. */
+  /** Returns the file to append entry `index` to, creating one if needed. */
   async #fileFor(index: number, fileBytesMax: number): Promise<KeptFile> {
     const { disk } = this.#options;
     const files = this.#files;
@@ -176,8 +175,8 @@ export class SpilledLog {
   }
 
   /**
-   * Whether `files` are still those of this log, with `kept` among them: what becomes of a file
-   * that was given up is of no concern.
+   * Whether `files` is still the current list and contains `spill`. Results and errors from a
+   * discarded file are ignored.
    */
   #holds(files: readonly KeptFile[], kept: KeptFile | undefined): boolean {
     return files === this.#files && (kept === undefined || files.includes(kept));
@@ -196,7 +195,7 @@ export class SpilledLog {
   }
 }
 
-/** A page of `entries` from `start` on, and where the next one starts. */
+/** Encodes one page of `entries` from `start`, and returns it with the start of the next page. */
 function encodePage(entries: readonly Entry[], start: number): { readonly bytes: Buffer; readonly end: number } {
   const parts: Buffer[] = [];
   let size = 0;

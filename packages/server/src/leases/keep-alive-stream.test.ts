@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { KeepAliveStream } from './keep-alive-stream.ts';
 import type { RenewalRequest } from './renewals.ts';
 
-/** A stream, what it asks for, and what its client sees. */
+/** A keep-alive stream that records its renewal requests and what the client receives. */
 function open() {
   const asked: RenewalRequest[] = [];
   const full = new Map<LeaseId, { resolve: (ttl: number) => void; reject: (error: unknown) => void }>();
@@ -51,7 +51,7 @@ function open() {
   return { asked, full, seen, network, take: (id: LeaseId) => take({ id }), end: () => end(), drain: () => drain() };
 }
 
-test('keep-alives of a stream are answered in their order, under the header of when they were asked', () => {
+test('responds to keep-alives in request order, each with the header from its arrival', () => {
   const { asked, seen, network, take } = open();
   take(1n);
   network.revision = 2;
@@ -65,7 +65,7 @@ test('keep-alives of a stream are answered in their order, under the header of w
   expect(seen.at(-1)).toBe('3 for 0 at 2');
 });
 
-test('a keep-alive that needs the leader is asked for there, and those behind it wait', async () => {
+test('forwards a keep-alive to the leader and holds back later responses', async () => {
   const { asked, full, seen, take } = open();
   take(1n);
   take(2n);
@@ -77,7 +77,7 @@ test('a keep-alive that needs the leader is asked for there, and those behind it
   expect(seen).toEqual(['1 for 10 at 1', '2 for 20 at 1']);
 });
 
-test('a stream of keep-alives ends when its client ended it and all are answered', () => {
+test('ends the stream after the client half-closes and all responses are sent', () => {
   const { asked, seen, take, end } = open();
   take(1n);
   end();
@@ -86,7 +86,7 @@ test('a stream of keep-alives ends when its client ended it and all are answered
   expect(seen).toEqual(['1 for 10 at 1', 'end']);
 });
 
-test('an error ends a stream of keep-alives, once, after the answers to those before it', async () => {
+test('fails the stream once, after sending the responses that precede the error', async () => {
   const { asked, full, seen, take } = open();
   for (const id of [1n, 2n, 3n, 4n]) take(id);
   asked[0]!.undecided();
@@ -103,7 +103,7 @@ test('an error ends a stream of keep-alives, once, after the answers to those be
   expect(full.has(4n)).toBe(false);
 });
 
-test('no more keep-alives are read from a client while 1,000 are under way, or while it does not read', () => {
+test('stops reading while 1,000 keep-alives are in flight or the client is not reading', () => {
   const { asked, network, take, drain } = open();
   for (let i = 1; i <= 999; i++) take(BigInt(i));
   expect(network.isPaused).toBe(false);
@@ -117,7 +117,7 @@ test('no more keep-alives are read from a client while 1,000 are under way, or w
   expect(network.isPaused).toBe(false);
 });
 
-test('a renewal while a received snapshot takes the place of the state ends the stream with the reason', () => {
+test('fails the stream if a renewal arrives while a snapshot is being installed', () => {
   const { asked, seen, network, take } = open();
   network.hasState = false;
   take(1n);

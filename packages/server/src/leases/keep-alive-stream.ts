@@ -1,8 +1,7 @@
 /**
- * Answers one stream of lease renewals; the renewals themselves: `renewals.ts`. Clients put all
- * their leases on one stream, so the renewals run side by side; their answers leave in the order of
- * the questions. A client that asks faster than it is answered, or does not read, is read from no
- * further.
+ * Serves one LeaseKeepAlive stream. Clients multiplex all their leases on a stream, so renewals run
+ * concurrently, and responses are sent in request order. Backpressure pauses a client that sends
+ * faster than it is served or does not read its responses.
  */
 import type { LeaseId } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, type ResponseHeader } from '@quorate/proto';
@@ -12,27 +11,27 @@ import type { RenewalRequest } from './renewals.ts';
 export interface KeepAliveStreamOptions {
   readonly requests: ClientStream<LeaseKeepAliveRequest>;
   readonly stream: ServerStream<LeaseKeepAliveResponse>;
-  /** The header of an answer to what is asked now. */
+  /** Returns the response header for a request that arrives now. */
   readonly header: () => ResponseHeader;
-  /** Renews at once if this member leads. Throws KvError when the caller may not. */
+  /** Fast path: renews immediately on the leader. Throws KvError if the caller lacks permission. */
   readonly renew: (request: RenewalRequest) => void;
   /**
-   * Renews wherever that must be asked, however long it takes: the seconds it runs for, 0 when it
-   * is gone. Rejects with KvError.
+   * Slow path: waits for the leader or forwards to it. Resolves with the TTL in seconds, or 0 if
+   * the lease does not exist. Rejects with KvError.
    */
   readonly renewInFull: (id: LeaseId) => Promise<number>;
 }
 
-/** Renewals of one stream under way at once. */
+/** Maximum number of renewals in flight per stream. */
 const renewalsMax = 1_000;
 
-/** One renewal and its place in the order. Thousands are under way: it is its own callback. */
+/** A renewal in the response queue. It is its own callback, since thousands may be in flight. */
 class Slot implements RenewalRequest {
   readonly id: LeaseId;
   readonly header: ResponseHeader;
-  /** Undefined until it is answered. */
+  /** The renewed TTL. Undefined while the renewal is pending. */
   ttl: number | undefined = undefined;
-  /** Why it could not be renewed. */
+  /** The error, if the renewal failed. */
   error: unknown = undefined;
   readonly #stream: KeepAliveStream;
 
@@ -69,7 +68,7 @@ export class KeepAliveStream {
     this.#options = options;
   }
 
-  /** Set up within the handler's call. */
+  /** Attaches the stream listeners. Must be called synchronously from the RPC handler. */
   start(): void {
     const { requests, stream } = this.#options;
     requests.onMessage((request) => this.#take(request));
@@ -83,7 +82,7 @@ export class KeepAliveStream {
     });
   }
 
-  /** Sends what has its turn. An error ends the stream when what was asked before is answered. */
+  /** Sends completed responses in order. An error fails the stream after all earlier responses. */
   flush(): void {
     if (this.#isDone) return;
     const { stream } = this.#options;
@@ -128,7 +127,7 @@ export class KeepAliveStream {
       this.#options.renew(slot);
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
-      // There is no state to renew in while a received snapshot takes its place.
+      // `header` throws while a snapshot is being installed, before the slot exists.
       if (slot === undefined) this.fail(error);
       else slot.failed(error);
     }

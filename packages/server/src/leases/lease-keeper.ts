@@ -1,13 +1,11 @@
 /**
- * What the leader does for leases: starts the countdown when it is elected
- * (`lease/src/lease-expiry.ts`), has those revoked that are over (revocations.ts), and proposes
- * checkpoints. A new leader extends every lease by an election time-out, for the time in which it
- * could not be renewed.
+ * The leader's lease duties: starts the expiry timers when elected, revokes expired leases, and
+ * proposes checkpoints. A new leader extends every lease by one election timeout, to cover the time
+ * in which it could not be renewed.
  *
- * A leader may have been deposed without noticing. So what it proposes names its term, and is
- * refused when it is applied in another. Renewals wait until a majority confirmed that it still
- * leads: what was revoked anywhere before a renewal was asked for is known here when it is
- * answered.
+ * A leader may have been deposed without knowing it. Its proposals therefore carry its term and are
+ * rejected if applied in another. Renewals wait until a quorum confirms the leadership, so a
+ * renewal always observes revocations that completed before it was requested.
  */
 import type { Counter, LeaseId, Timer } from '@quorate/base';
 import { keyToBytes, sleep } from '@quorate/base';
@@ -30,23 +28,23 @@ export interface LeaseKeeperOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'logger' | 'meter'>;
   readonly consensus: Pick<Consensus, 'leadership' | 'proposals' | 'rawNode' | 'reads'>;
   readonly access: Pick<Access, 'callerOf'>;
-  /** The live state; undefined while there is none. */
+  /** Returns the state machine, or undefined while it is unavailable. */
   readonly state: () => StateMachine | undefined;
   readonly audit: Pick<AuditLog, 'expired'> | undefined;
 }
 
-/** Milliseconds between two looks at what is over. */
+/** Interval between checks for expired leases. */
 const passMs = 500;
-/** Milliseconds between two looks at whether an entry is whole. */
+/** Polling interval while waiting for a partially applied entry to finish. */
 const entryPauseMs = 5;
-/** Most leases in one checkpoint entry. */
+/** Maximum number of leases in one checkpoint entry. */
 const checkpointsMax = 1_000;
 /**
- * Leases counted in by one turn after a promotion: less than a millisecond, a few before that code
- * is warm.
+ * Number of leases scheduled for expiry per turn after a promotion. This takes under 1 ms, or a few
+ * before the JIT has warmed up.
  */
 const countedPerTurn = 1_000;
-/** Passes between two looks at what needs a checkpoint: that look is at every lease. */
+/** Number of expiry passes between checkpoint scans, which visit every lease. */
 const passesPerCheckpoint = 4;
 
 export class LeaseKeeper {
@@ -54,7 +52,7 @@ export class LeaseKeeper {
   readonly #expired: Counter;
   readonly #renewals: Renewals;
   readonly #revocations: Revocations;
-  /** The term this member counts in; 0 while it does not. */
+  /** The term in which this member is the primary lessor, or 0 if it is not. */
   #term = 0;
   #isCheckpointing = false;
   #passes = 0;
@@ -83,7 +81,7 @@ export class LeaseKeeper {
     consensus.leadership.onChange(() => this.#leaderChanged());
   }
 
-  /** Renews a lease as {@link ask} does, if that needs no waiting: cheap enough for very many. */
+  /** Batched fast path for renewals. Those that would have to wait fall back to {@link query}. */
   renew(request: RenewalRequest): void {
     this.#renewals.add(request);
   }
@@ -98,7 +96,7 @@ export class LeaseKeeper {
       await caughtUp(consensus.reads);
       const lessor = this.#primary();
       if (lessor === undefined) return LeaseAnswer.create({ notLeader: true });
-      // An entry that takes long takes keys off their leases step by step.
+      // A large entry detaches keys from their leases in steps, so wait until it is fully applied.
       if (question.keys && state()?.applyLoop.isWithinEntry === true) {
         await sleep(clock, entryPauseMs);
         continue;
@@ -113,7 +111,7 @@ export class LeaseKeeper {
     throw consensus.leadership.timeoutError(startedMs);
   }
 
-  /** Stops the countdown for good. */
+  /** Permanently stops expiring leases. */
   stop(): void {
     this.#term = 0;
     this.#nextPass?.cancel();
@@ -142,7 +140,7 @@ export class LeaseKeeper {
     this.#countNext(lessor, this.#term);
   }
 
-  /** Very many leases are counted in over many turns. */
+  /** Schedules the expiry of leases in batches, one batch per turn. */
   #countNext(lessor: Lessor, term: number): void {
     if (!lessor.scheduleNext(countedPerTurn)) return;
     this.#options.runtime.clock.soon(() => {
@@ -150,7 +148,7 @@ export class LeaseKeeper {
     });
   }
 
-  /** The leases, while this member counts their time. */
+  /** Returns the lessor if this member is the primary, which tracks lease expiry. */
   #primary(): Lessor | undefined {
     const lessor = this.#term === 0 ? undefined : this.#options.state()?.leases;
     return lessor?.isPrimary === true ? lessor : undefined;
@@ -169,8 +167,8 @@ export class LeaseKeeper {
     const { config, consensus } = this.#options;
     const lessor = this.#primary();
     if (lessor === undefined || !consensus.leadership.isLeader) return;
-    // Deposed and elected again within one turn: there was no event, but another member may have
-    // counted in between.
+    // Deposed and re-elected within one turn. No event fired, but another member may have been the
+    // primary in between.
     if (consensus.rawNode.term !== this.#term) this.#promote(lessor);
     this.#revocations.start();
     if (config.leaseCheckpoint && ++this.#passes % passesPerCheckpoint === 0) this.#checkpoint(lessor);
@@ -189,7 +187,7 @@ export class LeaseKeeper {
     });
   }
 
-  /** One entry at a time: what is left over goes with the next. */
+  /** Proposes one checkpoint entry at a time. Leases that do not fit go into the next one. */
   #checkpoint(lessor: Lessor): void {
     if (this.#isCheckpointing) return;
     const checkpoints = lessor.takeCheckpoints(checkpointsMax);
@@ -200,7 +198,7 @@ export class LeaseKeeper {
     });
   }
 
-  /** Rejects with KvError when the log does not take it. */
+  /** Clears a lease's checkpointed TTL. Rejects with KvError if the proposal fails. */
   #takeBackCheckpoint(id: LeaseId): Promise<void> {
     return new Promise((resolve, reject) => {
       const leaseCheckpoint = LeaseCheckpointRequest.create({ checkpoints: [{ id, remainingTTL: 0 }] });
@@ -212,7 +210,7 @@ export class LeaseKeeper {
     });
   }
 
-  /** False when it was refused at once. */
+  /** Proposes `request` in the primary's term. Returns false if it is rejected immediately. */
   #propose(request: InternalRaftRequest, done: Parameters<Proposals['propose']>[1]): boolean {
     try {
       const { consensus, access } = this.#options;
@@ -224,7 +222,7 @@ export class LeaseKeeper {
     }
   }
 
-  /** Resolves when the end of a lease is decided, at the latest after `limitMs`. */
+  /** Resolves when an expired lease's revocation is decided, or after `limitMs`. */
   #settled(lessor: Lessor, id: LeaseId, limitMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.#options.runtime.clock.after(Math.max(limitMs, 0), () => {

@@ -7,7 +7,7 @@ import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { LeaseServer } from './lease-server.ts';
 
-/** Member 1, which follows, and the members it asked; only member 3 answers. */
+/** Follower 1, with a record of the members that it queried. Only member 3 responds. */
 function setUp() {
   const clock = new ManualClock();
   const leadership = leadershipOfFirst(clock, () => 0);
@@ -33,7 +33,7 @@ function setUp() {
   return { clock, leadership, leases, asked };
 }
 
-test('a question to a leader that hangs goes to its successor as soon as there is one', async () => {
+test('retries a request to a hung leader as soon as a new leader is elected', async () => {
   const { clock, leadership, leases, asked } = setUp();
   leadership.changed(2n);
   const asking = leases.timeToLive(LeaseTimeToLiveRequest.create({ id: 7n }));

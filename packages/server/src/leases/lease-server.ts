@@ -1,8 +1,7 @@
 /**
- * The Lease service: granting, with an id of its own where the client gives none, revoking,
- * renewing, and the time that is left. Grants and revocations go through the log; what a lease has
- * left, only the leader knows: other members ask it over the peer connection, and answer under
- * their own header. A missing `call` has no user.
+ * The Lease service. Grants and revocations go through the Raft log. Only the leader knows the
+ * remaining TTLs, so other members forward renewals and TTL queries over the peer connection and
+ * respond with their own header. A request without a `call` is anonymous.
  */
 import { type Clock, type MemberId, noLease, noMember, type Random, randomId, sleep } from '@quorate/base';
 import { minimumTtl } from '@quorate/lease';
@@ -44,18 +43,18 @@ export interface LeaseServerOptions {
   readonly access: Access;
   readonly state: () => StateMachine;
   readonly electionMs: number;
-  /** Milliseconds in which the leader must have answered. */
+  /** Timeout in milliseconds for a response from the leader. */
   readonly timeoutMs: number;
 }
 
-/** Milliseconds before the leader is asked again, as in etcd. */
+/** Delay before a request to the leader is retried, as in etcd. */
 const askAgainMs = 50;
-/** Ids are picked among the positive ones, as etcd does. */
+/** Generated lease IDs are positive, as in etcd. */
 const idBits = 63;
 
 export class LeaseServer {
   readonly #options: LeaseServerOptions;
-  /** Leases that this member was asked for, by client. */
+  /** Number of grant requests that this member received, per client. */
   readonly #granted = new ClientCounts();
 
   constructor(options: LeaseServerOptions) {
@@ -63,7 +62,7 @@ export class LeaseServer {
   }
 
   /**
-   * The id and the effective time to live are chosen here, so that every member applies the same.
+   * Chooses the ID and effective TTL before proposing, so that all members apply the same values.
    */
   grant(request: LeaseGrantRequest, reply: Reply<LeaseGrantResponse>, call?: Credentials): void {
     const { space, electionMs, access } = this.#options;
@@ -81,7 +80,7 @@ export class LeaseServer {
     }
   }
 
-  /** Leases of the cluster, and the machine that was granted most by this member. */
+  /** The cluster's lease count, and the client host that requested the most leases here. */
   get load(): ClientLoad {
     const { state } = this.#options;
     const granted = this.#granted;
@@ -104,7 +103,7 @@ export class LeaseServer {
     }
   }
 
-  /** Of a lease that is not there: -1 left, 0 granted, and no error. */
+  /** Returns a lease's remaining TTL. A missing lease is not an error: it has TTL -1. */
   async timeToLive({ id, keys }: LeaseTimeToLiveRequest, call?: Credentials): Promise<LeaseTimeToLiveResponse> {
     const { access } = this.#options;
     access.check(call, 'anything', undefined);
@@ -121,7 +120,7 @@ export class LeaseServer {
     });
   }
 
-  /** Lists the leases that this member knows; it may be a little behind, as in etcd. */
+  /** Lists the leases from local state, which may be slightly stale, as in etcd. */
   leases(call?: Credentials): LeaseLeasesResponse {
     const { headers, state, access } = this.#options;
     const ids = state().leases.list();
@@ -131,8 +130,8 @@ export class LeaseServer {
   }
 
   /**
-   * Each message is a renewal and has its answer, in order. 0 seconds mean that the lease is gone;
-   * the stream goes on.
+   * Renews a lease for each message and responds in order. A TTL of 0 means that the lease does not
+   * exist; the stream stays open.
    */
   keepAlive(
     requests: ClientStream<LeaseKeepAliveRequest>,
@@ -143,7 +142,7 @@ export class LeaseServer {
     new KeepAliveStream({
       requests,
       stream,
-      // The header is that of before the renewal, as in etcd.
+      // The header is taken before the renewal, as in etcd.
       header: () => headers.header(this.#revision()),
       renew: (request) => {
         access.check(call, 'changeLease', request.id);
@@ -167,7 +166,7 @@ export class LeaseServer {
       if (!hasLeader) throw new KvError('noLeader');
       const answer = await this.#askOnce(leadership.leader, question, Math.max(leftMs, 1));
       if (answer !== undefined && !answer.notLeader) return answer;
-      // Throws when this member stops.
+      // Throws if the member is stopping.
       this.#options.state();
       if (call?.cancelled === true || clock.nowMs() - startedMs >= timeoutMs) throw new KvError('timeout');
       await sleep(clock, askAgainMs);
@@ -179,7 +178,7 @@ export class LeaseServer {
     const { leadership, keeper, peers } = this.#options;
     if (leader === noMember) return undefined;
     if (leadership.isLeader) return leadership.answerOf(leader, keeper.ask(question));
-    // After any error the question may be repeated, and there may be another leader by then.
+    // The request is safe to retry after any error, possibly on a new leader.
     return leadership.answerOf(leader, peers.askLease(leader, question, timeoutMs)).catch(() => undefined);
   }
 

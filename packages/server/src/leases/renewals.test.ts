@@ -17,7 +17,7 @@ async function setUp(granted: readonly LeaseId[], isEager = false) {
   const eager: boolean[] = [];
   const leading = { lessor: lessor as Lessor | undefined };
   const said: string[] = [];
-  /** Every turn's number of answers. */
+  /** Returns the number of responses in each turn. */
   const turns: number[] = [];
   const renewals = new Renewals({
     clock: {
@@ -51,7 +51,7 @@ async function setUp(granted: readonly LeaseId[], isEager = false) {
   return { clock, lessor, confirms, eager, leading, said, turns, renewals, renew };
 }
 
-test('renewals of one turn share a confirmation by a majority, and none is answered before it', async () => {
+test('renewals from one turn share a quorum confirmation and wait for it', async () => {
   const { clock, confirms, said, renew } = await setUp([1n, 2n]);
   renew(1n);
   renew(2n);
@@ -63,7 +63,7 @@ test('renewals of one turn share a confirmation by a majority, and none is answe
   expect(said).toEqual(['1 for 60', '2 for 60', '3 for 0']);
 });
 
-test('renewals that arrive after a confirmation was asked for wait for another', async () => {
+test('renewals that arrive after a confirmation was requested wait for the next one', async () => {
   const { clock, confirms, said, renew } = await setUp([1n, 2n]);
   renew(1n);
   clock.advance(1);
@@ -76,7 +76,7 @@ test('renewals that arrive after a confirmation was asked for wait for another',
   expect(said).toEqual(['1 for 60', '2 for 60']);
 });
 
-test('5,000 renewals take a turn for each 200, in the order in which they came, over several confirmations', async () => {
+test('processes 5,000 renewals in arrival order, 200 per turn, across several confirmations', async () => {
   const ids = Array.from({ length: 5_000 }, (_, i) => BigInt(i + 1));
   const { clock, confirms, said, turns, renew } = await setUp(ids);
   for (const id of ids.slice(0, 2_450)) renew(id);
@@ -89,7 +89,7 @@ test('5,000 renewals take a turn for each 200, in the order in which they came, 
   expect(turns).toEqual(Array.from({ length: 25 }, () => 200));
 });
 
-test('a renewal whose majority is not reached fails with what was said of it', async () => {
+test('fails a renewal with the error from its quorum confirmation', async () => {
   const { clock, confirms, said, renew } = await setUp([1n]);
   renew(1n);
   clock.advance(1);
@@ -98,7 +98,7 @@ test('a renewal whose majority is not reached fails with what was said of it', a
   expect(said).toEqual(['1 timeout']);
 });
 
-test('a lease that ends, or one whose checkpoint stands, and any lease when leadership was lost are to be asked for in full', async () => {
+test('falls back to the slow path for expired or checkpointed leases and after leadership loss', async () => {
   const { clock, lessor, confirms, leading, said, renew } = await setUp([1n, 2n, 3n]);
   lessor.checkpoint(2n, 30);
   clock.advance(45_000);
@@ -117,7 +117,7 @@ test('a lease that ends, or one whose checkpoint stands, and any lease when lead
   expect(said.at(-1)).toBe('1 undecided');
 });
 
-test('renewals that wait when leadership is lost are handed back at once', async () => {
+test('hands pending renewals to the slow path as soon as leadership is lost', async () => {
   const { clock, confirms, said, renewals, renew } = await setUp([1n, 2n]);
   renew(1n);
   clock.advance(1);
@@ -132,7 +132,7 @@ test('renewals that wait when leadership is lost are handed back at once', async
   expect([confirms.length, said]).toEqual([2, ['1 for 60', '2 undecided', '1 undecided']]);
 });
 
-test('a confirmation from before a standstill renews no lease: it is asked for again', async () => {
+test('requests a new confirmation if the process stalled after the last one', async () => {
   const { clock, confirms, said, renew } = await setUp([1n]);
   renew(1n);
   clock.advance(1);
@@ -145,7 +145,7 @@ test('a confirmation from before a standstill renews no lease: it is asked for a
   expect(said).toEqual(['1 for 60']);
 });
 
-test('an eager renewal does not wait for what is not applied, unless the lease may still be there', async () => {
+test('an eager renewal does not wait for unapplied entries unless the lease is unknown', async () => {
   const { clock, confirms, eager, said, renew } = await setUp([1n], true);
   renew(1n);
   renew(2n);

@@ -1,43 +1,42 @@
 /**
- * Renews leases on the leader, many at a time, once a majority has confirmed that it still leads.
- * All that arrive in one turn share one confirmation of a majority, and are answered a slice in a
- * turn, so that thousands under way do not hold the event loop. What cannot be answered at once
- * (its lease is ending, a checkpoint of it stands in the log, the leadership was lost) is handed
- * back, to be asked for by itself.
+ * Renews leases on the leader in batches. All renewals that arrive in one turn share one quorum
+ * confirmation, and are processed in slices so that thousands of them do not block the event loop.
+ * A renewal that would have to wait is handed back to the slow path. That happens when its lease
+ * has expired or has a checkpoint, or when leadership is lost.
  */
 import type { Clock, LeaseId } from '@quorate/base';
 import type { Lessor } from '@quorate/lease';
 import type { KvError } from '@quorate/proto';
 import type { ReadIndex } from '../consensus/read-index.ts';
 
-/** One renewal; exactly one of its methods is called, once, on a later turn. */
+/** A pending renewal. Exactly one of its methods is called, once, on a later turn. */
 export interface RenewalRequest {
   readonly id: LeaseId;
-  /** Renewed for so many seconds; 0 when there is no such lease. */
+  /** Called with the new TTL in seconds, or 0 if the lease does not exist. */
   renewed(ttl: number): void;
   failed(error: KvError): void;
-  /** Not decided without waiting: ask again, and wait for it. */
+  /** Called if the renewal would have to wait and must be retried on the slow path. */
   undecided(): void;
 }
 
 export interface RenewalsOptions {
   readonly clock: Clock;
   readonly reads: Pick<ReadIndex, 'confirm'>;
-  /** The leases, while this member counts their time. */
+  /** Returns the lessor if this member is the primary, which tracks lease expiry. */
   readonly primary: () => Lessor | undefined;
   readonly electionMs: number;
-  /** See `fastLeaseKeepAlive` in config.ts. */
+  /** Whether renewals skip waiting for unapplied entries (`fastLeaseKeepAlive`). */
   readonly isEager: boolean;
 }
 
-/** Renewals answered in one turn: about half a millisecond. */
+/** Number of renewals processed per turn, which takes about 0.5 ms. */
 const renewalsPerTurn = 200;
 
-/** Renewals covered by one confirmation; those from `at` on are not yet answered. */
+/** Renewals covered by one confirmation. Those from index `at` on are still pending. */
 interface Batch {
   readonly renewals: readonly RenewalRequest[];
   readonly confirmedMs: number;
-  /** A lease that is not known here may still be granted or revoked. */
+  /** Whether this member had unapplied entries, which might grant a lease that is unknown here. */
   readonly isBehind: boolean;
   at: number;
 }
@@ -45,11 +44,11 @@ interface Batch {
 export class Renewals {
   readonly #options: RenewalsOptions;
   /**
-   * Renewals that no confirmation covers yet. Callers limit them: each stream has a limited number
-   * under way.
+   * Renewals for which no confirmation has been requested yet. Bounded by the per-stream limit on
+   * renewals in flight.
    */
   #arriving: RenewalRequest[] = [];
-  /** Renewals that wait for their confirmation. */
+  /** Batches that are waiting for their quorum confirmation. */
   readonly #confirming = new Set<readonly RenewalRequest[]>();
   #confirmed: Batch[] = [];
   readonly #answerSoon = (): void => this.#answer();
@@ -64,8 +63,8 @@ export class Renewals {
   }
 
   /**
-   * Hands back the renewals under way: no majority will confirm them, and the next leader can
-   * answer them.
+   * Hands all pending renewals to the slow path, which forwards them to the next leader. No quorum
+   * will confirm them here.
    */
   leadershipLost(): void {
     const confirmed = this.#confirmed.map(({ renewals, at }) => renewals.slice(at));
@@ -76,9 +75,7 @@ export class Renewals {
     for (const batch of batches) for (const request of batch) request.undecided();
   }
 
-  /**
-   * Closes the batch before the confirmation is requested: it says nothing about later renewals.
-   */
+  /** Closes the batch first, because a confirmation does not cover renewals that arrive later. */
   #confirm(): void {
     const batch = this.#arriving;
     this.#arriving = [];
@@ -109,8 +106,7 @@ export class Renewals {
       batch.at = Math.min(from + left, batch.renewals.length);
       left -= batch.at - from;
       if (batch.at === batch.renewals.length) this.#confirmed.shift();
-      // A process that stood still may have been deposed meanwhile: what it knew before counts no
-      // more.
+      // A process that stalled may have been deposed since, so an old confirmation is not valid.
       const isFresh = startedMs - batch.confirmedMs <= electionMs / 2;
       for (let at = from; at < batch.at; at++) {
         if (isFresh) answer(batch.renewals[at]!, lessor, batch.isBehind);

@@ -9,9 +9,7 @@ import { Revocations } from './revocations.ts';
 
 const ttl = 10;
 
-/**
- * Leases that are all over, on a member that applies an entry `appliedAfterMs` after its proposal.
- */
+/** Expired leases on a member that applies each entry `appliedAfterMs` after it is proposed. */
 async function setUp(count: number, appliedAfterMs: number) {
   const clock = new ManualClock();
   const backend = await new MemoryBackendFactory().forProcess({}).open('db');
@@ -41,7 +39,7 @@ async function setUp(count: number, appliedAfterMs: number) {
   return { clock, lessor, cluster, proposed, revocations };
 }
 
-test('while members are idle, 20,000 leases end within three seconds', async () => {
+test('revokes 20,000 leases within 3 s on an idle cluster', async () => {
   const { clock, lessor, proposed, revocations } = await setUp(20_000, 10);
   revocations.start();
   clock.advance(3_000);
@@ -51,9 +49,9 @@ test('while members are idle, 20,000 leases end within three seconds', async () 
 });
 
 test.each([
-  ['four fifths of the time are left to others', 20, 100],
-  ['1,000 end in a second however busy the members are', 150, 500],
-  ['the next round does not wait for what takes too long', 3_000, 500],
+  ['leaves 80% of the time to other writes', 20, 100],
+  ['revokes at least 1,000 leases/s under any load', 150, 500],
+  ['starts the next round even if the previous one is slow', 3_000, 500],
 ])('%s', async (_name, appliedAfterMs, roundMs) => {
   const { clock, proposed, revocations } = await setUp(20_000, appliedAfterMs);
   revocations.start();
@@ -63,7 +61,7 @@ test.each([
   expect(proposed).toHaveLength(2_500);
 });
 
-test('no lease is revoked before a majority confirmed the leader, nor in another term', async () => {
+test('revokes only after a quorum confirms the leader, and only in the same term', async () => {
   const { clock, cluster, proposed, revocations } = await setUp(10, 4);
   const asked: ReadDone[] = [];
   cluster.confirm = (done) => void asked.push(done);
@@ -81,7 +79,7 @@ test('no lease is revoked before a majority confirmed the leader, nor in another
   expect(proposed).toHaveLength(10);
 });
 
-test('a revocation that the log refuses, or loses, is proposed again', async () => {
+test('retries a revocation that was rejected or lost', async () => {
   const { clock, lessor, cluster, proposed, revocations } = await setUp(10, 4);
   cluster.refuses = true;
   revocations.start();
@@ -94,7 +92,7 @@ test('a revocation that the log refuses, or loses, is proposed again', async () 
   expect(proposed).toHaveLength(10);
 });
 
-test('no lease is revoked after the stop, also not when a round under way is applied', async () => {
+test('revokes nothing after stop, even when a round in flight is applied', async () => {
   const { clock, proposed, revocations } = await setUp(1_000, 4);
   revocations.start();
   clock.advance(2);

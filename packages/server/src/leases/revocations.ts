@@ -1,12 +1,11 @@
 /**
- * Revokes leases whose time is over, in rounds that leave most of the time to the writes of
- * clients. A round is proposed at once, so that it shares one sync of the log. The next one follows
- * when all of it was applied, after a pause four times as long as that took. So writes of others
- * have four fifths of the time to themselves, and the busier the members are, the fewer leases end;
- * but never fewer than 1,000 a second, as in etcd.
+ * Revokes expired leases in paced rounds, so that client writes are not starved. Each round is
+ * proposed as a batch and shares one WAL sync. Once it is applied, the next round waits four times
+ * as long as that took. Client writes thus get 80% of the time, and revocation slows down under
+ * load, but never below etcd's rate of 1,000 leases/s.
  *
- * A leader may have been deposed without noticing: its process was stopped, its disk hung, its
- * network was cut. So each round waits until a majority has confirmed that it still leads.
+ * A leader may have been deposed without knowing it, after a process pause, disk stall or network
+ * partition. Each round therefore waits until a quorum confirms the leadership.
  */
 import type { Clock, LeaseId, Timer } from '@quorate/base';
 import type { Lessor } from '@quorate/lease';
@@ -15,24 +14,24 @@ import type { ReadIndex } from '../consensus/read-index.ts';
 export interface RevocationsOptions {
   readonly clock: Clock;
   readonly reads: Pick<ReadIndex, 'confirm'>;
-  /** The leases, while this member counts their time. */
+  /** Returns the lessor if this member is the primary, which tracks lease expiry. */
   readonly primary: () => Lessor | undefined;
-  /** The term it counts in. */
+  /** Returns the term in which this member is the primary. */
   readonly term: () => number;
   /**
-   * Proposes the end of a lease, and calls `done` once, on a later turn, when it was applied or
-   * will not be. False when it is refused at once.
+   * Proposes a revocation and calls `done` once, on a later turn, when it has been applied or has
+   * failed. Returns false if the proposal is rejected immediately.
    */
   readonly propose: (id: LeaseId, done: () => void) => boolean;
-  /** Milliseconds after which an end that was not applied is proposed again. */
+  /** Time in milliseconds after which an unapplied revocation is proposed again. */
   readonly timeoutMs: number;
 }
 
-/** Most leases of a round: some milliseconds of work. */
+/** Maximum number of leases per round, which is a few milliseconds of work. */
 const roundLeases = 500;
-/** Milliseconds after which the next round follows in any case. */
+/** Maximum interval between rounds, even if the previous one has not been applied. */
 const roundMsMax = 500;
-/** Length of the pause behind a round, in times that it took. */
+/** The pause after a round, as a multiple of the round's duration. */
 const pauseFactor = 4;
 
 export class Revocations {
@@ -44,7 +43,7 @@ export class Revocations {
     this.#options = options;
   }
 
-  /** Begins if any lease is over, and goes on until none is. Fine while it is under way. */
+  /** Starts revoking expired leases until none are left. Does nothing if already running. */
   start(): void {
     if (this.#next === undefined && !this.#isConfirming) this.#confirm();
   }
@@ -72,7 +71,7 @@ export class Revocations {
     this.#confirmAfter(roundMsMax);
     let underWay = 0;
     const done = (): void => {
-      // None is next when this was stopped.
+      // `#next` is undefined after `stop`.
       if (--underWay > 0 || this.#next === undefined) return;
       const tookMs = clock.nowMs() - begunMs;
       if ((1 + pauseFactor) * tookMs < roundMsMax) this.#confirmAfter(pauseFactor * tookMs);

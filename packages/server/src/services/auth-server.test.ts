@@ -1,4 +1,4 @@
-/** Handling of passwords: none is proposed, and none is accepted after it was changed. */
+/** Password handling: plain text is never proposed, and an old password is never accepted. */
 import { AuthStore } from '@quorate/auth';
 import { MemoryBackendFactory } from '@quorate/backend';
 import { SeededRandom, silentLogger, silentMeter } from '@quorate/base';
@@ -23,7 +23,7 @@ let proposed: InternalRaftRequest[];
 let compared: string[];
 let lastPassword: string;
 let logged: unknown[];
-/** Runs while a password is compared. */
+/** Called during a password comparison. */
 let meanwhile: () => void;
 let server: AuthServer;
 
@@ -60,7 +60,7 @@ beforeEach(async () => {
   });
 });
 
-/** The answer, or the text of the error. */
+/** Resolves with the response or the error message. */
 function answered(call: (reply: Reply<never>) => void): Promise<unknown> {
   return new Promise((resolve) => {
     const fail = (error: unknown): void => resolve((error as Error).message);
@@ -85,14 +85,14 @@ test.each([
   ['a hash', { hashedPassword: hashOf('$2a$10$') }, '$2a$10$'],
   ['both', { password: 'secret', hashedPassword: hashOf('$2a$10$') }, '4 SECRET'],
   ['neither', {}, '4 '],
-  ['a password for nobody to use', { password: 'secret', options: UserAddOptions.create({ noPassword: true }) }, ''],
-])('a user with %s is proposed with a hash alone', async (_, fields, hash) => {
+  ['a password and the no-password option', { password: 'secret', options: UserAddOptions.create({ noPassword: true }) }, ''],
+])('adding a user with %s proposes no plain-text password', async (_, fields, hash) => {
   expect(await addUser(fields)).toBe('applied');
   expect(proposed[0]!.authUserAdd!.password).toBe('');
   expect(auth.users.get('u')!.password.toString()).toBe(hash);
 });
 
-test('a new password is proposed hashed; without one nobody can log in any more', async () => {
+test('hashes a new password before proposing it, and disables login for an empty one', async () => {
   await addUser({ password: 'old' });
   await changePassword({ password: 'new' });
   await changePassword({});
@@ -102,7 +102,7 @@ test('a new password is proposed hashed; without one nobody can log in any more'
   ]);
 });
 
-test('a change of users that is refused anyway is neither hashed nor proposed', async () => {
+test('does not hash or propose a user change that would be rejected', async () => {
   expect(await changePassword({ password: 'x' })).toBe(new KvError('userNotFound').message);
   expect(await addUser({ password: 'é'.repeat(37) })).toBe('bcrypt: password length exceeds 72 bytes');
   expect(await addUser({ name: '' })).toBe(new KvError('userEmpty').message);
@@ -112,7 +112,7 @@ test('a change of users that is refused anyway is neither hashed nor proposed', 
   expect(proposed).toEqual([]);
 });
 
-test('a login is checked again when users changed while its password was compared', async () => {
+test('rechecks the password if users changed during the comparison', async () => {
   await addUser({ password: 'old' });
   auth.apply('authUserAdd', AuthUserAddRequest.create({ name: 'root' }));
   auth.apply('authUserGrantRole', { user: 'root', role: 'root' });
@@ -131,13 +131,13 @@ test('a login is checked again when users changed while its password was compare
   });
 });
 
-test('a login with a name or password that is too long is nobody’s, and only its beginning is kept', async () => {
+test('rejects a login with an overlong name or password and retains only a prefix of it', async () => {
   const longest = 'é'.repeat(512);
   await addUser({ password: 'secret' });
   for (const name of ['root', longest]) auth.apply('authUserAdd', AuthUserAddRequest.create({ name }));
   auth.apply('authUserGrantRole', { user: 'root', role: 'root' });
   auth.apply('authEnable', {});
-  // Whatever the boundary cuts through.
+  // The cut may fall inside a multi-byte character.
   for (const name of ['x'.repeat(1_500_000), `${longest}x`, `x${'\u{1f600}'.repeat(9_999)}`]) {
     expect(await logIn('secret', name)).toBe(new KvError('authFailed').message);
   }

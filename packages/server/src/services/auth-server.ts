@@ -1,8 +1,8 @@
 /**
- * The Auth service: users, roles, permissions and logins, and how long a password may be; rules for
- * changes: `auth/src/changes.ts`. Changes go through the log; requests that would change nothing,
- * or be refused, are answered from the state, and do not keep older members out of the cluster.
- * Passwords are hashed before anything is proposed, so that none reaches the log in clear.
+ * The Auth service: users, roles, permissions and login. Changes go through the Raft log. A request
+ * that is a no-op or would be rejected is handled from local state, so that it writes no entry that
+ * would lock out older members. Passwords are hashed before they are proposed and never reach the
+ * log in plain text.
  */
 import type { ApplyResult } from '@quorate/apply';
 import {
@@ -47,22 +47,22 @@ export interface AuthServerOptions {
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly propose: (request: InternalRaftRequest, caller?: Caller) => Promise<ApplyResult | KvError>;
   readonly passwords: PasswordHasher;
-  /** Undefined: tokens are simple ones. */
+  /** The JWT signer. If undefined, simple tokens are used. */
   readonly signer: TokenSigner | undefined;
   readonly random: Random;
   readonly logger: Logger;
   /** `--bcrypt-cost` */
   readonly bcryptCost: number;
-  /** Of an answer at the present revision; may throw KvError. */
+  /** Returns a response header at the current revision. May throw KvError. */
   readonly header: () => ResponseHeader;
 }
 
-/** Go's bcrypt takes no longer ones; what lies beyond would not count. */
+/** The limit of Go's bcrypt. Any further bytes would not affect the hash. */
 const passwordBytesMax = 72;
 const tokenLetters = 'abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ';
 const tokenLettersCount = 16;
 
-/** The permission shown for the role root. */
+/** The permission reported for the root role. */
 const everything = Permission.create({ permType: PermissionType.READWRITE, rangeEnd: Buffer.from([0]) });
 
 export class AuthServer {
@@ -72,7 +72,7 @@ export class AuthServer {
     this.#options = options;
   }
 
-  /** Carries out a request that changes users or roles. */
+  /** Handles a request that changes users or roles. */
   change<Name extends keyof AuthRequests>(
     name: Name,
     request: AuthRequests[Name],
@@ -84,20 +84,21 @@ export class AuthServer {
     });
   }
 
-  /** Without a password and without a hash, the password is the empty one, as in etcd. */
+  /** Adds a user. With neither a password nor a hash, the password is empty, as in etcd. */
   addUser(request: AuthUserAddRequest, call: Credentials, reply: Reply<unknown>): void {
     const isHashed = request.options?.noPassword === true || (request.password === '' && request.hashedPassword !== '');
     this.#withHash('authUserAdd', request, isHashed, call, reply);
   }
 
-  /** Without a password and without a hash, the user cannot log in any more, as in etcd. */
+  /** Changes a password. With neither a password nor a hash, login is disabled, as in etcd. */
   changePassword(request: AuthUserChangePasswordRequest, call: Credentials, reply: Reply<unknown>): void {
     this.#withHash('authUserChangePassword', request, request.password === '', call, reply);
   }
 
-  /** Gives a user a token. Fails with KvError authNotEnabled, authFailed, noPasswordUser. */
+  /** Issues a token. Fails with KvError authNotEnabled, authFailed or noPasswordUser. */
   authenticate({ name, password }: AuthenticateRequest, reply: Reply<AuthenticateResponse>): void {
-    // Whoever it is may wait long, and has shown no right to our memory or to pages in the log.
+    // Truncate first: an unauthenticated request may wait a long time, and must not hold much
+    // memory or flood the log.
     const short = { name: beginningOf(name, nameBytesMax), password: beginningOf(password, passwordBytesMax) };
     answerWith(reply, this.#authenticate(short));
   }
@@ -136,7 +137,7 @@ export class AuthServer {
     );
   }
 
-  /** Answers from the state, when it is up to date. */
+  /** Serves a linearizable read of the auth state. */
   #read<A extends Action, Res>(
     call: Credentials,
     action: A,
@@ -169,7 +170,9 @@ export class AuthServer {
     });
   }
 
-  /** `prepare` makes the request that is proposed, once it is known not to be refused anyway. */
+  /**
+   * Proposes a change unless it is a no-op. `prepare` builds the final request after validation.
+   */
   async #change<Name extends keyof AuthRequests>(
     name: Name,
     request: AuthRequests[Name],
@@ -189,12 +192,12 @@ export class AuthServer {
       await caughtUp(this.#options.reads);
       const revision = await this.#checkPassword(name, password);
       const answering = await this.#logIn(name, revision);
-      // Else the password may be another one by now.
+      // Retry if the auth state changed, since the password may have changed with it.
       if (this.#options.auth().revision === revision) return answering;
     }
   }
 
-  /** Resolves with the auth revision at which the password was right. */
+  /** Verifies the password and resolves with the auth revision at which it matched. */
   async #checkPassword(name: string, password: string): Promise<number> {
     const { auth, passwords, logger } = this.#options;
     const { enabled, users, revision } = auth();
@@ -227,8 +230,8 @@ export class AuthServer {
 }
 
 /**
- * Text whose first `bytesMax` bytes of UTF-8 are those of `text`, and which is longer if that is
- * longer. A copy, since a part of a string keeps the whole in memory.
+ * Truncates `text`, keeping its first `bytesMax` UTF-8 bytes and enough more to show that it
+ * exceeds the limit. Returns a copy, because a V8 substring retains the whole original.
  */
 function beginningOf(text: string, bytesMax: number): string {
   if (text.length <= bytesMax + 1) return text;
@@ -240,7 +243,7 @@ function mustFit(password: string): string {
   throw new StatusError(Status.UNKNOWN, `bcrypt: password length exceeds ${passwordBytesMax} bytes`);
 }
 
-/** Gives a call its answer. */
+/** Sends a prepared response. */
 type Answering = (reply: Reply<unknown>) => void;
 
 function answerWith(reply: Reply<unknown>, made: Promise<Answering>): void {

@@ -1,14 +1,14 @@
 /**
- * Lets calls wait whose token is not known here yet: the entry that made it is still to be applied,
- * or its signature to be checked.
+ * Delays calls whose token cannot be validated yet, because the entry that created it has not been
+ * applied or its signature has not been verified.
  */
 import type { BidiHandler, ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
 import type { Credentials } from '../auth/access.ts';
 
-/** Resolves when the caller is known; undefined when it is known already. */
+/** Resolves when the caller can be identified. Returns undefined if it already can. */
 export type Pending = (call: Credentials) => Promise<void> | undefined;
 
-/** The same methods, each called when its caller is known. */
+/** Wraps `methods` so that each handler runs only once its caller can be identified. */
 export function waitingForTokens(methods: readonly ServiceMethod[], pending: Pending): ServiceMethod[] {
   return methods.map((method) => ({ ...method, handler: waiting(method, pending) }) as ServiceMethod);
 }
@@ -25,7 +25,7 @@ function waiting(method: ServiceMethod, pending: Pending): unknown {
   }
 }
 
-/** Of both kinds: what is answered with matters to the handler alone. */
+/** A unary or server-streaming handler. The wrapper does not depend on the type of `out`. */
 type AnyHandler = (request: never, call: ServerCall, out: never) => void;
 type Failing = { fail(error: unknown): void };
 
@@ -37,7 +37,7 @@ function waitingOnce(handler: AnyHandler, pending: Pending): AnyHandler {
   };
 }
 
-/** A stream may outlive its token, so who calls is asked again with each message. */
+/** Checks the token for each message, because a stream may outlive it. */
 function waitingPerMessage(handler: BidiHandler<unknown, unknown>, pending: Pending): BidiHandler<unknown, unknown> {
   return (requests, call, stream) => {
     const held: ClientStream<unknown> = {

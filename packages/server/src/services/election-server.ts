@@ -1,7 +1,4 @@
-/**
- * The Election service, etcd's v3election; the election itself is the client's
- * (`client/src/election.ts`).
- */
+/** The Election service (etcd's v3election), built on the client library's `Election`. */
 import { Election } from '@quorate/client';
 import type { Contender } from '@quorate/client/internal';
 import {
@@ -28,9 +25,9 @@ export class ElectionServer {
   }
 
   /**
-   * Resolves when `name` is led by the caller. The header is that of taking a position in the
-   * queue, as in etcd, which calls a campaign won also when its lease ended while it waited; here
-   * it is lost.
+   * Resolves when the caller is the leader of `name`. As in etcd, the header is from the write that
+   * created the candidate's key. Unlike etcd, the campaign fails if its lease expires while it
+   * waits.
    */
   campaign({ name, lease, value }: CampaignRequest, call: ServerCall): Promise<CampaignResponse> {
     return this.#client.run(call, lease, async (contender) => {
@@ -58,7 +55,7 @@ export class ElectionServer {
     });
   }
 
-  /** Resigning from what another leads by now is fine. */
+  /** Gives up leadership. Succeeds even if another candidate has already become the leader. */
   resign({ leader }: ResignRequest, call: ServerCall): Promise<ResignResponse> {
     return this.#resume(leader, call, async (election) => {
       await election.resign();
@@ -66,7 +63,7 @@ export class ElectionServer {
     });
   }
 
-  /** Sends who leads, and every proclamation and change from then on, until the caller goes. */
+  /** Streams the current leader, then every proclamation and leader change, until canceled. */
   observe({ name }: LeaderRequest, call: ServerCall, stream: ServerStream<LeaderResponse>): void {
     stream.sendHeaders();
     this.#client

@@ -4,7 +4,7 @@ import { RangeRequest } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { ExpensiveReads } from './expensive-reads.ts';
 
-test('the longest of many reads is logged with its keys and client, seldom, and the others are counted', () => {
+test('rate-limits warnings, logging the slowest read with its keys and client and counting the rest', () => {
   const clock = new ManualClock();
   const lines: Facts[] = [];
   const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => void lines.push(facts ?? {}) };

@@ -1,17 +1,17 @@
 /**
- * Warns of reads that hold up all other callers, with their keys and the client they came from. Of
- * many, the longest is logged, with the number of the others.
+ * Logs a warning, with the key range and client address, for reads that delay other requests.
+ * Warnings are rate-limited: each reports the slowest read and the number of others.
  */
 import type { Clock, Facts, Logger, Problem } from '@quorate/base';
 import type { RangeRequest } from '@quorate/proto';
 import { keysText } from '../common/request-text.ts';
 
-/** A read that was answered. */
+/** The cost of a completed read. */
 export interface ReadCost {
   readonly request: RangeRequest;
-  /** The client as `host:port`; undefined: this process. */
+  /** Client address as `host:port`. Undefined for an in-process call. */
   readonly client: string | undefined;
-  /** Keys in the range. */
+  /** Number of keys in the range. */
   readonly keys: number;
   readonly bytes: number;
   readonly tookMs: number;
@@ -20,18 +20,18 @@ export interface ReadCost {
 export interface ExpensiveReadsOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
-  /** `--warning-apply-duration` in milliseconds: a read that takes longer is expensive. */
+  /** `--warning-apply-duration` in milliseconds. Slower reads count as expensive. */
   readonly slowMs: number;
 }
 
-/** An answer of so many bytes is expensive, however fast it was. */
+/** A response of this size counts as expensive regardless of its latency. */
 const largeBytes = 10 * 1024 * 1024;
-/** Least milliseconds between two lines. */
+/** Minimum interval between warnings. */
 const pauseMs = 10_000;
 
 export class ExpensiveReads {
   readonly #options: ExpensiveReadsOptions;
-  /** Of those since the last line. */
+  /** The slowest expensive read since the last warning. */
   #longest: ReadCost | undefined;
   #count = 0;
   #bytes = 0;
@@ -42,7 +42,7 @@ export class ExpensiveReads {
     this.#options = options;
   }
 
-  /** For as long as there are such reads, and some seconds more. */
+  /** The problem to report while expensive reads occur, and for a few seconds afterward. */
   get problem(): Problem | undefined {
     const isOver = this.#options.clock.nowMs() >= this.#nextLineMs + pauseMs;
     if (this.#lastLine === undefined || isOver) return undefined;

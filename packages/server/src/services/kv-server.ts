@@ -1,6 +1,7 @@
 /**
- * The KV service: checks, quota and permissions of a request, then the log for changes and the read
- * index for reads. A missing `call` has no user.
+ * The KV service. Validates each request and checks the quota and permissions, then sends writes
+ * through the Raft log and linearizable reads through ReadIndex. A request without a `call` is
+ * anonymous.
  */
 import {
   checkDeleteRangeRequest,
@@ -51,7 +52,7 @@ export interface KvServerOptions {
   readonly space: SpaceGate;
   readonly historyReaders: HistoryReaders;
   readonly access: Access;
-  /** The live state; throws KvError while a received snapshot is being put in its place. */
+  /** Returns the state machine. Throws KvError while a snapshot is being installed. */
   readonly state: () => StateMachine;
   /** `--max-txn-ops` */
   readonly maxTxnOps: number;
@@ -74,7 +75,7 @@ export class KvServer {
     this.#ranges = new RangeServer({ ...options, expensive: this.#expensive });
   }
 
-  /** Reads that hold up other requests now. */
+  /** The problem to report if expensive reads are currently delaying other requests. */
   get expensiveReads(): Problem | undefined {
     return this.#expensive.problem;
   }
@@ -91,7 +92,7 @@ export class KvServer {
     else this.#linearizable(timed, () => this.#range(request, timed, call));
   }
 
-  /** The answer of {@link range} in parts. */
+  /** Like {@link range}, but streams the response in chunks. */
   rangeStream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     try {
       checkRangeRequest(request);
@@ -157,7 +158,7 @@ export class KvServer {
     }
   }
 
-  /** A physical compaction is answered when this member has removed the rows. */
+  /** Compacts history. A physical compaction responds once this member has deleted the rows. */
   compact(request: CompactionRequest, reply: Reply<CompactionResponse>): void {
     try {
       this.#options.proposals.propose(InternalRaftRequest.create({ compaction: request }), (outcome) => {
@@ -177,10 +178,7 @@ export class KvServer {
     }
   }
 
-  /**
-   * Proposes a request of any kind when there is room for what it adds, and answers with what comes
-   * of it.
-   */
+  /** Proposes a request of any kind once the quota admits it, and replies with the result. */
   change(request: InternalRaftRequest, reply: Reply<unknown>, call?: Credentials): void {
     const { access, space } = this.#options;
     try {

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { LocalUnary, OpenCalls } from './local-call.ts';
 
-test('answered calls are gone from the open ones, in whatever order; the others are ended, each once', async () => {
+test('removes completed calls in any order and aborts each remaining call once', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.nat({ max: 19 }), { maxLength: 30 }), async (answered) => {
       const calls = new OpenCalls();
@@ -21,13 +21,13 @@ test('answered calls are gone from the open ones, in whatever order; the others 
         ...open.map((_, at) => !answered.includes(at)),
         true,
       ]);
-      // Nothing is left to be ended.
+      // No open calls are left to abort.
       calls.abort(new Error('again'));
     }),
   );
 });
 
-test('a refusal names the lines of the caller, who waits for it', async () => {
+test("includes the awaiting caller in an error's stack trace", async () => {
   const call = new LocalUnary(new OpenCalls(), kvService.methods.put, undefined);
   async function saveOrder(): Promise<void> {
     await call.promise;

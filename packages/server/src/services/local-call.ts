@@ -1,7 +1,7 @@
 /**
- * Calls of a member's services from its own process, without a network. Requests go in as they are,
- * nothing is encoded on the way in. An answer that the member puts together from stored bytes comes
- * encoded and is decoded into views of those; that of a put comes as it is.
+ * In-process calls to a member's services. Requests are passed as objects, without encoding.
+ * Responses built from stored bytes arrive encoded and are decoded into views of those bytes. A
+ * put's response is passed as an object.
  */
 import { FatalError } from '@quorate/base';
 import type { CallOptions, ClosedError } from '@quorate/client';
@@ -17,13 +17,13 @@ const requireLeader: Metadata = new OwnMetadata({ hasleader: 'true' });
 export const endpoint = 'embedded';
 
 /**
- * Calls under way, each linked to its neighbours: a table of them would be old memory that refers
- * to young, one more thing for the collector to go through for each call.
+ * The calls in flight, as an intrusive linked list. A Set would live in the old generation and
+ * point to young objects, which adds GC work for every call.
  */
 export class OpenCalls {
-  /** The error of calls that end because the member is being closed. */
+  /** The error for calls that fail because the member is closing. */
   closedBy: ClosedError | undefined;
-  /** Of whom they are made for; undefined for the program that the member runs in. */
+  /** Credentials that the calls run with. Undefined for the embedding application. */
   readonly credentials: Credentials | undefined;
   #last: LocalCall | undefined;
 
@@ -38,7 +38,7 @@ export class OpenCalls {
     this.#last = call;
   }
 
-  /** Of a call that was added, once or more often. */
+  /** Removes a call. Safe to call more than once. */
   delete(call: LocalCall): void {
     const { before, behind } = call;
     if (before !== undefined) before.behind = behind;
@@ -48,39 +48,39 @@ export class OpenCalls {
     call.behind = undefined;
   }
 
-  /** Ends all there are. */
+  /** Aborts all calls. */
   abort(error: unknown): void {
     for (let call = this.#last; call !== undefined; call = this.#last) call.abort(error);
   }
 
-  /** Ends those that would not end by themselves. */
+  /** Aborts the streaming calls, which would otherwise stay open. */
   abortStreams(error: unknown): void {
     const streams: LocalCall[] = [];
     for (let call = this.#last; call !== undefined; call = call.before) if (call.isStream) streams.push(call);
     for (const stream of streams) stream.abort(error);
   }
 
-  /** The error as a caller gets it. */
+  /** Translates a service's error into the one that the caller sees. */
   reasonOf(error: unknown): unknown {
     return this.closedBy !== undefined && isStopped(error) ? this.closedBy : answerable(error);
   }
 }
 
-/** The error of a member that stops; locks and elections wrap it. */
+/** Whether `error` means that the member is stopping. Locks and elections wrap that error. */
 function isStopped(error: unknown): boolean {
   const cause = error instanceof Error && !(error instanceof KvError) ? error.cause : error;
   return cause instanceof KvError && cause.code === 'stopped';
 }
 
-/** The method as a call sees it. */
+/** The parts of a method descriptor that an in-process call needs. */
 export interface LocalMethod<Res> {
   readonly path: string;
   readonly response: Codec<Res>;
 }
 
 /**
- * The side of a call that a service sees. Private by keyword and not by #, as Writer is: one is
- * made per call.
+ * The server side of an in-process call. One is allocated per call, so members use the `private`
+ * keyword, which is cheaper than `#` fields.
  */
 export abstract class LocalCall implements ServerCall {
   readonly path: string;
@@ -88,14 +88,14 @@ export abstract class LocalCall implements ServerCall {
   readonly timeoutMs: number | undefined;
   cancelled = false;
   cancelListeners: (() => void)[] | undefined;
-  /** Lets go of a deadline or a signal, for calls that have one. */
+  /** Clears the deadline timer and abort listener, if the call has them. */
   release: (() => void) | undefined;
-  /** Neighbours among the calls under way. */
+  /** Links in the list of open calls. */
   before: LocalCall | undefined;
   behind: LocalCall | undefined;
   protected readonly calls: OpenCalls;
 
-  /** Is among `calls` until it is settled. */
+  /** Registers the call in `calls` until it settles. */
   constructor(calls: OpenCalls, path: string, options: CallOptions | undefined) {
     this.path = path;
     this.timeoutMs = options?.timeoutMs;
@@ -107,7 +107,7 @@ export abstract class LocalCall implements ServerCall {
 
   abstract get isStream(): boolean;
 
-  /** Ends it from outside: the caller gets the error, and the service is cancelled. */
+  /** Fails the call with `error` and cancels the handler. */
   abstract abort(error: unknown): void;
 
   get peer(): string {
@@ -132,7 +132,7 @@ export abstract class LocalCall implements ServerCall {
   }
 }
 
-/** A call with one answer. */
+/** An in-process unary call. */
 export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
   readonly promise: Promise<Res>;
   private resolve!: (response: Res | Promise<never>) => void;
@@ -169,7 +169,7 @@ export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
 
   fail(error: unknown): void {
     const reason = this.calls.reasonOf(error);
-    // Its caller has an error already, and nobody would wait for this one.
+    // The caller already has an error, and this one would be an unhandled rejection.
     if (this.cancelled) return;
     this.settle();
     this.resolve(failedCall(reason));
@@ -182,7 +182,7 @@ export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
   }
 }
 
-/** A FatalError is no answer: it ends the member. */
+/** Rethrows a FatalError, which must stop the member instead of reaching a caller. */
 function answerable(error: unknown): unknown {
   if (error instanceof FatalError) throw error;
   return error;

@@ -1,6 +1,5 @@
 /**
- * Lets the client library call a member in its own process, through the guards that calls from a
- * network go through.
+ * Lets the client library call a member in the same process, with the same checks as network calls.
  */
 import type { Clock } from '@quorate/base';
 import { type CallOptions, ClosedError, RpcError } from '@quorate/client';
@@ -33,7 +32,7 @@ export class LocalCaller implements Caller {
   readonly #calls: OpenCalls;
   #ended: { readonly error: unknown } | undefined;
 
-  /** May do what the owner of `credentials` may; without them, everything. */
+  /** Calls run with the permissions of `credentials`, or as root if there are none. */
   constructor(clock: Clock, methods: readonly ServiceMethod[], credentials?: Credentials) {
     this.clock = clock;
     this.sharedLeases = new SharedLeases(clock);
@@ -42,8 +41,8 @@ export class LocalCaller implements Caller {
   }
 
   /**
-   * Rejects with KvError, RpcError, or the signal's reason; a write that was given up may still
-   * happen.
+   * Makes a unary call. Rejects with KvError, RpcError or the signal's reason. A canceled write may
+   * still be applied.
    */
   unary<Request, Response>(
     method: MethodInfo<Request, Response, boolean, boolean>,
@@ -62,7 +61,7 @@ export class LocalCaller implements Caller {
     }
   }
 
-  /** Leaving the loop ends the call. */
+  /** Makes a server-streaming call. Exiting the loop cancels it. */
   async *serverStream<Request, Response>(
     method: MethodInfo<Request, Response, false, true>,
     request: Partial<Request>,
@@ -100,7 +99,9 @@ export class LocalCaller implements Caller {
     throw closed(true);
   }
 
-  /** Ends streams, and refuses new calls; those under way are for the member to end. */
+  /**
+   * Aborts streams and rejects new calls. Unary calls in flight are left for the member to finish.
+   */
   close(): void {
     if (this.#ended !== undefined) return;
     this.#ended = { error: closed(false) };
@@ -108,18 +109,18 @@ export class LocalCaller implements Caller {
     this.#calls.abortStreams(this.#calls.closedBy);
   }
 
-  /** Ends what the member has left when it stopped. */
+  /** Aborts the calls that are still open after the member has stopped. */
   closed(): void {
     this.#calls.abort(this.#calls.closedBy);
   }
 
-  /** Ends all calls, running ones and later ones, with `error`. */
+  /** Fails all current and future calls with `error`. */
   end(error: unknown): void {
     this.#ended = { error };
     this.#calls.abort(error);
   }
 
-  /** The method's handler. Throws what keeps a call from beginning. */
+  /** Returns the method's handler, or throws if the call cannot start. */
   #begin<Handler>(path: string, options: CallOptions | undefined): Handler {
     if (this.#ended !== undefined) throw this.#ended.error;
     if (options !== undefined) checkNames('a call', options, callNames);
@@ -138,7 +139,7 @@ export class LocalCaller implements Caller {
     return call;
   }
 
-  /** Ends the call when its time is up or the signal says so. Returns what takes that back. */
+  /** Aborts the call on its deadline or signal. Returns a cleanup function. */
   #limit(call: LocalCall, { signal, timeoutMs }: CallOptions): () => void {
     const onAbort = (): void => call.abort(signal?.reason);
     signal?.addEventListener('abort', onAbort, { once: true });

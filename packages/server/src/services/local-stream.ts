@@ -1,11 +1,11 @@
-/** Streaming calls of a member's services from its own process, without a network. */
+/** In-process streaming calls to a member's services. */
 import type { CallOptions } from '@quorate/client';
 import { Mailbox } from '@quorate/client/internal';
 import type { Codec } from '@quorate/proto';
 import { type ClientStream, cancelCall, RequestQueue, type ServerStream } from '@quorate/rpc';
 import { LocalCall, type LocalMethod, type OpenCalls } from './local-call.ts';
 
-/** Bytes of answers that may lie unread before the service is asked to wait. */
+/** Size of unread responses at which backpressure is applied to the service. */
 const unreadBytesMax = 1024 * 1024;
 
 interface Answer<Res> {
@@ -13,7 +13,7 @@ interface Answer<Res> {
   readonly bytes: number;
 }
 
-/** A call with a stream of answers, and for some a stream of requests. */
+/** An in-process server-streaming or bidirectional call. */
 export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res>, ClientStream<Req> {
   readonly #response: Codec<Res>;
   readonly #answers = new Mailbox<Answer<Res>>({
@@ -30,24 +30,24 @@ export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res
     this.#response = method.response;
   }
 
-  /** The responses for the caller; leaving them early ends the call. */
+  /** Yields the responses. Exiting the loop early cancels the call. */
   async *responses(): AsyncGenerator<Res, void, undefined> {
     for await (const { value } of this.#answers) yield value;
   }
 
-  /** The caller's next request; ignored when the call is over. */
+  /** Sends a request to the service. Ignored if the call has finished. */
   request(request: Req): void {
     if (!this.cancelled && !this.#answers.hasEnded) this.#requests.push(request);
   }
 
-  /** The caller leaves: what it has not read is dropped, and its reading ends. */
+  /** Cancels the call from the client side, dropping unread responses and ending the iteration. */
   leave(): void {
     this.settle();
     this.#answers.drop();
     cancelCall(this);
   }
 
-  /** Ends the call for both sides: the reader gets the error. */
+  /** Aborts the call on both sides. The reader receives `error`. */
   abort(error: unknown): void {
     this.settle();
     this.#answers.abort(error);
@@ -93,7 +93,7 @@ export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res
     this.#requests.onMessage(fn);
   }
 
-  /** Never called: callers in this process end the whole call. */
+  /** Ignores the listener, because in-process callers never half-close a stream. */
   onEnd(): void {}
 
   pause(): void {

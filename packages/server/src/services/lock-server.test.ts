@@ -1,4 +1,4 @@
-/** A lock without a caller is given back. */
+/** The Lock service must not leave a lock held by a caller that has disconnected. */
 
 import { ManualClock } from '@quorate/base/testing';
 import type { Caller } from '@quorate/client/internal';
@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 import { LockServer } from './lock-server.ts';
 import { RecipeClient } from './recipe-client.ts';
 
-test('a lock that was won as its caller went is given back', async () => {
+test('releases a lock that is acquired just as the call is canceled', async () => {
   const onCancel: (() => void)[] = [];
   const call = { onCancel: (fn: () => void) => void onCancel.push(fn) } as unknown as ServerCall;
   const asked: TxnRequest[] = [];

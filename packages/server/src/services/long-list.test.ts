@@ -1,7 +1,7 @@
 /**
- * Long lists whose rows are read beside the store are byte for byte those that the thread with the
- * store reads alone, whatever is written, committed, compacted or damaged meanwhile. Here the other
- * thread is a later turn of this one.
+ * Large ranges read by a worker must be byte-identical to those read on the store's thread, despite
+ * concurrent writes, commits, compactions or corruption. These tests simulate the worker with a
+ * later turn of the same thread.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -35,7 +35,7 @@ const clock: Clock = {
 };
 const keyCount = 2_500;
 
-/** Reads on a later turn, after `before`. */
+/** A fake worker that reads on a later turn, after calling `before`. */
 class LaterThreads implements ListThreads {
   rowsRead = 0;
   rowsMissing = 0;
@@ -120,7 +120,7 @@ async function fill(sizeBytes: number): Promise<void> {
 
 const all = { key: Buffer.from('key/'), rangeEnd: Buffer.from('key0') } as const;
 
-/** The bytes of the answer, or the error. */
+/** Resolves with the encoded response or the error. */
 function ask(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const reply = {
@@ -132,7 +132,7 @@ function ask(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall):
   });
 }
 
-test('answers are the same under writes, for all kinds of requests', async () => {
+test('returns identical responses under concurrent writes for all request types', async () => {
   const random = new SeededRandom(20);
   const any = (below: number): number => random.below(below);
   await fill(5_000);
@@ -154,7 +154,7 @@ test('answers are the same under writes, for all kinds of requests', async () =>
       sortTarget: any(5) === 0 ? RangeRequestSortTarget.VALUE : RangeRequestSortTarget.KEY,
       minModRevision: any(6) === 0 ? first - 5 : 0,
     };
-    // Both begin in this turn, at the same revision.
+    // Both reads start in this turn, at the same revision.
     const [one, other] = await Promise.all([ask(beside, request), ask(alone, request)]);
     expect(one.equals(other), JSON.stringify(request)).toBe(true);
   }
@@ -163,7 +163,7 @@ test('answers are the same under writes, for all kinds of requests', async () =>
   expect(threads.rowsMissing).toBeLessThan(threads.rowsRead / 2);
 });
 
-test('short lists, and those that no thread is ready for, are read here', async () => {
+test('reads on the main thread if the range is small or no worker is ready', async () => {
   await fill(5_000);
   await ask(beside, { limit: 20 });
   expect(threads.rowsRead).toBe(0);
@@ -175,7 +175,7 @@ test('short lists, and those that no thread is ready for, are read here', async 
   expect((await ask(beside, {})).equals(answer)).toBe(true);
 });
 
-test.each(['current', 'explicit'])('a list at the %s revision is unaffected by compactions', async (kind) => {
+test.each(['current', 'explicit'])('a range at the %s revision is unaffected by compactions', async (kind) => {
   await fill(5_000);
   const revision = store.currentRevision;
   const expected = await ask(alone, {});
@@ -191,7 +191,7 @@ test.each(['current', 'explicit'])('a list at the %s revision is unaffected by c
   await expect(ask(beside, { revision })).rejects.toMatchObject({ code: 'compacted' });
 });
 
-test('threads read nothing for a list that was canceled while it was queued', async () => {
+test('does not read a range that was canceled while queued', async () => {
   await fill(5_000);
   const call = { cancelled: false };
   threads.before = () => {
@@ -201,7 +201,7 @@ test('threads read nothing for a list that was canceled while it was queued', as
   expect(threads.rowsRead).toBe(0);
 });
 
-test('a defragmentation in between changes nothing', async () => {
+test('is unaffected by a concurrent defragmentation', async () => {
   await fill(8_000);
   const expected = await ask(alone, {});
   let runs = 0;
@@ -212,7 +212,7 @@ test('a defragmentation in between changes nothing', async () => {
   expect(runs).toBeGreaterThan(2);
 });
 
-test('a state that another replaces, or that closes, ends the list with an error', async () => {
+test('fails the read if the state machine is replaced or closed', async () => {
   await fill(5_000);
   threads.before = () => {
     live = { ...store } as Store;
@@ -225,7 +225,7 @@ test('a state that another replaces, or that closes, ends the list with an error
   await expect(ask(beside, {})).rejects.toMatchObject({ code: 'stopped' });
 });
 
-test('a damaged row is found before it is served', async () => {
+test('detects a corrupt row before serving it', async () => {
   await fill(5_000);
   const damaged = Buffer.from(backend.get(buckets.key, rowKey(10, 7, false))!);
   damaged[1_000]! ^= 1;

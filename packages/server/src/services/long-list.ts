@@ -1,7 +1,7 @@
 /**
- * Has another thread read the rows of a long list, and puts the pieces together. This thread only
- * walks through the index, a slice at a time, and reads what the other one does not find: rows that
- * are not committed yet, and damaged ones, of which it says so.
+ * Offloads reading the rows of a large range to a worker thread and assembles the result. The main
+ * thread only walks the index in slices and reads the rows that the worker cannot: uncommitted
+ * rows, and corrupt ones, which it reports.
  */
 import type { PinnedRows } from '@quorate/backend';
 import type { PinnedRead, RangeRest, RowList, RowLocations, Store } from '@quorate/mvcc';
@@ -13,27 +13,27 @@ export interface LongListOptions {
   readonly store: Pick<Store, 'pinRows'>;
   readonly view: PinnedRead;
   readonly keysOnly: boolean;
-  /** Runs a slice on a later turn that has no other. */
+  /** Schedules a slice on a later event loop turn of its own. */
   readonly soon: (slice: () => void) => void;
   /** Throws once the call is canceled or the store is replaced. */
   readonly checkActive: () => void;
-  /** Gets the pieces in order: together they are the rows as they stand in a RangeResponse. */
+  /** Receives the pieces in order. Together they are the encoded rows of a RangeResponse. */
   readonly onPiece: (piece: Buffer) => void;
   readonly onEnd: () => void;
   readonly onError: (error: unknown) => void;
 }
 
 /**
- * What is read at once: up to 20 ms for the other thread, a fifth of one for the walk.
- * Handing a slice over costs this thread as much as the walk, so most lists are one slice.
+ * Size of one slice: up to 20 ms for the worker and 0.2 ms for the index walk. The handoff costs
+ * the main thread as much as the walk, so slices are large enough that most ranges need only one.
  */
 const slice = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;
-/** What is not longer is read here, at once: it is not worth the way to another thread. */
+/** Ranges up to this size are read on the main thread, because a handoff would cost more. */
 const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
 
 /**
- * Gives all rows of `rest`. False, and nothing given, when that is long and no thread is there to
- * read it. Throws KvError.
+ * Emits all rows of `rest`. Returns false without emitting any if the range is large and no worker
+ * is ready. Throws KvError.
  */
 export function readLongList(rest: RangeRest, options: LongListOptions): boolean {
   const { threads, view, onEnd } = options;
@@ -49,7 +49,7 @@ export function readLongList(rest: RangeRest, options: LongListOptions): boolean
   return true;
 }
 
-/** Has the rows at `places` read, and then what is behind them. */
+/** Reads the rows at `locations` on a worker, then continues with the next slice. */
 function readSlice(places: RowLocations, options: LongListOptions): void {
   const { view, soon, checkActive, onEnd } = options;
   const { rest } = places;
@@ -88,7 +88,7 @@ function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () 
       checkActive();
       return store.pinRows();
     } catch {
-      // Said when the list goes on.
+      // The read callback checks again and reports the error.
       return undefined;
     }
   };
@@ -102,7 +102,7 @@ function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () 
   });
 }
 
-/** The rows that are missing come between the others. */
+/** Emits the worker's rows, filling in the missing ones from the main thread. */
 function takeList({ bytes, missing }: RowList, { revisions }: RowLocations, options: LongListOptions): void {
   let from = 0;
   for (let i = 0; i < missing.length; ) {

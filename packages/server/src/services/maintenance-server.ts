@@ -1,6 +1,6 @@
 /**
- * The Maintenance service: status, alarms, hashes, defragmentation, a change of leader, backups and
- * how many may run at a time; and the version of etcd that is reported.
+ * The Maintenance service: status, alarms, hashes, defragmentation, leadership transfer and
+ * snapshot backups.
  */
 
 import { noMember, type Problem } from '@quorate/base';
@@ -36,7 +36,7 @@ import type { LiveState } from '../state/live-state.ts';
 import { StoreDefragmenter } from '../state/store-defragmenter.ts';
 import { SharedRuns } from './shared-runs.ts';
 
-/** Backups that are streamed at a time. */
+/** Maximum number of concurrent backup streams. */
 const backupsMax = 16;
 
 export interface MaintenanceServerOptions {
@@ -51,7 +51,7 @@ export interface MaintenanceServerOptions {
 
 export class MaintenanceServer {
   readonly #options: MaintenanceServerOptions;
-  /** `--quota-backend-bytes` as in force; 0 when switched off. */
+  /** The effective `--quota-backend-bytes`, or 0 if the quota is disabled. */
   readonly #quotaBytes: number;
   readonly #hash: BackendHash;
   readonly #defragmenter: StoreDefragmenter;
@@ -68,12 +68,12 @@ export class MaintenanceServer {
     this.#unfinished = new UnfinishedBackups({ clock, logger });
   }
 
-  /** A backup that failed a short while ago. */
+  /** The problem to report if a backup failed recently. */
   get unfinishedBackup(): Problem | undefined {
     return this.#unfinished.problem;
   }
 
-  /** Never goes through the log: every member answers for itself, learners too. */
+  /** Returns this member's local status without going through Raft. Learners serve it too. */
   status(): StatusResponse {
     const { consensus, headers, leadership } = this.#options;
     const { state } = this.#options.live;
@@ -81,7 +81,7 @@ export class MaintenanceServer {
     const { committedIndex, learner: isLearner, term } = consensus.rawNode;
     const errors = leadership.leader === noMember ? ['etcdserver: no leader'] : [];
     for (const { memberID, alarm } of alarms.list()) {
-      // As protobuf prints an AlarmMember: what is zero is left out.
+      // Mimics protobuf's text format for an AlarmMember, which omits zero values.
       const member = memberID === noMember ? '' : `memberID:${memberID} `;
       errors.push(`${member}alarm:${alarmName(alarm)} `);
     }
@@ -96,23 +96,23 @@ export class MaintenanceServer {
       raftAppliedIndex: applyLoop.appliedIndex,
       errors,
       isLearner,
-      // The version of the stored schema follows that of the cluster, up and down.
+      // The storage version follows the cluster version through upgrades and downgrades.
       storageVersion: members.clusterVersion ?? storageVersion,
       dbSizeQuota: this.#quotaBytes,
       downgradeInfo: members.downgrade,
     });
   }
 
-  /** All three actions go through the log, GET too, as etcd does it. */
+  /** Gets, activates or deactivates alarms. As in etcd, even GET goes through the Raft log. */
   alarm(request: AlarmRequest, reply: Reply<AlarmResponse>): void {
     const { proposals } = this.#options;
     answerProposal(reply, (done) => proposals.propose(InternalRaftRequest.create({ alarm: request }), done));
   }
 
   /**
-   * Streams a backup of this member's own state, learners' too; resolves when the stream is over,
-   * and never rejects. Past the limit the call fails: each holds memory, a view, and the pages that
-   * it shows.
+   * Streams a backup of this member's local state; learners serve it too. Resolves when the stream
+   * ends and never rejects. Concurrent backups are limited because each holds memory and a read
+   * view that pins database pages.
    */
   async snapshot(call: ServerCall, stream: ServerStream<SnapshotResponse>): Promise<void> {
     const options = this.#options;
@@ -136,7 +136,7 @@ export class MaintenanceServer {
     this.#backups--;
   }
 
-  /** A checksum over everything that is stored here. */
+  /** Returns a checksum of the entire backend. */
   async hash(call: ServerCall): Promise<HashResponse> {
     const found = await this.#hashes.run('store', call, (checkCanceled) =>
       this.#hash.run(this.#options.live.state.backend, checkCanceled),
@@ -144,7 +144,7 @@ export class MaintenanceServer {
     return HashResponse.create({ header: this.#header(), hash: found });
   }
 
-  /** The hash of the history up to `revision`, 0 for all of it. */
+  /** Returns the hash of the key history up to `revision`, or of all of it for revision 0. */
   async hashKv(revision: number, call: ServerCall): Promise<HashKVResponse> {
     const found = await this.#hashes.run(`revision ${revision}`, call, (checkCanceled) =>
       this.#options.live.state.store.hashKv(revision, checkCanceled),
@@ -162,8 +162,8 @@ export class MaintenanceServer {
   }
 
   /**
-   * Leader only; resolves once this member sees the new leader. Moving to the present leader
-   * succeeds at once.
+   * Transfers leadership, and resolves once this member sees the new leader. Must be called on the
+   * leader. A transfer to the current leader succeeds immediately.
    */
   async moveLeader(request: MoveLeaderRequest): Promise<MoveLeaderResponse> {
     const { config, consensus, leadership } = this.#options;

@@ -3,7 +3,7 @@ import { Message, MessageType } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { PeerEvents, type PeerEventsOptions } from './peer-events.ts';
 
-test('a member that is not on the list may lead, but not propose; one that was removed is not heard', () => {
+test('accepts leader messages but not proposals from an unknown member, and ignores a removed member', () => {
   const received: string[] = [];
   const events = new PeerEvents({
     consensus: {

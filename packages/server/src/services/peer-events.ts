@@ -1,4 +1,4 @@
-/** Answers the messages and questions of other members. */
+/** Handles Raft messages and requests from other members. */
 
 import { firstVersion } from '@quorate/apply';
 import { CorruptionError, type MemberId, StorageError } from '@quorate/base';
@@ -51,8 +51,8 @@ export class PeerEvents implements PeerHandler {
   }
 
   /**
-   * Messages of a removed member are ignored, whatever their term. A member that is not on the list
-   * yet may lead already, so it is listened to, but it can propose nothing here.
+   * Passes messages to Raft. Those from a removed member are ignored regardless of term. A member
+   * that is not known here yet may already be the leader, so only its proposals are dropped.
    */
   receive(messages: readonly Message[]): void {
     const { consensus, admission } = this.#options;
@@ -71,13 +71,13 @@ export class PeerEvents implements PeerHandler {
     try {
       await live.transfer.receive(message, chunks, () => consensus.node.offerSnapshot(message));
     } catch (error) {
-      // The own disk said no. What is wrong with the stream is the sender's matter.
+      // A local disk failure is fatal. A corrupt stream is the sender's problem.
       if (error instanceof StorageError && !(error instanceof CorruptionError)) runtime.onFatal(error);
       throw error;
     }
   }
 
-  /** A member that was started is to hear who leads now, not with the next heartbeat. */
+  /** Sends a heartbeat immediately, so that a restarted member learns the leader without delay. */
   connected(): void {
     const { node, rawNode } = this.#options.consensus;
     node.call(() => rawNode.beat());
@@ -125,7 +125,7 @@ export class PeerEvents implements PeerHandler {
     return this.#options.joins.join(ask);
   }
 
-  /** As the cluster has them; before it does, as the flags have them. */
+  /** Returns this member's peer URLs from the membership, falling back to the flags. */
   peerUrls(): readonly string[] {
     const { config, memberId, live } = this.#options;
     const known = live.isServing ? live.state.members.get(memberId)?.peerURLs : undefined;

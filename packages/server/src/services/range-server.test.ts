@@ -1,6 +1,5 @@
 /**
- * Long ranges over a store in memory: what is read in one turn of the event loop, counted in rows,
- * and what comes out.
+ * Tests large ranges on an in-memory store: the rows read per event loop turn, and the responses.
  */
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
@@ -36,7 +35,7 @@ let server: RangeServer;
 let answered: ReadCost[];
 
 const clock: Clock = {
-  // A slice of a transaction ends by time: a thousand rows take four milliseconds here.
+  // Transaction slices are time-based. On this clock, 1,000 rows take 4 ms.
   nowMs: () => rowsRead.reduce((sum, rows) => sum + rows) / 250,
   wallMs: () => 0,
   after: () => ({ cancel: () => {} }),
@@ -53,7 +52,7 @@ function turn(): boolean {
   return due.length > 0;
 }
 
-/** The view, its rows counted. */
+/** Wraps a view to count the rows that it reads. */
 function counting(view: ReadTxn): ReadTxn {
   return {
     revision: view.revision,
@@ -107,7 +106,7 @@ beforeEach(() => {
   server = new RangeServer({ clock, headers: new HeaderSource(7n, 8n), state: () => state, expensive });
 });
 
-/** Asks, and returns where the answer will be. */
+/** Starts a request and returns the object that will hold its response. */
 function ask(more: Partial<RangeRequest>): { bytes: Buffer | undefined } {
   const answer: { bytes: Buffer | undefined } = { bytes: undefined };
   const reply = {
@@ -130,7 +129,7 @@ test.each([
   ['in key order', {}],
   ['sorted by value', { sortTarget: RangeRequestSortTarget.VALUE, sortOrder: 2 }],
   ['filtered', { minModRevision: 1, maxModRevision: 2 }],
-])('%s, a turn reads at most a slice, and the answer has all keys once', (_name, more) => {
+])('%s, reads at most one slice per turn and returns every key once', (_name, more) => {
   const answer = ask(more);
   while (turn());
   const { kvs, count } = RangeResponse.decode(answer.bytes!);
@@ -143,7 +142,7 @@ test.each([
   expect(rowsRead.filter((rows) => rows > 0).length).toBeGreaterThanOrEqual(keyCount / rowsPerTurnMax);
 });
 
-test('a transaction of several reads two slices in a turn at most, and all of it at one revision', () => {
+test('a multi-range transaction reads at most two slices per turn, all at one revision', () => {
   let answer: TxnResponse | undefined;
   const reply = { encoded: (bytes: Buffer) => (answer = TxnResponse.decode(bytes)) } as unknown as Reply<TxnResponse>;
   const requestRange = RangeRequest.create(all);
@@ -157,16 +156,16 @@ test('a transaction of several reads two slices in a turn at most, and all of it
   expect(Math.max(...rowsRead)).toBeLessThanOrEqual(2 * rowsPerTurnMax);
 });
 
-test('ten long ranges at a time read no more in a turn than one', () => {
+test('ten concurrent large ranges read no more per turn than one', () => {
   const answers = Array.from({ length: 10 }, () => ask({}));
-  // Where they arrived each read its first slice: short ranges should not wait for long ones.
+  // Each range reads its first slice on arrival, so that small ranges never wait for large ones.
   rowsRead = [0];
   while (turn());
   expect(Math.max(...rowsRead)).toBeLessThanOrEqual(rowsPerTurnMax);
   for (const { bytes } of answers) expect(RangeResponse.decode(bytes!).kvs).toHaveLength(keyCount);
 });
 
-test('a stream reads on only when the client has taken what it was sent', () => {
+test('a stream pauses until the client has consumed what was sent', () => {
   const sent: Buffer[] = [];
   let drained: () => void = () => {};
   let isEnded = false;
@@ -202,24 +201,24 @@ test('a stream reads on only when the client has taken what it was sent', () => 
 });
 
 test.each([
-  ['descending by key', { sortOrder: 2 }, 'RangeStream does not support custom sort orders'],
+  ['sorted by key in descending order', { sortOrder: 2 }, 'RangeStream does not support custom sort orders'],
   [
-    'ascending by value',
+    'sorted by value in ascending order',
     { sortOrder: 1, sortTarget: RangeRequestSortTarget.VALUE },
     'RangeStream does not support custom sort orders',
   ],
-  ['of recent changes', { minModRevision: 1 }, 'RangeStream does not support revision filters'],
-])('a stream %s is refused, as in etcd', (_name, more, refusal) => {
+  ['with a revision filter', { minModRevision: 1 }, 'RangeStream does not support revision filters'],
+])('rejects a stream %s, as etcd does', (_name, more, refusal) => {
   expect(() => mustBeStreamable(RangeRequest.create({ ...all, ...more }))).toThrow(refusal);
 });
 
 test.each([
-  ['in no order', {}],
-  ['ascending by key', { sortOrder: 1 }],
-  ['without an order, by another field', { sortTarget: RangeRequestSortTarget.VALUE }],
+  ['without a sort order', {}],
+  ['sorted by key in ascending order', { sortOrder: 1 }],
+  ['with a sort target but no order', { sortTarget: RangeRequestSortTarget.VALUE }],
   ['with a limit', { limit: 300 }],
-  ['that only counts', { countOnly: true }],
-])('a stream %s is what a range is, with header, count and more at the end', (_name, more) => {
+  ['with countOnly', { countOnly: true }],
+])('a stream %s matches the range response, with header, count and more in the last message', (_name, more) => {
   const sent: RangeResponse[] = [];
   const stream = {
     onDrain: () => {},

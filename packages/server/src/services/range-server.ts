@@ -1,8 +1,8 @@
 /**
- * Answers ranges of keys; sorting and filters: `apply/src/range.ts`. A range that fits into a slice
- * is answered on the spot; a longer one is read, sorted and encoded slice by slice, with other work
- * in between, from a pinned view that compactions cannot overtake. A canceled call stops at its
- * next slice. The same slices are the messages of a RangeStream, which is paced by its client.
+ * Serves range reads. A range that fits in one slice is served immediately. A larger one is read,
+ * sorted and encoded in slices, interleaved with other work, from a pinned view that is safe from
+ * compaction. A canceled call stops at its next slice. RangeStream sends the same slices as
+ * separate messages, paced by the client.
  */
 import { RangeScan, rangeResponse, readonlyTxnResponse, type ScanStep } from '@quorate/apply';
 import type { Clock, Timer } from '@quorate/base';
@@ -35,9 +35,9 @@ export interface RangeServerOptions {
   readonly clock: Clock;
   readonly headers: HeaderSource;
   readonly state: () => StateMachine;
-  /** Told of answers that took more than a slice. */
+  /** Receives the cost of reads that took more than one slice. */
   readonly expensive: Pick<ExpensiveReads, 'answered'>;
-  /** Read what is long. Default: this thread does. */
+  /** Workers that read large ranges. Default: the main thread reads them. */
   readonly listThreads?: ListThreads | undefined;
 }
 
@@ -45,14 +45,17 @@ export interface RangeServerOptions {
 export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer'>>;
 
 /**
- * Limits for reading or sorting in one turn: a millisecond, for which each step of a put may wait.
+ * Limits for reading or sorting in one turn. A slice takes about 1 ms, and can delay each step of a
+ * concurrent put by that much.
  */
 const slice = { sizeBytesMax: 256 * 1024, keysMax: 250 } as const;
-/** What is read here before other threads read the rest, of a list that turns out to be long. */
+/** Limits for the first slice when workers are available to read the rest of a large range. */
 const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
-/** Milliseconds of a turn that a transaction may read for. */
+/** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
-/** Most keys in the first message of a stream, as in etcd: a short answer arrives soon. */
+/**
+ * Maximum keys in a stream's first message, as in etcd, so that the first results arrive quickly.
+ */
 const firstStreamedMax = 10;
 /** Total time that a stream may wait for its client before it stops delaying compaction. */
 const streamPinWaitMs = 10_000;
@@ -108,8 +111,8 @@ export class RangeServer {
   }
 
   /**
-   * The same range in messages of bounded size. The last one has the header, `more` and `count`.
-   * The request passed {@link mustBeStreamable}.
+   * Streams a range in messages of bounded size. The last one carries the header, `more` and
+   * `count`. The request must have passed {@link mustBeStreamable}.
    */
   stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     try {
@@ -125,7 +128,7 @@ export class RangeServer {
     const pieces: Buffer[] = [];
     const { clock, expensive, listThreads } = this.#options;
     let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
-    /** Since when it goes on beyond its first slice. */
+    /** When the scan went past its first slice. */
     let sinceMs: number | undefined;
     const fail = (error: unknown): void => {
       view.release();

@@ -29,7 +29,7 @@ let store: Store;
 let server: RangeServer;
 let client: FakeCall;
 
-/** The call, its reply and its stream in one. */
+/** One object that acts as the call, its reply and its stream. */
 class FakeCall {
   cancelled = false;
   cancelListeners: (() => void)[] | undefined;
@@ -101,7 +101,7 @@ beforeEach(async () => {
   store = await clock.settle(Store.open({ ...tools, backend, leases: noLeases, checksum: crc32c, onFatal }));
   putAll('old');
   client = new FakeCall();
-  // A transaction ends its slice by time, so each look at this clock takes 2 ms.
+  // Transaction slices are time-based, so this clock advances 2 ms on every read.
   let looks = 0;
   server = new RangeServer({
     clock: {

@@ -7,7 +7,7 @@ import { ReadTimes } from './read-times.ts';
 
 const silent: Reply<RangeResponse> = { ok: () => {}, encoded: () => {}, pieces: () => {}, fail: () => {} };
 
-test('reads are timed from the turn in which they came to that in which they were answered', () => {
+test('times a read from the turn of its arrival to the turn of its response', () => {
   const clock = new ManualClock();
   const observed: string[] = [];
   const times = new ReadTimes(clock, {
@@ -29,7 +29,7 @@ test('reads are timed from the turn in which they came to that in which they wer
   expect(observed).toEqual(['Range true 0.05', 'Range true 0.02', 'Range false 0.02', 'ReadonlyTxn true 0.02']);
 });
 
-test('ranges that are read within a turn share its time, and longer ones have their own', () => {
+test("splits a turn's time among the ranges read within it, and times longer ranges individually", () => {
   const clock = new ManualClock();
   const seconds: number[] = [];
   const times = new ReadTimes(clock, {

@@ -1,25 +1,25 @@
 /**
- * The metric of how long reads took (`etcd_server_range_duration_seconds`). To look at the clock
- * for each would take a tenth as long as the read itself: those that arrive in one turn of the
- * event loop share a look, and so do those answered in one.
+ * Records read latency, including `etcd_server_range_duration_seconds`. Reading the clock for every
+ * request would add 10% to a read, so all requests that arrive or complete in the same event loop
+ * turn share one timestamp.
  */
 import { type Clock, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 import type { Reply } from '@quorate/rpc';
 import { RequestTimes } from '../common/request-times.ts';
 
-/** From 0.1 ms to 53 s, as etcd has them. */
+/** The same buckets as etcd, from 0.1 ms to 53 s. */
 const readingBuckets = exponentialBuckets(0.0001, 2, 20);
 
 export class ReadTimes {
   readonly #clock: Clock;
   readonly #meter: Meter;
-  /** Of ranges without what they waited for: done, and failed. */
+  /** Histograms of range read time, excluding waits. Index 0 is for failures, 1 for successes. */
   readonly #reading: (Histogram | undefined)[] = [];
   readonly #range: RequestTimes;
   readonly #readonlyTxn: RequestTimes;
-  /** The beginning of this turn, once it is known. */
+  /** Cached start time of the current turn. */
   #nowMs: number | undefined;
-  /** Those of this turn. */
+  /** Replies completed in the current turn. */
   #answered: TimedReply<never>[] = [];
   #endIsAwaited = false;
   readonly #onEnd = (): void => this.#endTurn();
@@ -31,12 +31,12 @@ export class ReadTimes {
     this.#readonlyTxn = new RequestTimes(meter, 'ReadonlyTxn');
   }
 
-  /** In place of `reply`, for a range that arrives now. */
+  /** Wraps the `reply` of a range request that has just arrived. */
   range<Res>(reply: Reply<Res>): TimedReply<Res> {
     return new TimedReply(reply, this, this.#range);
   }
 
-  /** The same for a transaction that only reads. */
+  /** Wraps the `reply` of a read-only transaction that has just arrived. */
   readonlyTxn<Res>(reply: Reply<Res>): Reply<Res> {
     return new TimedReply(reply, this, this.#readonlyTxn);
   }
@@ -66,7 +66,7 @@ export class ReadTimes {
     if (answered.length === 0) return;
     this.#answered = [];
     const nowMs = this.#clock.nowMs();
-    // Ranges that were read within this turn share its time.
+    // Ranges read entirely within this turn split its duration evenly.
     const shares = answered.reduce((count, { readSinceMs }) => count + Number(readSinceMs === turnMs), 0);
     for (const { times, sinceMs, readSinceMs, isDone } of answered) {
       times.observe(nowMs - sinceMs, isDone);
@@ -86,14 +86,14 @@ export class ReadTimes {
   }
 }
 
-/** Passes an answer on, and tells that it was given. */
+/** A reply that records its completion before forwarding the response. */
 export class TimedReply<Res> implements Reply<Res> {
   readonly times: RequestTimes;
   readonly sinceMs: number;
   readonly takesMessages: boolean;
-  /** Undefined before {@link begins}. */
+  /** When reading started. Undefined until {@link startReading} is called. */
   readSinceMs: number | undefined;
-  /** False when it failed. */
+  /** False if the request failed. */
   isDone = true;
   readonly #reply: Reply<Res>;
   readonly #reads: ReadTimes;
@@ -106,7 +106,7 @@ export class TimedReply<Res> implements Reply<Res> {
     this.takesMessages = reply.takesMessages === true;
   }
 
-  /** It waited for all it had to. */
+  /** Marks the end of waiting and the start of the actual read. */
   begins(): void {
     this.readSinceMs = this.#reads.nowMs;
   }

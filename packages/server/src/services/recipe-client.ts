@@ -1,6 +1,6 @@
 /**
- * The client inside a member with which its Lock and Election services take locks and elect
- * leaders, as etcd's do. A recipe may do what its caller may.
+ * The in-process client on which the Lock and Election services run, as in etcd. Each operation has
+ * the permissions of its caller.
  */
 import { type LeaseId, noLease } from '@quorate/base';
 import type { Space } from '@quorate/client';
@@ -8,25 +8,28 @@ import { type Caller, type Contender, KeyServices } from '@quorate/client/intern
 import { KvError } from '@quorate/proto';
 import type { ServerCall } from '@quorate/rpc';
 
-/** Seconds of the lease of a contender who brought none; it is not renewed here, as in etcd. */
+/**
+ * TTL in seconds of the lease granted to a caller that passes none. As in etcd, it is not renewed.
+ */
 const sessionTtl = 60;
 
 export class RecipeClient {
   readonly #space: Space;
   readonly #callerFor: (call: ServerCall) => Caller | undefined;
   readonly #running = new Set<AbortController>();
-  /** Those of them that run on the client for all callers. */
+  /** The running operations that use the shared client. */
   readonly #shared = new Set<AbortController>();
 
-  /** `callerFor` makes a client on behalf of the caller; undefined: `caller` will do. */
+  /** `callerFor` returns a client with the call's credentials, or undefined to use `caller`. */
   constructor(caller: Caller, callerFor: (call: ServerCall) => Caller | undefined = () => undefined) {
     this.#space = new KeyServices(caller);
     this.#callerFor = callerFor;
   }
 
   /**
-   * Runs `body` as a contender under `lease`, which is renewed once; noLease makes a new one,
-   * undefined needs none. Its `done` is aborted when `call` ends or the member stops.
+   * Runs `body` as a contender with `lease`, which is renewed once. Pass noLease to grant a new
+   * lease, or undefined if none is needed. The contender's `done` signal is aborted when `call` is
+   * canceled or the member stops.
    */
   async run<T>(call: ServerCall, lease: LeaseId | undefined, body: (contender: Contender) => Promise<T>): Promise<T> {
     const end = new AbortController();
@@ -37,7 +40,7 @@ export class RecipeClient {
       const space = caller === undefined ? this.#space : new KeyServices(caller);
       if (caller === undefined) this.#shared.add(end);
       const session = lease === undefined ? noLease : await sessionLease(space, lease);
-      // The caller is another program, and etcd's locks have no value.
+      // The caller is a separate process, and etcd's lock keys have empty values.
       return await body({ space, lease: session, done: end.signal, isAlive: true, waitsForAnyKey: true });
     } finally {
       this.#running.delete(end);
@@ -45,12 +48,12 @@ export class RecipeClient {
     }
   }
 
-  /** Ends the contenders that began while authentication was disabled. */
+  /** Cancels the operations that started while authentication was disabled. */
   endNameless(): void {
     for (const end of this.#shared) end.abort(new KvError('userEmpty'));
   }
 
-  /** Ends the waits of all contenders. */
+  /** Cancels all waiting operations. */
   stop(): void {
     for (const end of this.#running) end.abort(new KvError('stopped'));
   }
@@ -58,7 +61,7 @@ export class RecipeClient {
 
 async function sessionLease({ lease: leases }: Space, lease: LeaseId): Promise<LeaseId> {
   if (lease === noLease) return (await leases.grant(sessionTtl)).id;
-  // Whether it is there shows when the key is put.
+  // A missing lease is reported when the key is written.
   leases.keepAliveOnce(lease, { retry: 'never' }).catch(() => {});
   return lease;
 }

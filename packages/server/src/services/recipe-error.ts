@@ -1,22 +1,22 @@
 /**
- * The errors of the Lock and Election services. As with etcd, which runs them on a client inside
- * the server, every refusal leaves as UNKNOWN with its text. Clients tell them apart by the text.
+ * Translates errors for the Lock and Election services. etcd runs them on an in-process client, so
+ * every error reaches the caller with status UNKNOWN, and clients distinguish them by message.
  */
 import { SessionExpiredError } from '@quorate/client';
 import { KvError, Status } from '@quorate/proto';
 import { type Reply, StatusError } from '@quorate/rpc';
 
-/** etcd's text for a contender whose lease ended while it waited. */
+/** etcd's error message for a lease that expired while its owner was waiting. */
 const sessionExpiredText = 'mutex: session is expired';
 
-/** The error as these services say it. */
+/** Converts a KvError to the form in which the Lock and Election services report it. */
 export function recipeError(error: unknown): unknown {
   if (!(error instanceof KvError)) return error;
   const text = error instanceof SessionExpiredError ? sessionExpiredText : error.message;
   return new StatusError(Status.UNKNOWN, text, { cause: error });
 }
 
-/** Answers `reply` with what `made` comes to. */
+/** Sends the result of `result` to `reply`, translating any error. */
 export function answerRecipe<Res>(reply: Reply<Res>, made: Promise<Res>): void {
   made.then(
     (response) => reply.ok(response),

@@ -1,4 +1,4 @@
-/** The table of all services and methods of a member, with who is let in. */
+/** Maps every gRPC method that a member serves to its handler and access check. */
 
 import {
   AlarmRequestAlarmAction,
@@ -25,7 +25,7 @@ import type { MaintenanceServer } from './maintenance-server.ts';
 import { answerRecipe } from './recipe-error.ts';
 import type { WatchServer } from './watch-server.ts';
 
-/** The servers of a member, one for each service. */
+/** A member's service implementations. */
 export interface MemberServices {
   readonly kv: KvServer;
   readonly leases: LeaseServer;
@@ -40,13 +40,13 @@ export interface MemberServices {
   readonly audit: AuditLog | undefined;
 }
 
-/** Joins a service with its handlers; without one of them it does not compile. */
+/** Binds handlers to a service. A missing handler is a compile error. */
 const handlersOf: <const Service extends ServiceInfo>(
   service: Service,
   handlers: Required<HandlersOf<Service>>,
 ) => ServiceMethod[] = serviceHandlers;
 
-/** Keys, leases and watches: what locks and elections are made of. */
+/** Returns the KV, Lease and Watch methods, on which locks and elections are built. */
 export function keyServices(member: Pick<MemberServices, 'kv' | 'leases' | 'watch'>): ServiceMethod[] {
   return [
     ...handlersOf(services.kv, {
@@ -68,9 +68,7 @@ export function keyServices(member: Pick<MemberServices, 'kv' | 'leases' | 'watc
   ];
 }
 
-/**
- * Every method `member` serves. `member.access` identifies callers and checks their permissions.
- */
+/** Returns all methods that `member` serves, wrapped with authentication and audit logging. */
 export function memberServices(member: MemberServices): ServiceMethod[] {
   const methods = [
     ...keyServices(member),
@@ -85,8 +83,8 @@ export function memberServices(member: MemberServices): ServiceMethod[] {
 }
 
 /**
- * The same method for those that proto/methods.json lets in. What depends on the request is decided
- * where it is carried out.
+ * Wraps `method` in the access check that proto/methods.json specifies. Checks that depend on the
+ * request are left to the handler.
  */
 function admitting(method: ServiceMethod, access: Access): ServiceMethod {
   const required = methodsByPath.get(method.path)?.access;
@@ -140,7 +138,7 @@ function recipeMethods({ locks, elections }: MemberServices): ServiceMethod[] {
   ];
 }
 
-/** The whole server is one service named ""; others are unknown, as etcd registers it. */
+/** The gRPC Health service. As in etcd, the only known service name is "", the whole server. */
 function healthMethods(): ServiceMethod[] {
   const { SERVING, SERVICE_UNKNOWN } = HealthCheckResponseServingStatus;
   return handlersOf(services.health, {
@@ -152,7 +150,7 @@ function healthMethods(): ServiceMethod[] {
       const value = HealthCheckResponse.create({ status: SERVING });
       reply.ok(HealthListResponse.create({ statuses: [{ key: '', value }] }));
     },
-    // Stays open: a watching client gets changes, and there are none while the process lives.
+    // The stream stays open, but the status never changes while the process is running.
     watch: (request, _call, stream) => {
       stream.send(HealthCheckResponse.create({ status: request.service === '' ? SERVING : SERVICE_UNKNOWN }));
     },

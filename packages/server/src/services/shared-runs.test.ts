@@ -14,7 +14,7 @@ function call(): Parameters<typeof cancelCall>[0] & { onCancel(fn: () => void): 
   };
 }
 
-test('fifty callers that ask for the same at once cost two runs, and nobody is given one that began before the call', async () => {
+test('serves 50 identical requests with two runs, never with a run that started before the request', async () => {
   const runs = new SharedRuns();
   const ends: Deferred<void>[] = [];
   const make = async (): Promise<number> => {
@@ -33,7 +33,7 @@ test('fifty callers that ask for the same at once cost two runs, and nobody is g
   expect(new Set(await Promise.all(others))).toEqual(new Set([2]));
 });
 
-test('hashes run one at a time, a failure is that of its callers alone, and too many are refused', async () => {
+test('runs one at a time, fails only the callers of a failed run, and rejects requests over the limit', async () => {
   const runs = new SharedRuns();
   let running = 0;
   const make = async (): Promise<void> => {
@@ -66,7 +66,7 @@ test('aborts a run at its next slice once its last caller has canceled', async (
   expect(slices).toBe(5);
 });
 
-test('canceled requests never start and free their place in the queue', async () => {
+test('canceled requests never start and free their queue slot', async () => {
   const runs = new SharedRuns();
   const running = new Deferred<void>();
   void runs.run('running', call(), () => running.promise);

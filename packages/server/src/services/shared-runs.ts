@@ -7,10 +7,12 @@ import { Deferred } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
 import { type ServerCall, StatusError } from '@quorate/rpc';
 
-/** Distinct runs that may wait; further ones are rejected. */
+/** Maximum number of distinct queued runs. Further requests are rejected. */
 export const waitingRunsMax = 32;
 
-/** Must call `checkCanceled` between slices, which throws once no caller is left. */
+/**
+ * A computation. It must call `checkCanceled` between slices, which throws if no caller is left.
+ */
 type Compute<T> = (checkCanceled: () => void) => Promise<T>;
 
 interface SharedRun {
@@ -20,7 +22,7 @@ interface SharedRun {
 }
 
 export class SharedRuns {
-  /** In order of arrival. */
+  /** Queued runs in order of arrival. */
   readonly #waiting = new Map<string, SharedRun>();
   #isRunning = false;
 

@@ -1,7 +1,4 @@
-/**
- * The Watch service over a store in memory: what clients are sent, in which order, and what a
- * client that does not read is spared.
- */
+/** Tests the Watch service on an in-memory store: responses, their order, and backpressure. */
 import { MemoryBackendFactory } from '@quorate/backend';
 import { noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
@@ -23,7 +20,7 @@ import { openAccess } from '../testing/open-access.ts';
 import { WatchServer } from './watch-server.ts';
 
 const intervalMs = 1_000;
-/** With what the service adds, responses are split at a little over 512 KiB. */
+/** With the gRPC overhead allowance, responses are split at just over 512 KiB. */
 const maxRequestBytes = 1;
 
 let clock: ManualClock;
@@ -76,7 +73,7 @@ function remove(key: string): void {
   txn.end();
 }
 
-/** A client's end of a stream. */
+/** The client side of a watch stream. */
 class Ends {
   readonly sent: Buffer[] = [];
   isPaused = false;
@@ -126,7 +123,7 @@ class Ends {
     this.#cancelled();
   }
 
-  /** Each response in a line, and forgets them. */
+  /** Returns the responses received so far, one line each, and clears them. */
   lines(): string[] {
     return this.sent.splice(0).map((bytes) => lineOf(WatchResponse.decode(bytes)));
   }
@@ -147,7 +144,7 @@ function lineOf(response: WatchResponse): string {
   return words.join(' ');
 }
 
-test('a watch is created, given events, and cancelled, under the revision of each moment', () => {
+test('sends created, event and canceled responses, each with the current revision', () => {
   const ends = new Ends();
   ends.create({ key: 'a', end: 'c', prevKv: true });
   put(['a', '1'], ['b', '2'], ['c', '3']);
@@ -158,7 +155,7 @@ test('a watch is created, given events, and cancelled, under the revision of eac
   expect(ends.lines()).toEqual(['0@1 created', '0@2 a=1 b=2', '0@3 -a=<1', '0@3 canceled']);
 });
 
-test('a watch of the past is created before its first event', () => {
+test('sends the created response before the first historical event', () => {
   put(['a', '1']);
   const ends = new Ends();
   ends.create({ key: 'a', startRevision: 1 });
@@ -166,7 +163,7 @@ test('a watch of the past is created before its first event', () => {
   expect(ends.lines()).toEqual(['0@2 created', '0@2 a=1']);
 });
 
-test('a watch of the empty key is one of the first key there can be', () => {
+test('treats the empty key as the smallest possible key', () => {
   const ends = new Ends();
   ends.create({ key: '' });
   ends.create({ key: '', end: '\0' });
@@ -174,7 +171,7 @@ test('a watch of the empty key is one of the first key there can be', () => {
   expect(ends.lines().slice(2)).toEqual(['0@2 \0=1', '1@2 \0=1 a=2']);
 });
 
-test('a watch leaves out what its filters exclude', () => {
+test('omits the events that a watch filters out', () => {
   const ends = new Ends();
   ends.create({ key: 'a', filters: [WatchCreateRequestFilterType.NOPUT] });
   ends.create({ key: 'a', filters: [WatchCreateRequestFilterType.NODELETE] });
@@ -183,7 +180,7 @@ test('a watch leaves out what its filters exclude', () => {
   expect(ends.lines().slice(2)).toEqual(['1@2 a=1', '0@3 -a=']);
 });
 
-test('a watch ends with the compact revision when compaction has passed what it waits for', () => {
+test('cancels a watch with the compact revision when its next revision is compacted', () => {
   for (const value of ['1', '2', '3']) put(['a', value]);
   store.compact(3);
   const ends = new Ends();
@@ -192,7 +189,7 @@ test('a watch ends with the compact revision when compaction has passed what it 
   expect(ends.lines()).toEqual(['0@4 created', '0@0 canceled compacted 3']);
 });
 
-test('a watch is encoded once for all streams that are given the same', () => {
+test('encodes a response once for all streams that receive it', () => {
   const streams = Array.from({ length: 3 }, () => new Ends());
   for (const ends of streams) ends.create({ key: 'a' });
   put(['a', '1']);
@@ -200,7 +197,7 @@ test('a watch is encoded once for all streams that are given the same', () => {
   for (const other of others) expect(other).toBe(first);
 });
 
-test('a refused watch leaves the others of its stream alone, ids are any, and counters end at 0', () => {
+test('a rejected watch does not affect its stream, any ID is accepted, and counters return to 0', () => {
   const ends = new Ends();
   ends.create({ key: 'a', watchId: 5n });
   ends.create({ key: 'a', watchId: 5n });
@@ -225,10 +222,10 @@ test('a refused watch leaves the others of its stream alone, ids are any, and co
   expect([hub.watcherCount, hub.streamCount, hub.slowCount]).toEqual([0, 0, 0]);
 });
 
-describe('what is larger than a message may be', () => {
+describe('events over the message size limit', () => {
   const large = ['a', 'b', 'c'].map((key) => [key, key.repeat(300_000)] as const);
 
-  test('events larger than a message may be come in fragments to who asked for them, all but the last marked', () => {
+  test('fragments oversized responses on request, marking all but the last fragment', () => {
     const ends = new Ends();
     ends.create({ key: 'a', end: 'd', fragment: true });
     ends.create({ key: 'a', end: 'd' });
@@ -244,7 +241,7 @@ describe('what is larger than a message may be', () => {
     ]);
   });
 
-  test('events larger than a message may be are sent to their end although the client reads no further, and nothing after them', () => {
+  test('sends all fragments of a response despite backpressure, and nothing after them', () => {
     const ends = new Ends();
     ends.create({ key: 'a', end: 'd', fragment: true });
     ends.takesMore = false;
@@ -256,7 +253,7 @@ describe('what is larger than a message may be', () => {
   });
 });
 
-test('progress is told to an idle watch that asked for it within two intervals, and to no other', () => {
+test('sends progress within two intervals, only to idle watches that requested it', () => {
   const ends = new Ends();
   ends.create({ key: 'a', progressNotify: true });
   ends.create({ key: 'b' });
@@ -266,7 +263,7 @@ test('progress is told to an idle watch that asked for it within two intervals, 
   expect(ends.lines()).toEqual(['0@2']);
 });
 
-test('answers to requests and notifications of progress are timed apart', () => {
+test('times control responses and progress notifications separately', () => {
   const ends = new Ends();
   ends.create({ key: 'a', progressNotify: true });
   ends.create({ key: 'b' });
@@ -277,7 +274,7 @@ test('answers to requests and notifications of progress are timed apart', () => 
   expect([count('control_stream'), count('progress')]).toEqual([3, 1]);
 });
 
-test('progress is not told to a watch that was given something meanwhile', () => {
+test('sends no progress to a watch that received events during the interval', () => {
   const ends = new Ends();
   ends.create({ key: 'a', progressNotify: true });
   ends.lines();
@@ -288,7 +285,7 @@ test('progress is not told to a watch that was given something meanwhile', () =>
   expect(ends.lines()).toEqual(['0@2']);
 });
 
-test('progress is never ahead of events, of the future, or of a full stream', () => {
+test('sends no progress ahead of pending events, for a future revision, or on a blocked stream', () => {
   for (let i = 0; i < 3; i++) put(['a', '1']);
   const ends = new Ends();
   ends.create({ key: 'a', startRevision: 9, progressNotify: true });
@@ -302,7 +299,7 @@ test('progress is never ahead of events, of the future, or of a full stream', ()
   expect(ends.lines()).toEqual(['1@4 a=1 a=1 a=1', '1@4']);
 });
 
-test('progress is answered for the whole stream when asked for, behind the end of a watch that held it up', () => {
+test('responds to a progress request for the whole stream, after the cancellation of a watch that delayed it', () => {
   const ends = new Ends();
   ends.create({ key: 'a' });
   ends.create({ key: 'a', startRevision: 9 });
@@ -312,7 +309,7 @@ test('progress is answered for the whole stream when asked for, behind the end o
   expect(ends.lines()).toEqual(['1@1 canceled', '-1@1']);
 });
 
-test('a client that does not read is sent no more and read from no more, then gets everything', () => {
+test('pauses both directions for a client that is not reading, then delivers everything', () => {
   const ends = new Ends();
   ends.create({ key: 'a' });
   ends.takesMore = false;
@@ -327,7 +324,7 @@ test('a client that does not read is sent no more and read from no more, then ge
   expect(events).toEqual(Array.from({ length: 999 }, (_, i) => `a=${i + 1}`));
 });
 
-test('when the member stops, every stream of watches fails, so that clients go elsewhere', () => {
+test('fails all watch streams when the member stops, so that clients fail over', () => {
   const streams = [new Ends(), new Ends()];
   streams[0]!.create({ key: 'a', progressNotify: true });
   server.stop();

@@ -1,8 +1,7 @@
 /**
- * The Watch service: turns requests into watches and events into responses; which events:
- * `mvcc/src/watch/watch-hub.ts`. Responses leave in the order in which things happened: "created"
- * before the first event of a watch, events in order of revisions, a progress response behind all
- * events up to its revision.
+ * The Watch service: turns requests into watchers on the hub, and events into responses. Responses
+ * are ordered: "created" precedes a watch's first event, events are in revision order, and a
+ * progress notification follows all events up to its revision.
  */
 
 import type { Caller, KeyRange } from '@quorate/auth';
@@ -35,18 +34,18 @@ export interface WatchServerOptions {
   readonly hub: WatchHub;
   readonly access: Access;
   /**
-   * `--max-request-bytes`; with what etcd adds to it, the size at which responses are split for
-   * those who asked.
+   * `--max-request-bytes`. For watches that request fragments, responses are split at this size
+   * plus etcd's gRPC overhead allowance.
    */
   readonly maxRequestBytes: number;
   /** `--watch-progress-notify-interval` in milliseconds. */
   readonly progressIntervalMs: number;
 }
 
-/** Allowance of etcd's server for a gRPC message beyond the largest request. */
+/** The allowance that etcd adds to the maximum request size for gRPC overhead. */
 const grpcOverheadBytes = 512 * 1024;
 
-/** Addresses the whole stream, or no watch at all. */
+/** Watch ID of responses that apply to the whole stream or to no watch. */
 const noWatch = -1n;
 
 const reasons = {
@@ -56,7 +55,7 @@ const reasons = {
 
 const firstKey = Buffer.from([0]);
 
-/** Why a watch is refused or ended, as etcd puts it: the text of the whole error. */
+/** Formats the cancel reason of a watch as etcd does, as the full gRPC error text. */
 function reasonOf({ status, message }: KvError): string {
   return formatRpcError(status, message);
 }
@@ -72,11 +71,11 @@ const plain: Omit<WatchParts, 'revision' | 'watchId'> = {
 
 type Parts = Partial<WatchParts> & Pick<WatchParts, 'revision' | 'watchId'>;
 
-/** How long it took to send what is no event; the hub times events. */
+/** Send latency of responses other than events, which the hub times itself. */
 class AnswerTimes {
-  /** Answers to requests. */
+  /** Control responses, such as created and canceled. */
   readonly control: Histogram;
-  /** Notifications of progress, for all watches of a stream. */
+  /** One round of progress notifications for all watches of a stream. */
   readonly progress: Histogram;
 
   constructor(meter: Meter) {
@@ -92,7 +91,7 @@ class AnswerTimes {
   }
 }
 
-/** Watch streams of clients. */
+/** Serves the clients' watch streams. */
 export class WatchServer {
   readonly #options: WatchServerOptions;
   readonly #times: AnswerTimes;
@@ -118,7 +117,7 @@ export class WatchServer {
     this.#sessions.add(session);
   };
 
-  /** Watches, and the machine with most of them. */
+  /** The number of watches, and the client host that has the most. */
   get load(): ClientLoad {
     const { hub } = this.#options;
     const sessions = this.#sessions;
@@ -134,23 +133,23 @@ export class WatchServer {
     };
   }
 
-  /** Ends all streams, so that their clients go on elsewhere. */
+  /** Fails all streams so that their clients fail over to another member. */
   stop(): void {
     for (const session of [...this.#sessions]) session.fail(new KvError('stopped'));
   }
 
-  /** Ends the watches whose users have lost the permission to read their keys. */
+  /** Cancels the watches whose users have lost read permission on their keys. */
   endForbidden(): void {
     for (const session of this.#sessions) session.endForbidden();
   }
 }
 
-/** The ends of one stream. */
+/** The gRPC stream of a session, and its links to the server. */
 interface Ends {
   readonly requests: ClientStream<WatchRequest>;
   readonly call: ServerCall;
   readonly stream: ServerStream<WatchResponse>;
-  /** Called once, when the session is over. */
+  /** Called once when the session closes. */
   readonly over: () => void;
   readonly times: AnswerTimes;
 }
@@ -160,7 +159,7 @@ interface WatchSettings {
   readonly fragment: boolean;
   readonly progressNotify: boolean;
   readonly caller: Caller;
-  /** As it was asked for. */
+  /** The range end as the client requested it. */
   readonly end: Key;
 }
 
@@ -182,15 +181,15 @@ class WatchSession implements WatchSink {
     this.#watches = options.hub.open(this);
     this.#ticker = new ProgressTicker({ clock, random, intervalMs: progressIntervalMs, tick: () => this.#tick() });
     requests.onMessage((request) => this.#receive(request));
-    // A client that closes its side goes on to be given events, as etcd does it: nothing is to be
-    // done on onEnd.
+    // As in etcd, a client that half-closes the stream keeps receiving events, so there is no onEnd
+    // handler.
     call.onCancel(() => this.#close());
     stream.onDrain(() => {
       if (this.#over) return;
       requests.resume();
       this.#watches.resume();
     });
-    // Clients wait for the headers before they take the stream for open.
+    // Clients wait for the headers before they consider the stream open.
     stream.sendHeaders();
   }
 
@@ -198,7 +197,7 @@ class WatchSession implements WatchSink {
     return this.#ends.call.peer;
   }
 
-  /** How many watches it has. */
+  /** Number of watches on this stream. */
   get count(): number {
     return this.#settings.size;
   }
@@ -232,7 +231,7 @@ class WatchSession implements WatchSink {
 
   compacted(watcher: Watcher, compactRevision: number): void {
     this.#settings.delete(watcher);
-    // etcd leaves the revision out here, and gives no reason but the compact revision.
+    // Like etcd, send only the compact revision: no header revision and no cancel reason.
     this.#answer({ watchId: watcher.id, revision: 0, canceled: true, compactRevision });
   }
 
@@ -249,17 +248,17 @@ class WatchSession implements WatchSink {
   }
 
   /**
-   * A right that was just given may not be known here yet: then this member catches up before it
-   * refuses, and the requests behind wait.
+   * Creates a watch. A recent permission grant may not be applied locally yet, so the member
+   * catches up before it rejects the request, and later requests on the stream wait.
    */
   #create(request: WatchCreateRequest): void {
     const { call, requests } = this.#ends;
     if (request.startRevision < 0) {
-      // Whoever asks: etcd looks at this before permissions.
+      // etcd checks this before permissions.
       this.#refuseFor(reasons.compacted);
       return;
     }
-    // The empty key cannot be written; etcd takes it for the first one that can.
+    // The empty key cannot be written, so etcd treats it as the smallest valid key.
     const range = request.key.length === 0 ? { key: firstKey, rangeEnd: request.rangeEnd } : request;
     let isDecided = false;
     let isHeld = false;
@@ -313,7 +312,7 @@ class WatchSession implements WatchSink {
     this.#answer({ watchId: outcome.id, revision, created: true });
   }
 
-  /** An id that is not there gets no answer. */
+  /** Cancels a watch. An unknown ID gets no response. */
   #cancel(id: bigint): void {
     const watcher = this.#watches.find(id);
     if (watcher !== undefined) this.#end(watcher, '');
@@ -322,12 +321,12 @@ class WatchSession implements WatchSink {
   #end(watcher: Watcher, cancelReason: string): void {
     const { revision } = this.#watches;
     this.#settings.delete(watcher);
-    // Before any answer to a request for progress that only this watch held up.
+    // Send this before removing the watcher, which may release a pending progress response.
     this.#answer({ watchId: watcher.id, revision, canceled: true, cancelReason });
     this.#watches.remove(watcher);
   }
 
-  /** Sends progress to idle watches that asked for it. */
+  /** Sends progress notifications to the idle watches that requested them. */
   #tick(): void {
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
@@ -341,7 +340,7 @@ class WatchSession implements WatchSink {
     this.#ends.times.progress.observe((clock.nowMs() - startedMs) / 1000);
   }
 
-  /** Sends what is no event. */
+  /** Sends a control response and records its latency. */
   #answer(parts: Parts): void {
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
@@ -353,7 +352,7 @@ class WatchSession implements WatchSink {
     return this.#sent(encodeWatchResponse({ ...plain, headerPrefix: this.#options.headers.prefix(), ...parts }));
   }
 
-  /** A stream that is full takes no requests either, since each is good for an answer. */
+  /** Sends a response. If the stream is full, also pauses requests, since each needs a response. */
   #sent(bytes: Buffer): boolean {
     if (this.#over) return false;
     const takesMore = this.#ends.stream.sendEncoded(bytes);
@@ -375,8 +374,8 @@ class WatchSession implements WatchSink {
 }
 
 /**
- * Encodes what watchers are given. Thousands of clients that watch the same key, each on a stream
- * of its own, are given the very same response: it is encoded once.
+ * Encodes watch responses and caches the last one. Thousands of clients that watch the same key on
+ * separate streams receive identical bytes, which are then encoded only once.
  */
 class BatchEncoder {
   readonly #headers: HeaderSource;
@@ -404,12 +403,12 @@ class BatchEncoder {
   }
 }
 
-/** Tag and length before an event, at most. */
+/** Maximum size of the protobuf tag and length that precede an event. */
 const framingBytesMax = 6;
 
 /**
- * `events` in pieces that stay below `sizeBytesMax`, but for those of a single event. One piece
- * when everything fits. Pieces may split a revision: only the last one completes it.
+ * Splits `events` into fragments smaller than `sizeBytesMax`. A single larger event gets its own
+ * fragment. A revision may span fragments and is complete only with the last one.
  */
 function splitEvents(events: readonly Buffer[], sizeBytesMax: number): (readonly Buffer[])[] {
   const pieces: (readonly Buffer[])[] = [];
@@ -435,9 +434,7 @@ interface ProgressTickerOptions {
   readonly tick: () => void;
 }
 
-/**
- * Intervals differ by up to a tenth, so that the streams of many reconnected clients drift apart.
- */
+/** Up to 10% jitter spreads out the notifications of clients that reconnected together. */
 const jitterDivisor = 10;
 
 class ProgressTicker {
@@ -448,7 +445,7 @@ class ProgressTicker {
     this.#options = options;
   }
 
-  /** Ticks from now on; fine when it does already. */
+  /** Starts the ticker unless it is already running. */
   start(): void {
     if (this.#timer !== undefined) return;
     const { clock, random, intervalMs, tick } = this.#options;

@@ -13,7 +13,7 @@ let startedMs: number;
 let revision: number;
 let isLeader: boolean;
 let refusal: KvError | undefined;
-/** Minute and revision of every proposal. */
+/** The minute and revision of each proposed compaction. */
 let proposed: [minute: number, revision: number][];
 
 beforeEach(() => {
@@ -39,7 +39,7 @@ function start(retention: AutoCompaction): () => void {
   });
 }
 
-/** Lets minutes pass, in each of which the revision rises by one. */
+/** Advances time by whole minutes, with one new revision per minute. */
 function pass(minutes: number): void {
   for (let i = 0; i < minutes; i++) {
     clock.advance(minuteMs - 1);
@@ -48,8 +48,8 @@ function pass(minutes: number): void {
   }
 }
 
-describe('by period', () => {
-  test('an hour is kept: nothing for an hour, then every hour to the oldest of its last eleven looks', () => {
+describe('periodic mode', () => {
+  test('with 1 h retention, waits an hour and then compacts hourly to the oldest of 11 samples', () => {
     start({ mode: 'periodic', periodMs: hourMs });
     pass(59);
     expect(proposed).toEqual([]);
@@ -62,7 +62,7 @@ describe('by period', () => {
     ]);
   });
 
-  test('ten minutes are kept: every ten minutes to the oldest of its last eleven looks', () => {
+  test('with 10 min retention, compacts every 10 min to the oldest of 11 samples', () => {
     start({ mode: 'periodic', periodMs: 10 * minuteMs });
     pass(30);
     expect(proposed).toEqual([
@@ -72,7 +72,7 @@ describe('by period', () => {
     ]);
   });
 
-  test('a day is kept: nothing for a day, then every hour to the oldest of a day and a look', () => {
+  test('with 24 h retention, waits a day and then compacts hourly to the oldest retained sample', () => {
     start({ mode: 'periodic', periodMs: 24 * hourMs });
     pass(24 * 60 - 1);
     expect(proposed).toEqual([]);
@@ -84,7 +84,7 @@ describe('by period', () => {
     ]);
   });
 
-  test('a failure is tried again a tenth of a period later, with what is oldest then', () => {
+  test('retries a failure after 10% of the period, with the oldest sample at that time', () => {
     start({ mode: 'periodic', periodMs: hourMs });
     refusal = new KvError('timeout');
     pass(66);
@@ -98,7 +98,7 @@ describe('by period', () => {
     ]);
   });
 
-  test('revisions that somebody else compacted count as done', () => {
+  test('treats an already compacted revision as success', () => {
     start({ mode: 'periodic', periodMs: hourMs });
     refusal = new KvError('compacted');
     pass(120);
@@ -108,7 +108,7 @@ describe('by period', () => {
     ]);
   });
 
-  test('a member that does not lead proposes nothing, and knows what was a period ago when it comes to lead', () => {
+  test('a follower proposes nothing but keeps sampling, so it can compact once it becomes the leader', () => {
     start({ mode: 'periodic', periodMs: hourMs });
     isLeader = false;
     pass(90);
@@ -118,7 +118,7 @@ describe('by period', () => {
     expect(proposed).toEqual([[96, 31]]);
   });
 
-  test('nothing is proposed while nothing is written, nor after the end', () => {
+  test('proposes nothing while there are no writes or after it is stopped', () => {
     const stop = start({ mode: 'periodic', periodMs: hourMs });
     clock.advance(5 * hourMs);
     expect(proposed).toEqual([[60, 1]]);
@@ -128,8 +128,8 @@ describe('by period', () => {
   });
 });
 
-describe('by revision', () => {
-  test('every five minutes, to what leaves so many, and not twice', () => {
+describe('revision mode', () => {
+  test('compacts every 5 min to the retained number of revisions, never to the same revision twice', () => {
     start({ mode: 'revision', revisions: 10 });
     pass(20);
     expect(proposed).toEqual([
@@ -141,7 +141,7 @@ describe('by revision', () => {
     expect(proposed).toHaveLength(3);
   });
 
-  test('a failure is tried again after five minutes; a member that does not lead proposes nothing', () => {
+  test('retries a failure after 5 min, and proposes nothing on a follower', () => {
     start({ mode: 'revision', revisions: 3 });
     refusal = new KvError('timeout');
     pass(5);

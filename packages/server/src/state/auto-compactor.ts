@@ -1,10 +1,11 @@
 /**
- * Compacts old revisions on a schedule (`--auto-compaction-mode`, `--auto-compaction-retention`),
- * on the leader alone. All members watch the revision, so that one that comes to lead can go on.
+ * Compacts old revisions on a schedule (`--auto-compaction-mode`, `--auto-compaction-retention`).
+ * Only the leader compacts, but all members sample the revision so that a new leader can continue.
  *
- *   periodic   notes the revision ten times in every period (in every hour, of longer ones); compacts first when a whole period has
- *              passed, then once a period (an hour), to the revision noted a period ago, or a look before that
- *   revision   compacts every five minutes, to the revision that leaves so many
+ * - `periodic` samples the revision ten times per period, or per hour for longer periods. After one
+ *   full period, it compacts once per period (or hour) to the revision sampled a period ago, or one
+ *   sample earlier.
+ * - `revision` compacts every five minutes, keeping the configured number of revisions.
  */
 import type { Clock, Facts, Logger, Timer } from '@quorate/base';
 import { CompactionRequest, type CompactionResponse, KvError } from '@quorate/proto';
@@ -15,19 +16,19 @@ export interface AutoCompactorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly isLeader: () => boolean;
-  /** Undefined while there is no state to ask. */
+  /** Returns the current revision, or undefined while the state machine is unavailable. */
   readonly currentRevision: () => number | undefined;
   /** Proposes a compaction. */
   readonly compact: (request: CompactionRequest, reply: Reply<CompactionResponse>) => void;
 }
 
 const hourMs = 3_600_000;
-/** Looks in a period, and tries after a failure. */
+/** Number of revision samples per period. A failed compaction is retried at the next sample. */
 const looksPerPeriod = 10;
-/** How often what is beyond the number of revisions to keep goes. */
+/** Interval between compactions in revision mode. */
 const revisionModeMs = 300_000;
 
-/** Starts to compact as `retention` says; returns what ends it. */
+/** Starts compacting according to `retention`. Returns a function that stops it. */
 export function autoCompact(retention: AutoCompaction, options: AutoCompactorOptions): () => void {
   const schedule =
     retention.mode === 'periodic'
@@ -37,7 +38,7 @@ export function autoCompact(retention: AutoCompaction, options: AutoCompactorOpt
   return () => schedule.stop();
 }
 
-/** Common to both modes: a check at every interval, and one compaction at a time. */
+/** Base class of both modes: checks at a fixed interval and runs one compaction at a time. */
 abstract class Schedule {
   protected readonly options: AutoCompactorOptions;
   readonly #intervalMs: number;
@@ -60,9 +61,9 @@ abstract class Schedule {
   }
 
   protected began(): void {}
-  /** The revision to compact to now; undefined when it is not the time. */
+  /** Returns the revision to compact to, or undefined if no compaction is due. */
   protected abstract due(): number | undefined;
-  /** Called at every interval, also while another member leads. */
+  /** Called at every interval, on followers too. */
   protected abstract passed(): void;
   protected abstract succeeded(revision: number): void;
 
@@ -92,7 +93,7 @@ abstract class Schedule {
       logger.info('completed automatic compaction', { revision, tookMs: Math.round(clock.nowMs() - startedMs) });
     };
     const fail = (error: unknown): void => {
-      // A client compacted that far already.
+      // A client has already compacted this revision.
       if (error instanceof KvError && error.code === 'compacted') {
         done();
         return;
@@ -107,17 +108,15 @@ abstract class Schedule {
 
 class PeriodicCompaction extends Schedule {
   readonly #periodMs: number;
-  /** Looks that a period has, and one. */
+  /** Number of samples to keep: one period's worth, plus one. */
   readonly #kept: number;
-  /**
-   * Revisions at the last looks, the oldest first: the one of a period ago, once a period has
-   * passed.
-   */
+  /** Sampled revisions, oldest first. After a full period, the first one is a period old. */
   readonly #revisions: number[] = [];
   #lastRevision = 0;
   #lastSuccessMs: number;
   /**
-   * A whole period before the first, then as often as the period says, once an hour at the most.
+   * Delay before the next compaction: a full period at first, then the period or one hour,
+   * whichever is shorter.
    */
   #waitMs: number;
 

@@ -1,20 +1,19 @@
 /**
- * Remembers the hashes of the history at the newest compactions, for the comparison of members.
- * Members compute them at the same revision with the same compact revision, whenever they get
- * there, so that the hashes can be compared later, exactly and without stopping writes (etcd:
- * CompactHashCheck).
+ * Records the history hash at recent compactions (etcd: CompactHashCheck). Each member computes it
+ * at the same revision and compact revision, so the hashes can be compared exactly later, without
+ * pausing writes.
  */
 import type { Logger } from '@quorate/base';
 import type { HashResult, Store } from '@quorate/mvcc';
 import { KvError } from '@quorate/proto';
 
-/** As many as etcd keeps. */
+/** Number of hashes to keep, as in etcd. */
 const keptMax = 10;
 
 export class CompactionHashes {
   readonly #store: Pick<Store, 'hashKv'>;
   readonly #logger: Logger;
-  /** By revision, the oldest compaction first. */
+  /** Hashes by compaction revision, oldest first. */
   readonly #hashes = new Map<number, HashResult>();
 
   constructor(store: Pick<Store, 'hashKv' | 'onCompaction'>, logger: Logger) {
@@ -27,17 +26,17 @@ export class CompactionHashes {
     return this.#hashes.get(revision);
   }
 
-  /** Newest first. */
+  /** Returns the revisions that have a hash, newest first. */
   revisions(): number[] {
     return [...this.#hashes.keys()].sort((a, b) => b - a);
   }
 
   /**
-   * The call that begins it holds back the next compaction until it is made. Damage is reported by
-   * the store itself.
+   * Computes and records the hash at `revision`. The next compaction waits until it is done. The
+   * store reports any corruption itself.
    */
   async #hash(revision: number): Promise<void> {
-    // Nothing was ever written: there is no history to compare.
+    // The store is empty, so there is no history to compare.
     if (revision <= 0) return;
     try {
       this.#hashes.set(revision, await this.#store.hashKv(revision));

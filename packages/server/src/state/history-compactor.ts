@@ -1,11 +1,11 @@
 /**
- * Compacts old revisions when they take too much space; how much is too much:
- * `quota/src/history-limit.ts`. The leader forgets the oldest history as soon as there is more than
- * its limit, and half of it when the quota is nearly used up. Any member asks for more when writes
- * wait for room. What goes into the log is the compaction that a client could ask for.
+ * Compacts old revisions when they take too much space. The leader compacts the oldest history as
+ * soon as it exceeds its limit, and half of the history when the quota is nearly exhausted. Any
+ * member requests a compaction when writes are waiting for space. These are ordinary compaction
+ * entries, the same as a client's.
  *
- * Watches that lag and reads of old revisions hold up the limit, but not for ever: see {@link
- * patience}.
+ * Lagging watches and reads of old revisions delay compaction, up to {@link readerGraceFactor}
+ * times the limit.
  */
 
 import type { ApplyResult } from '@quorate/apply';
@@ -27,27 +27,27 @@ export interface HistoryCompactorOptions {
   readonly quota: Quota;
   readonly readers: HistoryReaders;
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
-  /** Called when rows are gone. */
+  /** Called when a compaction has freed space. */
   readonly onRoom: () => void;
 }
 
-/** Part of the quota that history takes at most, where it has a limit of its own. */
+/** Maximum fraction of the quota that history may use if a history limit is configured. */
 const historyFraction = 0.25;
-/** So many times the limit, readers of history lose it. */
+/** At this multiple of the limit, history is compacted even if readers still need it. */
 const patience = 5;
-/** So many times the limit, compaction makes no pauses. */
+/** At this multiple of the limit, compaction runs without pauses. */
 const haste = 1.5;
-/** Part of the quota that history must take for half of it to be worth a compaction. */
-const worthFraction = 0.1;
 /**
- * How long a compaction makes no pauses after writes waited for it, and the pause after a failure.
+ * Minimum fraction of the quota that history must use for compacting half of it to be worthwhile.
  */
+const worthFraction = 0.1;
+/** How long compaction runs without pauses after writes have waited for it. */
 const urgentMs = 1_000;
 const retryMs = 1_000;
 
 export class HistoryCompactor {
   readonly #options: HistoryCompactorOptions;
-  /** Undefined: history is limited by the quota alone. */
+  /** The history limit. If undefined, only the quota limits history. */
   readonly #limit: HistoryLimit | undefined;
   #isProposing = false;
   #hasFailed = false;
@@ -59,7 +59,7 @@ export class HistoryCompactor {
     this.#limit = historyLimitOf(options.config, options.quota);
   }
 
-  /** Looks at the history; cheap enough for every tick. */
+  /** Compacts if the history is too large. Cheap enough to call on every tick. */
   check(): void {
     const { runtime, leadership, live, quota } = this.#options;
     if (!live.isServing) return;
@@ -76,8 +76,8 @@ export class HistoryCompactor {
   }
 
   /**
-   * Writes wait for room: forgets half of the history, or all when that is not much. False when
-   * there is nothing to forget.
+   * Frees space for waiting writes by compacting half of the history, or all of it if it is small.
+   * Returns false if there is nothing to compact.
    */
   makeRoom(): boolean {
     const { config, runtime, live } = this.#options;
@@ -94,12 +94,12 @@ export class HistoryCompactor {
     return true;
   }
 
-  /** Whether a compaction is under way, or one failed a moment ago. */
+  /** Whether a compaction is in progress or has just failed. */
   #isBusy(store: Store): boolean {
     return this.#isProposing || store.isCompacting || this.#options.runtime.clock.nowMs() < this.#pausedUntilMs;
   }
 
-  /** How many versions have to go now. */
+  /** Returns the number of old versions to compact now. */
   #excess(history: History, hasRoom: boolean): number {
     const count = this.#limit === undefined ? 0 : excessOf(history, this.#limit);
     if (count > 0 || hasRoom || !this.#options.config.compactOnNoSpace || !this.#isMuch(history)) return count;
@@ -110,7 +110,7 @@ export class HistoryCompactor {
     return sizeBytes > worthFraction * this.#options.quota.limitBytes;
   }
 
-  /** The revision that readers of history still need, as long as there is room for it. */
+  /** Returns the oldest revision to preserve for readers, or Infinity if space is too short. */
   #keptFor(history: History, hasRoom: boolean): number {
     const limit = this.#limit;
     const isBearable = hasRoom && limit !== undefined && excessOf(history, multipleOf(limit, patience)) === 0;
@@ -129,11 +129,11 @@ export class HistoryCompactor {
       this.#isProposing = false;
       const isFailure = outcome instanceof KvError && outcome.code !== 'compacted';
       if (isFailure) this.#pausedUntilMs = clock.nowMs() + retryMs;
-      // Once, however often it fails.
+      // Log only the first of consecutive failures.
       if (isFailure && !this.#hasFailed)
         logger.warn('automatic compaction failed', { revision, reason: String(outcome) });
       this.#hasFailed = isFailure;
-      // Rejects when the member stops; a failure of the disk is reported elsewhere.
+      // This rejects when the member stops. Disk failures are reported elsewhere.
       if (!(outcome instanceof KvError)) outcome.physical?.then(onRoom, () => {});
     });
   }

@@ -2,7 +2,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { HistoryReaders } from './history-readers.ts';
 
-test('an old revision is needed while pages of it are read, and ten to twenty seconds more', () => {
+test('holds an old revision during a paginated read and for 10 to 20 s afterward', () => {
   const clock = new ManualClock();
   const readers = new HistoryReaders(clock, () => undefined);
   expect(readers.oldest()).toBe(undefined);
@@ -18,7 +18,7 @@ test('an old revision is needed while pages of it are read, and ten to twenty se
   expect(readers.oldest()).toBe(undefined);
 });
 
-test('history that a watch still has to be given is needed', () => {
+test('holds the history that a lagging watch still needs', () => {
   const readers = new HistoryReaders(new ManualClock(), () => 40);
   readers.read(50);
   expect(readers.oldest()).toBe(40);

@@ -1,22 +1,20 @@
 /**
- * Who still needs old revisions: watches that lag behind, and callers who read one a moment ago, as
- * those do who read a long range page by page. Only the leader decides on automatic compaction, so
- * followers report their readers in heartbeat responses.
+ * Tracks the oldest revision that readers still need: lagging watches, and clients that recently
+ * read an old revision, as in a paginated range. Only the leader decides on automatic compaction,
+ * so followers report their readers in heartbeat responses.
  */
 import type { Clock, MemberId } from '@quorate/base';
 
-/**
- * How long another page may take, in milliseconds; what is older counts for twice as long at most.
- */
+/** Time allowed between the pages of a read. A revision is held for one to two such windows. */
 const pageMs = 10_000;
-/** How long the report of a member counts after it stops responding. */
+/** How long a member's report stays valid after the member stops responding. */
 const reportMs = 10_000;
 
 export class HistoryReaders {
   readonly #clock: Clock;
-  /** The oldest revision that a watch still has to be given. */
+  /** Returns the oldest revision that a lagging watch still has to receive. */
   readonly #oldestMissed: () => number | undefined;
-  /** The oldest revisions that were read in this stretch of time and in the one before. */
+  /** The oldest revisions read in the current and the previous time window. */
   #now = Number.POSITIVE_INFINITY;
   #before = Number.POSITIVE_INFINITY;
   #untilMs = 0;
@@ -29,7 +27,7 @@ export class HistoryReaders {
     this.#oldestMissed = oldestMissed;
   }
 
-  /** Somebody reads at `revision`. */
+  /** Records a read at `revision`. */
   read(revision: number): void {
     this.#passTime();
     this.#now = Math.min(this.#now, revision);
@@ -55,7 +53,7 @@ export class HistoryReaders {
     else this.#reports.set(member, { revision, atMs: this.#clock.nowMs() });
   }
 
-  /** The oldest revision that is needed on any member; undefined when there is none. */
+  /** Returns the oldest revision needed on any member, or undefined if there is none. */
   oldest(): number | undefined {
     this.#passTime();
     let oldest = Math.min(this.#now, this.#before, this.#oldestMissed() ?? Number.POSITIVE_INFINITY);

@@ -55,7 +55,7 @@ beforeEach(async () => {
   apply(500);
 });
 
-test('a start goes on from the index that was written down, however much was written since', async () => {
+test('startup resumes from the saved index, however much was written since', async () => {
   expect(await writeDown()).toBe(true);
   for (const later of [0, 300]) {
     for (let i = 0; i < later; i++) put(i);
@@ -68,14 +68,14 @@ test('a start goes on from the index that was written down, however much was wri
   }
 });
 
-test('a start that ends before it has used the index leaves none to the next one', async () => {
+test('a startup that fails before using the saved index discards it', async () => {
   await writeDown();
   expect(await takeIndexFile(runtime())).toBeDefined();
   expect(await takeIndexFile(runtime())).toBeUndefined();
   expect(await disk.list('')).toEqual([]);
 });
 
-test('an index of another store is found out by the rows behind it, and all rows are read', async () => {
+test('detects an index from another store by the rows that follow it, and rebuilds from all rows', async () => {
   await writeDown();
   put(0);
   const found = await takeIndexFile(runtime());
@@ -114,7 +114,7 @@ test.each([
   expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
 });
 
-test('the index belongs to what was applied in one data directory, and compacted no further', async () => {
+test('the index is valid only for its data directory, applied index and compaction range', async () => {
   await writeDown();
   const found = (await takeIndexFile(runtime()))!;
   const isFitting = (change: Partial<typeof found.place> = {}, incarnation = 7n): boolean =>
@@ -131,7 +131,7 @@ test('the index belongs to what was applied in one data directory, and compacted
   expect(isFitting()).toBe(false);
 });
 
-test('an index that is written down amid a compaction, or before, is good for a start at any time of it', async () => {
+test('an index saved before or during a compaction is valid for a restart at any point in it', async () => {
   for (const isAmid of [false, true]) {
     for (let i = 0; i < 3_000; i++) put(i);
     const compacted = store.currentRevision;
@@ -154,7 +154,7 @@ test('an index that is written down amid a compaction, or before, is good for a 
   }
 });
 
-test('a file that is cut off or changed anywhere is passed over', async () => {
+test('ignores a file that is truncated or modified anywhere', async () => {
   await writeDown();
   const file = await disk.open(fileName, { write: false });
   const whole = Buffer.from(await file.read(0, await file.size()));
@@ -167,7 +167,7 @@ test('a file that is cut off or changed anywhere is passed over', async () => {
     return takeIndexFile(runtime());
   };
   expect(await taken(whole)).toBeDefined();
-  // Every part of it, and many places of the blocks of versions.
+  // Covers every section of the file and many offsets within the version blocks.
   for (let at = 0; at < whole.length; at += at < 500 || at > whole.length - 5_000 ? 97 : 9_973) {
     expect(await taken(whole.subarray(0, at)), `cut off at ${at}`).toBeUndefined();
     const damaged = Buffer.from(whole);
@@ -176,7 +176,7 @@ test('a file that is cut off or changed anywhere is passed over', async () => {
   }
 });
 
-test('a disk without room keeps no half of an index', async () => {
+test('leaves no partial index file when the disk is full', async () => {
   const create = disk.create.bind(disk);
   disk.create = async (path) => {
     const file = await create(path);

@@ -1,19 +1,18 @@
 /**
- * Saves the key index for the next start, in the file `db.index`, now and then while a member runs
- * and when it is stopped. That start reads it in place of all rows that were there then, also
- * after a kill. Who decides when: `index-keeper.ts`.
+ * Reads and writes `db.index`, a saved copy of the in-memory key index. It is written periodically
+ * and at shutdown. The next startup, even after a crash, loads it instead of scanning the rows that
+ * it covers.
  *
- * The file names the place in the log that it is of. Members that have applied the same have the
- * same index, so it fits every later state of this data directory, until a compaction goes beyond
- * its revision. A file that does not fit, or is not as it was written, is passed over. So it need
- * not be synced.
+ * The file records its position in the Raft log. Applying the same entries yields the same index,
+ * so the file is valid for every later state of this data directory until a compaction passes its
+ * revision. A stale or corrupt file is ignored, so it does not need to be synced.
  *
  * | bytes | content |
  * |---|---|
  * | 0–3, 4–7 | length and CRC-32C of the first part, little endian |
- * | 8– | the first part: the place, as text |
- * | … | an empty part, where members of 0.5.0 stop reading |
- * | … | in the same way each piece of the index (packages/mvcc/src/index/index-image.ts), and at the end an empty part |
+ * | 8– | the first part: the position, as JSON |
+ * | … | an empty part, where version 0.5.0 stops reading |
+ * | … | one part per piece of the index (packages/mvcc/src/index/index-image.ts), then an empty part |
  */
 import { readConsistentIndex } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
@@ -23,23 +22,23 @@ import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
 
 const fileName = `${storeName}.index`;
-/** The file while it is written, and while a start that uses it is not over. */
+/** Temporary names: while the file is being written, and while a startup is using it. */
 const unfinishedName = `${fileName}.new`;
 const takenName = `${fileName}.taken`;
-/** Changes with what is in the pieces. */
+/** Format version. Increment it when the encoding of the pieces changes. */
 const format = 2;
 const headBytes = 8;
 
 export type IndexFileRuntime = Pick<Runtime, 'checksum' | 'clock' | 'disk' | 'logger'>;
 
-/** What the index of a store depends on. */
+/** Identifies the store state that an index was saved from. */
 export interface IndexPlace {
-  /** Of the data directory. */
+  /** Incarnation of the data directory. */
   readonly incarnation: string;
-  /** The last entry applied. */
+  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
-  /** The last compaction that was complete: members of 0.7.0 and earlier need the same one. */
+  /** The last finished compaction. Versions up to 0.7.0 require it to match the store's. */
   readonly compacted: number;
 }
 
@@ -49,9 +48,9 @@ export function placeOf(backend: Pick<Backend, 'get' | 'range'>, incarnation: bi
 }
 
 /**
- * Whether the store has all that the index in the file has, and the rest behind it. What a
- * compaction up to the revision of the index has removed from the store is removed from the index,
- * too; of a later one, the deletion of a key may be gone that the index has.
+ * Whether the saved index is a valid starting point for this store. A compaction up to the index's
+ * revision can be replayed on the index. A later one cannot, because it may have removed the
+ * tombstone of a key that the index still has.
  */
 export function fits({ place, index }: FoundIndex, backend: Backend, incarnation: bigint): boolean {
   const store = placeOf(backend, incarnation);
@@ -63,8 +62,8 @@ export function fits({ place, index }: FoundIndex, backend: Backend, incarnation
 }
 
 /**
- * Writes the pieces of an index; `isGood` is asked behind each, and before the file gets its name.
- * Resolves with whether it has it.
+ * Writes the index file and resolves with whether it succeeded. `shouldContinue` is called after
+ * each piece, including the last, and cancels the write by returning false.
  */
 export async function writeIndexFile(
   runtime: IndexFileRuntime,
@@ -106,15 +105,15 @@ async function writeAll(
   return true;
 }
 
-/** An index that was written down. */
+/** An index loaded from its file. */
 export interface FoundIndex {
   readonly place: IndexPlace;
   readonly index: SavedIndex;
 }
 
 /**
- * Reads the file, if there is one that is whole. It has another name until {@link keepIndexFile}: a
- * start that ends before leaves none to the next one.
+ * Loads the index file if it exists and is intact. The file is renamed until {@link keepIndexFile}
+ * is called, so that it is not used again after a failed startup.
  */
 export async function takeIndexFile(runtime: IndexFileRuntime): Promise<FoundIndex | undefined> {
   const { disk, logger } = runtime;
@@ -132,17 +131,17 @@ export async function takeIndexFile(runtime: IndexFileRuntime): Promise<FoundInd
   }
 }
 
-/** The start has used the file that it took: the next one may do so as well. */
+/** Restores the file's name after a successful startup, so that the next one can use it too. */
 export async function keepIndexFile({ disk }: IndexFileRuntime): Promise<void> {
   await disk.rename(takenName, fileName);
 }
 
-/** Removes the file: another store takes the place of the one that it is of. */
+/** Removes the index file. Called when the store is replaced. */
 export async function removeIndexFile({ disk }: Pick<IndexFileRuntime, 'disk'>): Promise<void> {
   for (const name of [fileName, takenName, unfinishedName]) await disk.remove(name);
 }
 
-/** Undefined when something is missing, or other than it was written. */
+/** Parses the index file. Resolves with undefined if it is truncated or corrupt. */
 async function readIndex(file: DiskFile, { checksum }: IndexFileRuntime): Promise<FoundIndex | undefined> {
   const size = await file.size();
   let at = headBytes;
@@ -151,7 +150,7 @@ async function readIndex(file: DiskFile, { checksum }: IndexFileRuntime): Promis
     if (head.length < headBytes) return undefined;
     const length = head.readUInt32LE(0);
     if (at + length > size) return undefined;
-    // With the head of the next one.
+    // Read the next part's header in the same call.
     const bytes = await file.read(at, length + headBytes);
     const part = bytes.subarray(0, length);
     if (checksum(part, 0) >>> 0 !== head.readUInt32LE(4)) return undefined;
@@ -175,7 +174,7 @@ function placeIn(part: Buffer | undefined): IndexPlace | undefined {
   return place.format === format ? place : undefined;
 }
 
-/** Writes one part behind the other. */
+/** Appends length-prefixed, checksummed parts to a file. */
 class PartWriter {
   readonly #file: DiskFile;
   readonly #checksum: IndexFileRuntime['checksum'];

@@ -26,13 +26,13 @@ async function openStore(known?: SavedIndex): Promise<void> {
   };
   const tools = { clock: realClock, logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
   store = await Store.open({ ...tools, backend, leases: noLeases, checksum: crc32c, onFatal }, known);
-  // The keeper needs no more of it.
+  // The keeper uses only these parts of the state machine.
   state = { store, backend } as StateMachine;
   keeper = new IndexKeeper({ runtime: runtime(), incarnation: 7n, versionsMin: 100, pause });
   await keeper.opened(state, known);
 }
 
-/** Applies entries with a put each. */
+/** Applies entries that contain one put each. */
 function put(count: number): void {
   const at = new ConsistentIndex(backend);
   for (let i = 0; i < count; i++) {
@@ -44,7 +44,7 @@ function put(count: number): void {
   at.stage();
 }
 
-/** The index that a start would find now: its revision, and that of the last compaction. */
+/** Returns the revision and compact revision of the index that a startup would load now. */
 async function inFile(): Promise<readonly [revision: number, compacted: number] | undefined> {
   const copy = new MemoryDisk();
   if (!(await disk.exists('db.index'))) return undefined;
@@ -61,7 +61,7 @@ beforeEach(async () => {
   await openStore();
 });
 
-/** Looks `laterMs` later, and waits for the index that is written down then. */
+/** Advances the clock by `laterMs`, checks, and waits for any save that this starts. */
 async function written(laterMs = 60_000): ReturnType<typeof inFile> {
   nowMs += laterMs;
   if (!keeper.maybeSave(state)) return undefined;
@@ -70,7 +70,7 @@ async function written(laterMs = 60_000): ReturnType<typeof inFile> {
   return now;
 }
 
-test('the index is written down when a quarter of the versions is new, and after a compaction', async () => {
+test('saves the index when 25% of the versions are new, and after a compaction', async () => {
   put(99);
   expect(await written()).toBeUndefined();
   put(39_901);
@@ -83,7 +83,7 @@ test('the index is written down when a quarter of the versions is new, and after
   expect(await written(6_000)).toEqual([54_001, 50_000]);
 });
 
-test('fewer new versions are written down after a while, and hardly any never', async () => {
+test('saves a smaller change after a delay, and a negligible one never', async () => {
   put(40_000);
   await written();
   put(9);
@@ -95,7 +95,7 @@ test('fewer new versions are written down after a while, and hardly any never', 
   expect(await written(2_000)).toEqual([40_111, -1]);
 });
 
-test('a start that used the file leaves it, and one that did not removes it', async () => {
+test('keeps the file after a startup that used it, and removes it otherwise', async () => {
   put(500);
   await written();
   const found = await takeIndexFile(runtime());
@@ -107,7 +107,7 @@ test('a start that used the file leaves it, and one that did not removes it', as
   expect(await disk.list('')).toEqual([]);
 });
 
-test('soon after a start fewer new versions are enough, once', async () => {
+test('uses a lower threshold for the first save after startup', async () => {
   put(40_000);
   await written();
   await openStore((await takeIndexFile(runtime()))!.index);
@@ -119,7 +119,7 @@ test('soon after a start fewer new versions are enough, once', async () => {
   expect(await written(6_000)).toBeUndefined();
 });
 
-test('a member that catches up writes nothing, and soon after it has', async () => {
+test('does not save while the member is catching up, but soon afterward', async () => {
   put(500);
   expect(await written(3_000)).toBeUndefined();
   keeper.caughtUp();
@@ -127,7 +127,7 @@ test('a member that catches up writes nothing, and soon after it has', async () 
   expect(await written(1)).toEqual([501, -1]);
 });
 
-test('a compaction or a stop ends the writing, and the file before it stays', async () => {
+test('a compaction or stop cancels a save and leaves the previous file intact', async () => {
   put(500);
   await written();
   for (const end of [() => store.compact(100), () => keeper.stop()]) {

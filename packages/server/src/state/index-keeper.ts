@@ -1,8 +1,8 @@
 /**
- * Decides when the key index is written down (index-file.ts), so that a start after a kill has few
- * rows to read: after each compaction, when a quarter of the versions is new since the last time,
- * soon after a start that found some, and else now and then. Under many writes that takes a
- * hundredth of their time, under few ones a few thousandths of all time.
+ * Decides when to save the key index, so that a restart after a crash has few rows to scan. It is
+ * saved after each compaction, when 25% of the versions are new, soon after a startup that had to
+ * scan new versions, and otherwise periodically. This costs about 1% of write time under heavy
+ * load, and a few tenths of a percent of wall time under light load.
  */
 import type { SavedIndex } from '@quorate/mvcc';
 import {
@@ -18,34 +18,34 @@ import type { StateMachine } from './state-machine.ts';
 export interface IndexKeeperOptions {
   readonly runtime: IndexFileRuntime;
   readonly incarnation: bigint;
-  /** Fewer versions are read from the store as quickly. */
+  /** Minimum number of versions worth saving. Fewer are read from the store just as quickly. */
   readonly versionsMin: number;
-  /** Lets other work run between two slices. */
+  /** Yields to other work between slices. */
   readonly pause: () => Promise<void>;
 }
 
-/** Part of all versions that may be missing in the file. */
+/** Fraction of unsaved versions that triggers a save. */
 const newShare = 1 / 4;
 /**
- * The same for the first time after a start: a member that was killed may soon be killed again,
- * and should not read the same rows each time.
+ * The lower fraction for the first save after startup. A member that crashed may soon crash again,
+ * and should not rescan the same rows each time.
  */
 const firstShare = 1 / 50;
 /**
- * How long a start has more urgent things to do, in milliseconds: at most, and once it has caught
- * up, when it answers those who waited.
+ * Delays before the first save: after startup, and after catching up, when the member is serving
+ * the requests that were waiting.
  */
 const pauseAtStartMs = 5_000;
 const pauseCaughtUpMs = 200;
-/** The pause after writing it, in milliseconds, and as a multiple of the time that it took. */
+/** Minimum pause after a save, in milliseconds and as a multiple of the save's duration. */
 const pauseMinMs = 5_000;
 const pausePerMs = 20;
-/** For each version, the time after which fewer new ones are enough, in milliseconds. */
+/** After this many milliseconds per version in the index, a smaller change also triggers a save. */
 const msPerVersion = 0.2;
-/** So many of them: a part of {@link IndexKeeperOptions.versionsMin}. */
+/** The smallest change worth saving, as a fraction of {@link IndexKeeperOptions.versionsMin}. */
 const fewShare = 1 / 10;
 
-/** The index in the file. */
+/** Describes the index that is currently in the file. */
 interface Written {
   readonly versions: number;
   readonly compacted: number;
@@ -56,9 +56,9 @@ export class IndexKeeper {
   #written: Written | undefined;
   #writing: Promise<void> | undefined;
   #restUntilMs = 0;
-  /** When the file was written last, or taken over. */
+  /** When the file was last written, or adopted at startup. */
   #writtenMs = 0;
-  /** Whether it was written since the state was opened. */
+  /** Whether the file has been written since the state machine was opened. */
   #isOwn = false;
   #isStopped = false;
 
@@ -66,7 +66,7 @@ export class IndexKeeper {
     this.#options = options;
   }
 
-  /** A state was opened; `known` is the index that was taken from the file, if there was one. */
+  /** Called when a state machine opens. `known` is the index loaded from the file, if any. */
   async opened({ store }: StateMachine, known: SavedIndex | undefined): Promise<void> {
     const { runtime } = this.#options;
     this.#isStopped = false;
@@ -80,15 +80,13 @@ export class IndexKeeper {
     } else await removeIndexFile(runtime);
   }
 
-  /** The member has applied what was committed before its start. */
+  /** Called once the member has applied everything that was committed before it started. */
   caughtUp(): void {
     const soonMs = this.#options.runtime.clock.nowMs() + pauseCaughtUpMs;
     if (!this.#isOwn) this.#restUntilMs = Math.min(this.#restUntilMs, soonMs);
   }
 
-  /**
-   * Begins to write the index down if it is time, and says so. Cheap when there is nothing to do.
-   */
+  /** Starts a save if one is due, and returns whether it did. Otherwise it is cheap. */
   maybeSave(state: StateMachine): boolean {
     const { runtime, versionsMin } = this.#options;
     const { versionCount, compactRevision, isCompacting } = state.store;
@@ -114,18 +112,18 @@ export class IndexKeeper {
     return true;
   }
 
-  /** Writes no more. Resolves when the file is left alone. */
+  /** Stops saving. Resolves when no write is in progress. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#writing;
   }
 
-  /** The place of a state that is about to be closed; for {@link saveOnClose}. */
+  /** Captures the position of a state machine before it closes, for {@link saveOnClose}. */
   placeOf({ backend }: StateMachine): IndexPlace | undefined {
     return placeOf(backend, this.#options.incarnation);
   }
 
-  /** Writes down the index of a state that was closed at `place`. */
+  /** Saves the index of a state machine that was closed at `position`. */
   async saveOnClose({ store }: StateMachine, place: IndexPlace | undefined): Promise<void> {
     const { runtime, versionsMin } = this.#options;
     const { versionCount: versions, compactRevision: compacted } = store;

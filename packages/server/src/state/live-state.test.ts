@@ -13,7 +13,7 @@ const config: MemberConfig = {
   advertiseClientUrls: [],
 };
 
-test('writes wait while the store is far behind, and go on when its commit has finished', async () => {
+test('pauses applying while backend commits are far behind, and resumes when the commit finishes', async () => {
   let held: (() => void)[] | undefined;
   const stores = new MemoryBackendFactory({ schedule: (_, run) => void (held?.push(run) ?? queueMicrotask(run)) });
   const { clock, failures, start, until } = manualMember(config, stores, new MemoryDisk());

@@ -1,6 +1,6 @@
 /**
- * Applies committed entries to the state of a running member, and puts a received snapshot in its
- * place. Between the old state and the new one there is none.
+ * Owns the state machine of a running member: applies committed entries to it and replaces it when
+ * a snapshot arrives. No state machine is available during the replacement.
  */
 import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
@@ -30,7 +30,7 @@ export interface LiveStateOptions {
   readonly wal: Wal;
 }
 
-/** The recipients of what applying entries produces. */
+/** The components that are notified of the effects of applied entries. */
 export interface ApplyListeners {
   readonly consensus: Consensus;
   readonly authListener: AuthListener;
@@ -38,11 +38,11 @@ export interface ApplyListeners {
   readonly membersChanged: () => void;
 }
 
-/** History that watchers are read in one turn. */
+/** Bytes of history read per turn for lagging watchers. */
 const watchSliceBytes = 512 * 1024;
 
 export class LiveState implements ReplicatedStateMachine {
-  /** Watchers of the state; they outlive its replacement. */
+  /** The watchers, which survive a replacement of the state machine. */
   readonly watches: WatchHub;
   /** Sends and receives snapshots. */
   readonly transfer: SnapshotPacing;
@@ -76,19 +76,22 @@ export class LiveState implements ReplicatedStateMachine {
     this.#slowApplies = new SlowApplies({ clock, logger, meter, warningApplyMs: config.warningApplyMs });
   }
 
-  /** Undefined before {@link start}, during {@link restore} and after {@link close}. */
+  /**
+   * The state machine. Undefined before {@link start}, during {@link restore} and after
+   * {@link close}.
+   */
   get current(): StateMachine | undefined {
     return this.#current;
   }
 
-  /** Like {@link current}, but throws KvError if no state is open. */
+  /** Like {@link current}, but throws KvError if no state machine is open. */
   get state(): StateMachine {
     const state = this.#current;
     if (state === undefined) throw new KvError(this.#stopping ? 'stopped' : 'leaderChanged');
     return state;
   }
 
-  /** Whether a state is open. */
+  /** Whether a state machine is open. */
   get isServing(): boolean {
     return this.#current !== undefined;
   }
@@ -102,7 +105,7 @@ export class LiveState implements ReplicatedStateMachine {
     return this.#current?.applyLoop.appliedIndex ?? 0;
   }
 
-  /** Opens the state on `backend`; `knownIndex` has its rows, or those up to some revision. */
+  /** Opens the state machine on `backend`. `knownIndex` covers all its rows or a prefix of them. */
   start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { consensus, authListener, membersChanged } = listeners;
     this.#listeners = listeners;
@@ -137,13 +140,13 @@ export class LiveState implements ReplicatedStateMachine {
     await this.#indexKeeper.opened(state, knownIndex instanceof SavedIndex ? knownIndex : undefined);
     this.#current = state;
     this.watches.attach(state.store);
-    // Users may have lost their passwords in entries that were not applied here one by one.
+    // Passwords may have changed in entries that were not replayed on this member.
     authListener.loggedOut();
   }
 
   /**
-   * Applies committed entries. False: one takes long, or the store is behind; call it again with
-   * the same ones. Throws FatalError.
+   * Applies committed entries. Returns false if an entry needs more time or backend commits are
+   * lagging; call it again with the same entries. Throws FatalError.
    */
   apply(entries: readonly Entry[]): boolean {
     this.#slowApplies.begin();
@@ -155,7 +158,7 @@ export class LiveState implements ReplicatedStateMachine {
     return true;
   }
 
-  /** Between the entries of two terms it is known which proposals were lost with the first. */
+  /** Applies one term at a time, because each term boundary reveals which proposals were lost. */
   #applyByTerm(applyLoop: ApplyLoop, entries: readonly Entry[]): boolean {
     let rest = entries;
     if (applyLoop.isWithinEntry) rest = entries.filter(({ index }) => index > applyLoop.appliedIndex);
@@ -196,7 +199,7 @@ export class LiveState implements ReplicatedStateMachine {
     });
   }
 
-  /** The member has applied what was committed before its start. */
+  /** Called once the member has applied everything that was committed before it started. */
   caughtUp(): void {
     this.#indexKeeper.caughtUp();
   }
@@ -206,8 +209,8 @@ export class LiveState implements ReplicatedStateMachine {
   }
 
   /**
-   * Ends transfers, makes durable what was applied, closes the state, and writes its index down for
-   * the next start.
+   * Cancels snapshot transfers, flushes and closes the state machine, and saves its key index for
+   * the next startup.
    */
   async close(): Promise<void> {
     await this.#snapshotter.stop();

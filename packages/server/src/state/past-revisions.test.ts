@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { NoteKeeper } from '../runtime.ts';
 import { PastRevisions } from './past-revisions.ts';
 
-test('the newest revision of some time ago is known', () => {
+test('reports the revision that was current at a past time', () => {
   const gauges = new Map<string, () => number>();
   const observedGauge: Meter['observedGauge'] = ({ labels }, read) => void gauges.set(labels!['seconds_ago']!, read);
   const past = new PastRevisions({ ...silentMeter, observedGauge });
@@ -37,7 +37,7 @@ function keeperOf(before: string | undefined): NoteKeeper & { text: string | und
   return keeper;
 }
 
-test('a week of changes is remembered, the older the less exactly, and not more', () => {
+test('keeps one week of samples, sparser with age', () => {
   const keeper = keeperOf(undefined);
   const past = new PastRevisions(silentMeter, keeper);
   const minutes = 8 * 1_440;
@@ -53,7 +53,7 @@ test('a week of changes is remembered, the older the less exactly, and not more'
   expect(past.notes.at(-1)).toEqual([8 * dayMs, minutes]);
 });
 
-test('notes outlive a start, but not a clock or a state that goes back', () => {
+test('keeps samples across a restart, but drops them if the clock or revision goes backward', () => {
   const keeper = keeperOf(undefined);
   const first = new PastRevisions(silentMeter, keeper);
   for (let hour = 0; hour <= 30; hour++) first.note((hour * dayMs) / 24, hour);

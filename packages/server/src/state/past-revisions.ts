@@ -1,7 +1,7 @@
 /**
- * Remembers which revision was the newest one some minutes, hours and days ago, so that people can
- * ask for what a key was yesterday: the store itself keeps no times. The notes get sparser with
- * their age, and outlive the process where it has a place for them.
+ * Samples the current revision over time, so that users can look up a key as of minutes, hours or
+ * days ago. The store itself records no timestamps. Older samples are thinned out, and they survive
+ * restarts if the runtime can persist them.
  */
 
 import type { Meter } from '@quorate/base';
@@ -12,7 +12,7 @@ const minuteS = 60;
 const hourS = 60 * minuteS;
 const dayS = 24 * hourS;
 
-/** How long ago, in seconds, the revisions are that metrics tell. */
+/** Ages, in seconds, for which a past revision is exported as a metric. */
 const ages: readonly number[] = [
   ...[1, 2, 5, 10, 20, 30].map((minutes) => minutes * minuteS),
   ...[1, 2, 4, 8, 12, 18].map((hours) => hours * hourS),
@@ -20,22 +20,22 @@ const ages: readonly number[] = [
 ];
 const noteEveryMs = 30 * secondMs;
 const keepEveryMs = 5 * minuteS * secondMs;
-/** Two notes of a day ago are at least a hundredth of that apart. */
+/** Minimum gap between samples, as a fraction of their age. */
 const spacing = 1 / 100;
 
-/** The newest revision at a time of day. */
+/** The current revision at a wall-clock time. */
 export type RevisionNote = readonly [atMs: number, revision: number];
 
 export class PastRevisions {
   readonly #meter: Meter;
   readonly #keeper: NoteKeeper | undefined;
-  /** Oldest first. */
+  /** Samples, oldest first. */
   #notes: RevisionNote[] = [];
   #isLoaded = false;
   #notedMs = Number.NEGATIVE_INFINITY;
   #keptMs = Number.NEGATIVE_INFINITY;
   #nowMs = 0;
-  /** Ages that have a metric already. */
+  /** Number of ages whose metric has been registered. */
   #told = 0;
 
   constructor(meter: Meter, keeper?: NoteKeeper) {
@@ -43,10 +43,10 @@ export class PastRevisions {
     this.#keeper = keeper;
   }
 
-  /** Called on every tick, with the time of day and the newest revision. */
+  /** Takes a sample if one is due. Called on every tick with the wall-clock time and revision. */
   note(nowMs: number, revision: number): void {
     this.#nowMs = nowMs;
-    // The clock may have been put back.
+    // The clock may have been set back.
     if (Math.abs(nowMs - this.#notedMs) < noteEveryMs) return;
     this.#notedMs = nowMs;
     if (!this.#isLoaded) this.#load();
@@ -58,12 +58,12 @@ export class PastRevisions {
     this.#keeper?.keep(JSON.stringify(this.#notes));
   }
 
-  /** All that is remembered, oldest first. */
+  /** All retained samples, oldest first. */
   get notes(): readonly RevisionNote[] {
     return this.#notes;
   }
 
-  /** The newest revision at that time, as far as it was noted; undefined before the first note. */
+  /** Returns the last revision sampled at least `seconds` ago, or undefined if there is none. */
   before(seconds: number): number | undefined {
     const until = this.#nowMs - seconds * secondMs;
     return this.#notes.findLast(([atMs]) => atMs <= until)?.[1];
@@ -75,7 +75,7 @@ export class PastRevisions {
     if (text !== undefined) this.#notes = notesIn(text);
   }
 
-  /** An age gets its metric when there is a note from then. */
+  /** Registers the metric for each age once a sample that old exists. */
   #tell(): void {
     const sinceMs = this.#nowMs - this.#notes[0]![0];
     for (let age = ages[this.#told]; age !== undefined && age * secondMs <= sinceMs; age = ages[++this.#told]) {
@@ -87,7 +87,7 @@ export class PastRevisions {
   }
 }
 
-/** Without those that say little, and those that no age needs any more. */
+/** Drops samples that are too close together or older than the maximum age. */
 function thinned(notes: readonly RevisionNote[], nowMs: number): RevisionNote[] {
   const kept: RevisionNote[] = [];
   for (const [i, note] of notes.entries()) {
@@ -99,7 +99,7 @@ function thinned(notes: readonly RevisionNote[], nowMs: number): RevisionNote[] 
   return kept;
 }
 
-/** None of a text that is not what {@link PastRevisions} writes, such as one that was cut. */
+/** Parses saved samples. Returns none if the text is truncated or otherwise invalid. */
 function notesIn(text: string): RevisionNote[] {
   try {
     const notes: unknown = JSON.parse(text);

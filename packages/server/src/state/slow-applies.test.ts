@@ -21,7 +21,7 @@ function setUp() {
   return { clock, applies, warnings, count: () => count };
 }
 
-test('entries that take several steps are late by the time of all of them, and are warned of once', () => {
+test('times a multi-step apply across all its steps and warns once', () => {
   const { clock, applies, warnings, count } = setUp();
   applies.begin();
   clock.advance(60);
@@ -36,7 +36,7 @@ test('entries that take several steps are late by the time of all of them, and a
   expect(count()).toBe(1);
 });
 
-test('the time in which another state took the place of this one counts for no entry', () => {
+test('does not count the time spent installing a snapshot', () => {
   const { clock, applies, count } = setUp();
   applies.begin();
   clock.advance(500);

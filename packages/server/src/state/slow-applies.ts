@@ -1,7 +1,6 @@
 /**
- * The warning "apply request took too long" and the metric `etcd_server_slow_apply_total`: batches
- * of entries that took longer than `--warning-apply-duration`. How long each kind of request takes
- * is measured in metered-applier.ts of package apply.
+ * Logs "apply request took too long" and increments `etcd_server_slow_apply_total` for each batch
+ * of entries that takes longer than `--warning-apply-duration`.
  */
 import type { Clock, Counter, Logger, Meter } from '@quorate/base';
 import type { Entry } from '@quorate/proto';
@@ -17,7 +16,7 @@ export interface SlowAppliesOptions {
 export class SlowApplies {
   readonly #options: SlowAppliesOptions;
   readonly #count: Counter;
-  /** When the entries that are being applied were begun; undefined between them. */
+  /** When the current batch started. Undefined between batches. */
   #sinceMs: number | undefined;
 
   constructor(options: SlowAppliesOptions) {
@@ -28,12 +27,12 @@ export class SlowApplies {
     });
   }
 
-  /** Entries are applied; called again for each step of those that take several. */
+  /** Starts timing a batch. Further calls for the same batch have no effect. */
   begin(): void {
     this.#sinceMs ??= this.#options.clock.nowMs();
   }
 
-  /** All of `entries` are applied. */
+  /** Finishes timing the batch `entries`, and warns if it was slow. */
   end(entries: readonly Entry[]): void {
     const { clock, logger, warningApplyMs } = this.#options;
     const tookMs = clock.nowMs() - (this.#sinceMs ?? clock.nowMs());
@@ -43,7 +42,7 @@ export class SlowApplies {
     logger.warn('apply request took too long', { tookMs, entries: entries.length, ...slowestText(entries) });
   }
 
-  /** Entries that were begun will not be applied: another state takes the place of this one. */
+  /** Abandons the current batch because the state machine is being replaced. */
   forget(): void {
     this.#sinceMs = undefined;
   }

@@ -17,9 +17,9 @@ let alarms: MemberId[];
 let members: MemberId[];
 let hasHistory: boolean;
 let isLeader: boolean;
-/** Proposals whose outcome is not known yet. */
+/** Proposals that are still pending. */
 let proposed: { request: InternalRaftRequest; decide: (error?: KvError) => void }[];
-/** What became of the requests, in order. */
+/** The outcomes of the requests, in order. */
 let outcomes: string[];
 
 beforeEach(() => {
@@ -36,7 +36,7 @@ beforeEach(() => {
 
 function gate(disarms = true): SpaceGate {
   const state = {
-    // The file never shrinks by itself: its size says nothing.
+    // The file never shrinks automatically, so its size is irrelevant.
     backend: { sizeBytes: () => 5_000, sizeInUseBytes: () => inUseBytes, stagedBytes },
     alarms: {
       any: () => alarms.length > 0,
@@ -68,7 +68,7 @@ function gate(disarms = true): SpaceGate {
   });
 }
 
-/** Makes a request as a service does, and notes what becomes of it. */
+/** Submits a request the way a service does, and records its outcome. */
 function request(space: SpaceGate, name: string, cost = 10): void {
   const fail = (error: unknown): void => void outcomes.push(`${name}: ${(error as KvError).code}`);
   const attempt = (): void => {
@@ -78,7 +78,7 @@ function request(space: SpaceGate, name: string, cost = 10): void {
   attempt();
 }
 
-test('a write that does not fit waits while history goes, and is made when there is room', () => {
+test('a write over the quota waits for compaction and proceeds once space is free', () => {
   const space = gate();
   inUseBytes = 985;
   request(space, 'small');
@@ -92,7 +92,7 @@ test('a write that does not fit waits while history goes, and is made when there
   expect(proposed).toEqual([]);
 });
 
-test('when no history is left, the alarm is raised once and all waiting writes are refused', () => {
+test('raises the alarm once and rejects all waiting writes when no history is left to compact', () => {
   const space = gate();
   inUseBytes = 995;
   request(space, 'first');
@@ -109,7 +109,7 @@ test('when no history is left, the alarm is raised once and all waiting writes a
   expect(proposed).toHaveLength(1);
 });
 
-test('the alarm is taken back when a twentieth of the quota is free, and what waits for that is made', () => {
+test('disarms the alarm when 5% of the quota is free, and resumes the waiting writes', () => {
   const space = gate();
   alarms = [me];
   inUseBytes = 960;
@@ -127,7 +127,7 @@ test('the alarm is taken back when a twentieth of the quota is free, and what wa
   expect(outcomes).toEqual(['write: made']);
 });
 
-test('the leader takes back the alarm of a member that has left the cluster', () => {
+test('the leader disarms the alarm of a removed member', () => {
   const space = gate();
   alarms = [2n, 7n];
   isLeader = false;
@@ -140,12 +140,12 @@ test('the leader takes back the alarm of a member that has left the cluster', ()
   expect(proposed).toHaveLength(1);
 });
 
-test('the leader takes back the alarm of a member that does not do so itself, but not again and again', () => {
+test('the leader disarms an alarm that another member leaves active, at a limited rate', () => {
   const space = gate();
-  /** Seconds after which it was taken back. */
+  /** The times, in seconds, at which the alarm was disarmed. */
   const taken: number[] = [];
   for (let second = 0; second < 200; second++) {
-    // The member is full and raises it again at once.
+    // The member is still full and immediately raises the alarm again.
     alarms = [2n];
     space.check();
     if (proposed.length > 0) taken.push(second);
@@ -160,7 +160,7 @@ test('the leader takes back the alarm of a member that does not do so itself, bu
   expect(proposed).toEqual([]);
 });
 
-test('without automatic compaction the alarm for space stays until somebody takes it back', () => {
+test('without automatic compaction, the NOSPACE alarm stays active until it is disarmed manually', () => {
   hasHistory = false;
   const space = gate(false);
   inUseBytes = 995;
@@ -168,13 +168,13 @@ test('without automatic compaction the alarm for space stays until somebody take
   proposed[0]!.decide();
   inUseBytes = 100;
   space.check();
-  // The log refuses it.
+  // The write is rejected at apply time.
   request(space, 'second');
   expect(outcomes).toEqual(['first: noSpace', 'second: made']);
   expect(alarms).toEqual([me]);
 });
 
-test('nothing waits longer than any request, and nothing after the end', () => {
+test('waiting writes fail after the request timeout or when the gate stops', () => {
   const space = gate();
   inUseBytes = 995;
   request(space, 'first');
@@ -189,7 +189,7 @@ test('nothing waits longer than any request, and nothing after the end', () => {
   expect(() => request(space, 'third')).toThrow(new KvError('stopped'));
 });
 
-test('what is staged and not committed yet counts', () => {
+test('counts staged, uncommitted bytes against the quota', () => {
   inUseBytes = 600;
   stagedBytes = 300;
   const space = gate();

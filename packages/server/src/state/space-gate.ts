@@ -1,7 +1,7 @@
 /**
- * Refuses writes when the space quota is used up, raises the NOSPACE alarm, which keeps the whole
- * cluster from growing, and takes it back once there is room. A member that may compact does so
- * before: what does not fit waits until history is gone.
+ * Enforces the space quota. When it is exhausted, rejects writes and raises the NOSPACE alarm,
+ * which stops the whole cluster from growing, and disarms it once space is free. If compaction is
+ * allowed, that is tried first, and writes that do not fit wait for it.
  */
 import type { ApplyResult } from '@quorate/apply';
 import type { Clock, MemberId } from '@quorate/base';
@@ -15,44 +15,44 @@ export interface SpaceGateOptions {
   readonly clock: Clock;
   readonly quota: Quota;
   readonly isLeader: () => boolean;
-  /** False while a received snapshot takes the place of the state. */
+  /** Returns false while a snapshot is being installed. */
   readonly isServing: () => boolean;
-  /** The live state; throws KvError while a received snapshot is being put in its place. */
+  /** Returns the state machine. Throws KvError while a snapshot is being installed. */
   readonly state: () => Pick<StateMachine, 'alarms' | 'backend' | 'members' | 'store'>;
-  /** Calls `done` with the outcome, refusals included. */
+  /** Proposes `request` and calls `done` with its result or error. */
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
-  /** Begins to make room, or goes on with it; false when there is none to be made. */
+  /** Starts or continues a compaction. Returns false if no space can be freed. */
   readonly makeRoom: () => boolean;
-  /** Whether the alarm ends by itself. */
+  /** Whether the alarm is disarmed automatically. */
   readonly disarms: boolean;
-  /** How long a request may wait for room, in milliseconds. */
+  /** How long a request may wait for free space, in milliseconds. */
   readonly timeoutMs: number;
 }
 
-/** A request that does not fit. */
+/** A request that is waiting for free space. */
 interface Waiting {
   readonly cost: number;
   readonly reply: Reply<unknown>;
-  /** Makes the request again. */
+  /** Submits the request again. */
   readonly retry: () => void;
   readonly untilMs: number;
 }
 
-/** How long the leader leaves the alarm of another member to that, and between two such alarms. */
+/** How long the leader waits before disarming another member's alarm, and between attempts. */
 const othersMs = 10_000;
 const othersAgainMs = 60_000;
 
-/** Requests that wait for room at a time; beyond it they are refused. */
+/** Maximum number of requests waiting for space. Further requests are rejected. */
 const waitingMax = 5_000;
 
 export class SpaceGate {
   readonly #options: SpaceGateOptions;
   #waiting: Waiting[] = [];
-  /** Whether the alarm is being raised or taken back. */
+  /** Whether a proposal to raise or disarm the alarm is in flight. */
   #isChangingAlarm = false;
   #isStopped = false;
   #settling: (() => void)[] = [];
-  /** Since when another member has an alarm, and when the next such may be taken back. */
+  /** When another member's alarm was first seen, and the earliest time to disarm another. */
   #othersSinceMs: number | undefined;
   #othersAgainMs = 0;
 
@@ -60,7 +60,7 @@ export class SpaceGate {
     this.#options = options;
   }
 
-  /** Whether `cost` fits, here and now, before anything is proposed. Throws KvError. */
+  /** Whether a write of `cost` bytes currently fits in this member's quota. Throws KvError. */
   admits(cost: number): boolean {
     const { disarms, memberId, quota, state } = this.#options;
     const { backend, alarms } = state();
@@ -69,20 +69,20 @@ export class SpaceGate {
   }
 
   /**
-   * Takes a request that was not admitted: calls `retry` when there is room for it. When there is
-   * none to be made, raises the alarm on the whole cluster, so that the next write is refused
-   * everywhere, and then refuses it. Throws KvError.
+   * Queues a request that was not admitted, and calls `retry` when it fits. If no space can be
+   * freed, first raises the cluster-wide alarm, so that every member rejects the next write, and
+   * then fails the request. Throws KvError.
    */
   wait(cost: number, reply: Reply<unknown>, retry: () => void): void {
     if (this.#isStopped) throw new KvError('stopped');
     if (this.#waiting.length >= waitingMax) throw new KvError('tooManyRequests');
     const { clock, timeoutMs } = this.#options;
     this.#waiting.push({ cost, reply, retry, untilMs: clock.nowMs() + timeoutMs });
-    // Room is being made already for those who wait longer.
+    // If other requests were already waiting, space is already being freed.
     if (this.#waiting.length === 1) this.check();
   }
 
-  /** Looks whether there is room: on every tick, and when rows are gone. */
+  /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
   check(): void {
     const { clock, isServing, makeRoom, memberId, state } = this.#options;
     if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
@@ -90,7 +90,7 @@ export class SpaceGate {
     if (over === undefined && !state().store.isCompacting) this.#settle();
     if (over !== undefined) {
       this.#changeAlarm(AlarmRequestAlarmAction.DEACTIVATE, over, (outcome) => {
-        // After a failure there is another try with the next tick.
+        // A failure is retried on the next tick.
         if (!(outcome instanceof KvError)) this.check();
       });
       return;
@@ -109,8 +109,8 @@ export class SpaceGate {
   }
 
   /**
-   * Resolves when all that was compacted is gone, and with it an alarm that ends by itself; also
-   * when the member stops.
+   * Resolves when compaction has finished and any self-clearing alarm has been disarmed, or when
+   * the member stops.
    */
   settled(): Promise<void> {
     if (this.#isStopped) return Promise.resolve();
@@ -120,14 +120,14 @@ export class SpaceGate {
     });
   }
 
-  /** Answers all that wait; nothing is proposed any more. */
+  /** Fails all waiting requests and stops proposing. */
   stop(): void {
     this.#isStopped = true;
     this.#settle();
     this.#refuse(new KvError('stopped'));
   }
 
-  /** The member whose alarm has no reason any more, as far as this one can tell. */
+  /** Returns a member whose NOSPACE alarm can be disarmed, judging by local state. */
   #alarmThatIsOver(): MemberId | undefined {
     const { disarms, isLeader, memberId, quota, state } = this.#options;
     const { alarms, backend, members } = state();
@@ -144,8 +144,9 @@ export class SpaceGate {
   }
 
   /**
-   * Another member takes its alarm back itself, unless it is of an older version, or down. Where
-   * the leader has room, that one has it, too, or raises the alarm again.
+   * Returns another member whose alarm is overdue. Members disarm their own alarms unless they are
+   * down or run an older version. If the leader has space, that member either has it too or will
+   * raise the alarm again.
    */
   #alarmOfOthers(raised: readonly MemberId[]): MemberId | undefined {
     const { clock, memberId } = this.#options;

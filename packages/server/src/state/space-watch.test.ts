@@ -27,7 +27,7 @@ function facts(inUseBytes: number, revision: number, more: Partial<StoreFacts> =
   return { inUseBytes, revision, historyBytes: 50, isAlarmed: false, isCompacting: false, ...more };
 }
 
-test('the store filling up is said once per level, with the command to run, and again after it had room', () => {
+test('warns once per level with the command to run, and again after space was freed', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   let revision = 0;
   for (const bytes of [100, 799, 800, 850, 899, 900, 950, 1_000, 2_000, 100, 820])
@@ -40,7 +40,7 @@ test('the store filling up is said once per level, with the command to run, and 
   expect(watch.report).toEqual({ pressure: 'none', inUseBytes: 10, quotaBytes: 1_000, run: '' });
 });
 
-test('the command also ends the alarm when there is one', () => {
+test('includes alarm disarm in the command when an alarm is active', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   watch.check(facts(990, 7, { isAlarmed: true }));
   expect(watch.report.run).toBe('kvctl compaction 7 --physical && kvctl alarm disarm');
@@ -49,14 +49,14 @@ test('the command also ends the alarm when there is one', () => {
   expect(watch.report.run).toBe('kvctl alarm disarm');
 });
 
-test('no compaction is advised where the keys themselves fill the store', () => {
+test('does not recommend compaction when live keys fill the store', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   watch.check(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
   expect(watch.report.run).toBe('');
   expect(said).toMatchObject([{ message: 'store is running out of space: delete keys or raise --quota-backend-bytes' }]);
 });
 
-test('history that nobody compacts is spoken of at half of the quota', () => {
+test('warns about uncompacted history at 50% of the quota', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   watch.check(facts(499, 5, { historyBytes: 490 }));
   watch.check(facts(600, 6, { historyBytes: 290 }));
@@ -74,7 +74,7 @@ test('history that nobody compacts is spoken of at half of the quota', () => {
   expect(said).toHaveLength(2);
 });
 
-test('where history goes by itself, only the space of the latest values is worth a warning', () => {
+test('with automatic compaction, warns only about the space used by live keys', () => {
   const advice = { compact: () => 'compact()', disarm: 'disarm()', quota: 'quotaBytes', automatic: 'automatic' };
   const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: true });
   watch.check(facts(990, 5, { historyBytes: 900 }));

@@ -1,7 +1,7 @@
 /**
- * Warns at several levels before the space quota is used up, with what to do; the level is a
- * metric, too (`quorate_quota_pressure`). Where history goes by itself, only the rest counts for
- * the warnings.
+ * Logs warnings with advice as the store approaches its quota, and exports the level as
+ * `quorate_quota_pressure`. If history is compacted automatically, it does not count toward the
+ * warnings.
  */
 
 import type { Gauge, Logger, Meter } from '@quorate/base';
@@ -11,15 +11,14 @@ import type { SpaceAdvice } from '../runtime.ts';
 const levels: Readonly<Record<QuotaPressure, number>> = { none: 0, high: 1, critical: 2, exceeded: 3 };
 
 /**
- * A store that is mostly history is worth a warning from this part of the quota on. It is the
- * lowest level.
+ * Fraction of the quota at which a store that is mostly history triggers the lowest warning level.
  */
 const historyFraction = 0.5;
 const historyLevel = 0.5;
 
 const disarm = 'kvctl alarm disarm';
 
-/** The advice of kvd. */
+/** The default advice, in terms of kvd flags and kvctl commands. */
 export const programAdvice: SpaceAdvice = {
   compact: (revision, isAlarmed) => `kvctl compaction ${revision} --physical${isAlarmed ? ` && ${disarm}` : ''}`,
   disarm,
@@ -32,33 +31,33 @@ export interface SpaceWatchOptions {
   readonly logger: Logger;
   readonly meter: Meter;
   readonly advice: SpaceAdvice;
-  /** Whether history goes by itself before the quota is used up. */
+  /** Whether history is compacted automatically before the quota is exhausted. */
   readonly compactsForRoom: boolean;
 }
 
-/** The state of a store. */
+/** Current space usage of the store. */
 export interface StoreFacts {
   readonly inUseBytes: number;
   readonly historyBytes: number;
   readonly revision: number;
-  /** Whether there is a NOSPACE alarm. */
+  /** Whether a NOSPACE alarm is active. */
   readonly isAlarmed: boolean;
-  /** Whether history is being removed: the bytes in use follow with the next commit. */
+  /** Whether a compaction is running. The bytes in use are updated by the next commit. */
   readonly isCompacting: boolean;
 }
 
-/** Share of the quota that must be history before its removal is advised. */
+/** Minimum fraction of the quota that history must use before compaction is recommended. */
 const worthwhile = 0.02;
 
 /** How full the store is. */
 export interface SpaceReport {
   readonly pressure: QuotaPressure;
   readonly inUseBytes: number;
-  /** 0: no limit. */
+  /** The quota in bytes, or 0 if there is none. */
   readonly quotaBytes: number;
   /**
-   * The command that makes room, or ends the alarm when there is some; empty where none helps or
-   * none is needed.
+   * The command that frees space, or that disarms the alarm if space is available. Empty if no
+   * command would help or none is needed.
    */
   readonly run: string;
 }
@@ -67,7 +66,7 @@ export class SpaceWatch {
   readonly #options: SpaceWatchOptions;
   readonly #gauge: Gauge;
   #pressure: QuotaPressure = 'none';
-  /** As warned of. */
+  /** The warning level at the last check. */
   #level = 0;
   #report: SpaceReport;
 
@@ -81,12 +80,12 @@ export class SpaceWatch {
     this.#report = { pressure: 'none', inUseBytes: 0, quotaBytes: options.quota.limitBytes, run: '' };
   }
 
-  /** As at the last look. */
+  /** The result of the last check. */
   get report(): SpaceReport {
     return this.#report;
   }
 
-  /** Looks at the store; cheap enough for every tick. */
+  /** Updates the report and warns if the level has risen. Cheap enough to call on every tick. */
   check(facts: StoreFacts): void {
     const { quota } = this.#options;
     const { inUseBytes } = facts;
@@ -113,7 +112,7 @@ export class SpaceWatch {
     return level === 0 && isHistory && quota.limitBytes > 0 ? historyLevel : level;
   }
 
-  /** Empty when keys fill the store: then compaction makes no room, and only their owner can. */
+  /** Returns the compaction command, or an empty string if compacting would not free space. */
   #commandFor({ historyBytes, revision, isAlarmed }: StoreFacts): string {
     const { advice, compactsForRoom, quota } = this.#options;
     if (compactsForRoom) return '';

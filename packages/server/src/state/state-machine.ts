@@ -1,7 +1,6 @@
 /**
- * The replicated state of a member: keys, leases, alarms, members, users, and the index it stands
- * at; entries are applied to it in `live-state.ts`. Opened from a backend, replaced as a whole when
- * a snapshot is installed.
+ * A member's replicated state: keys, leases, alarms, members, users and the applied index. It is
+ * opened from a backend, and replaced entirely when a snapshot is installed.
  */
 import { type ApplyHooks, ApplyLoop, type AuthListener, MembershipStore } from '@quorate/apply';
 import { AuthStore } from '@quorate/auth';
@@ -19,7 +18,7 @@ export interface StateMachineOptions {
   readonly runtime: Omit<Runtime, 'random' | 'disk' | 'backends' | 'peers'>;
   readonly memberId: MemberId;
   readonly backend: Backend;
-  /** Has all rows of the backend, or those up to some revision. The others are scanned. */
+  /** A key index that covers all rows, or those up to some revision. The rest are scanned. */
   readonly knownIndex?: IndexRestore | SavedIndex | undefined;
   readonly hooks: ApplyHooks;
   readonly authListener?: AuthListener | undefined;
@@ -33,11 +32,9 @@ export class StateMachine {
   readonly members: MembershipStore;
   readonly auth: AuthStore;
   readonly applyLoop: ApplyLoop;
-  /**
-   * Commits what was applied, every interval or batch, and knows up to which index it is durable.
-   */
+  /** Commits applied changes by interval or batch size, and tracks the durable index. */
   readonly commits: CommitSchedule;
-  /** Hashes made at compactions; undefined unless they are to be compared. */
+  /** Hashes recorded at compactions. Undefined unless `compactHashCheck` is enabled. */
   readonly compactionHashes: CompactionHashes | undefined;
 
   private constructor(parts: {
@@ -66,7 +63,7 @@ export class StateMachine {
   static async open(options: StateMachineOptions): Promise<StateMachine> {
     const { config, runtime, memberId, backend, hooks, authListener } = options;
     const { clock, logger, meter, crash, checksum, onFatal } = runtime;
-    // The leases first: the store says which keys hang on them.
+    // Open the lessor first, because the store attaches keys to leases as it loads.
     const leases = Lessor.open({ backend, clock, meter });
     const compaction = { batchLimit: config.compactionBatchLimit, sleepMs: config.compactionSleepMs };
     const storeOptions = { backend, clock, logger, meter, crash, checksum, onFatal, leases, compaction };
@@ -90,7 +87,7 @@ export class StateMachine {
     return new StateMachine({ ...state, applyLoop, commits, compactionHashes });
   }
 
-  /** Ends background work, makes everything applied durable and closes the backend. */
+  /** Stops background work, flushes all applied changes and closes the backend. */
   async close(): Promise<void> {
     this.alarms.close();
     await this.store.close();

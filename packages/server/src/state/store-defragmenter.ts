@@ -1,6 +1,5 @@
 /**
- * Maintenance.Defragment: defragments the store while the member serves; how:
- * `backend/src/defragmenter.ts`.
+ * Implements Maintenance.Defragment, which defragments the store while the member keeps serving.
  */
 
 import { exponentialBuckets, type Gauge, type Histogram } from '@quorate/base';
@@ -36,9 +35,9 @@ export class StoreDefragmenter {
   }
 
   /**
-   * Resolves when the store takes no more space than it needs. Callers at the same time share the
-   * work. Rejects with KvError when the member stops or its state is replaced meanwhile, with
-   * DefragmentError when there is no room; the store is as before then.
+   * Resolves when the store's unused space has been released. Concurrent callers share one run.
+   * Rejects with KvError if the member stops or installs a snapshot, and with DefragmentError if
+   * the disk is too full. The store is then unchanged.
    */
   async run(): Promise<DefragmentResponse> {
     const { clock, logger } = this.#options.runtime;
@@ -51,7 +50,7 @@ export class StoreDefragmenter {
     });
     try {
       const done = await backend.defragment(clock);
-      // Its backend was closed meanwhile.
+      // The backend was closed during defragmentation.
       if (done === undefined) throw new KvError(this.#options.live.stopping ? 'stopped' : 'leaderChanged');
       const tookMs = Math.round(clock.nowMs() - startedMs);
       this.#seconds.observe(tookMs / 1000);

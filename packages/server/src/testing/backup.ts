@@ -1,6 +1,5 @@
 /**
- * Backups for tests: the bytes that `Maintenance/Snapshot` would send of a store, those that kvd
- * 0.2.0 would have sent, and files of them.
+ * Builds backups for tests, in the current `Maintenance/Snapshot` format and in that of kvd 0.2.0.
  */
 import { createHash } from 'node:crypto';
 import { readConsistentIndex } from '@quorate/apply';
@@ -14,7 +13,7 @@ import { sendBackup } from '../snapshots/backup-stream.ts';
 import { encodeSnapshot } from '../snapshots/snapshot-codec.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
 
-/** The whole file. */
+/** Returns a complete backup of `backend` in the current format. */
 export async function backupOf(backend: Backend): Promise<Buffer> {
   const blobs: Buffer[] = [];
   const call = { path: '', cancelled: false, onCancel: () => {} } as unknown as ServerCall;
@@ -43,7 +42,7 @@ export async function backupOf(backend: Backend): Promise<Buffer> {
   return Buffer.concat(blobs);
 }
 
-/** The file in the format of kvd 0.1.0 and 0.2.0. */
+/** Returns a backup of `backend` in the format of kvd 0.1.0 and 0.2.0. */
 export async function streamBackupOf(backend: Backend, clusterId: ClusterId = 5n): Promise<Buffer> {
   const view = await backend.openView();
   const { index, term, confState } = readConsistentIndex(view);
@@ -59,7 +58,7 @@ export async function streamBackupOf(backend: Backend, clusterId: ClusterId = 5n
   return Buffer.concat([content, createHash('sha256').update(content).digest()]);
 }
 
-/** A file in memory with these bytes. */
+/** Returns an in-memory file that contains `bytes`. */
 export async function fileOf(bytes: Buffer): Promise<DiskFile> {
   const disk = new MemoryDisk();
   const file = await disk.create('backup.db');

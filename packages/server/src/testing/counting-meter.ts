@@ -1,15 +1,12 @@
-/**
- * A meter that can be read: the values of counters and gauges, and how many observations histograms
- * took.
- */
+/** A test meter that exposes counter and gauge values and histogram observation counts. */
 import type { Meter, MetricSpec } from '@quorate/base';
 
 export class CountingMeter implements Meter {
   readonly #values = new Map<string, () => number>();
 
   /**
-   * `name` or `name{label=value}` with the labels in their order; undefined when there is no such
-   * series.
+   * Returns the value of the series `name` or `name{label=value}`, with labels in declaration
+   * order. Undefined if the series does not exist.
    */
   value(series: string): number | undefined {
     return this.#values.get(series)?.();

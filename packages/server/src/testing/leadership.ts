@@ -1,4 +1,4 @@
-/** A view of leadership for member 1 of a test. */
+/** Creates a Leadership for member 1 in tests. */
 import { type Clock, type Logger, type MemberId, silentLogger, silentMeter } from '@quorate/base';
 import { Leadership } from '../consensus/leadership.ts';
 

@@ -1,4 +1,4 @@
-/** A member whose clock and peers are in the hands of a test. */
+/** A member for tests, with a manual clock and stubbed peers. */
 import type { BackendFactory } from '@quorate/backend';
 import { type Disk, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
@@ -9,9 +9,9 @@ import type { PeerHandler, PeerTransport, SnapshotStream } from '../peers/peer-t
 
 export interface ManualMember {
   readonly clock: ManualClock;
-  /** What would have ended its process. */
+  /** Fatal errors that would have terminated the process. */
   readonly failures: readonly unknown[];
-  /** Lets time pass until `wanted` is there. */
+  /** Advances the clock until `wanted` settles. */
   readonly until: <T>(wanted: Promise<T>) => Promise<T>;
   readonly start: () => Promise<Member>;
   readonly clusterId: () => bigint;

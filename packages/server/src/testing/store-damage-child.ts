@@ -1,17 +1,21 @@
 /**
- * A process for tests that open damaged stores, which may end it.
+ * A child process for tests that open corrupt stores, which may crash it.
  *
- *   build DIRECTORY                      makes a store there: versions of keys, leases, members and more, large values, free pages
- *   read DIRECTORY FROM TO               for each seed in [FROM, TO): damages a copy of it, opens that as a start does, with or without
- *                                        an index that was written down, reads all of it, writes to it, removes half, and tells on
- *                                        standard output `SEED OUTCOME REASON`
- *   live DIRECTORY FROM TO               the same with a copy that is open when it is damaged, and is searched then; ends when that is
- *                                        not as it was, as a member does
+ * - `build DIRECTORY` creates a store with key versions, leases, members, other buckets, large
+ *   values and free pages.
+ * - `read DIRECTORY FROM TO` corrupts a copy of the store for each seed in [FROM, TO), opens it as
+ *   startup does (with or without a saved index), reads all of it, writes to it and deletes half.
+ *   It prints `SEED OUTCOME REASON` to stdout.
+ * - `live DIRECTORY FROM TO` corrupts the copy while it is open and then scrubs it. Like a member,
+ *   it exits if the contents have changed.
  *
- * Outcomes: `same`, what was written is read, before and after further commits; `before`, the same
- * of the state one commit earlier, which is what a crash may leave, too; `found`, it was called
- * damaged; `later`, no search finds it while the store is open, and no reader of keys meets it, but
- * the next start finds it; `wrong`, everything else.
+ * Outcomes:
+ *
+ * - `same`: the written data is read back, before and after further commits.
+ * - `before`: the state of the previous commit is read back, as may also happen after a crash.
+ * - `found`: the corruption was detected.
+ * - `later`: neither a scrub nor a key read hits the corruption, but the next startup detects it.
+ * - `wrong`: anything else.
  */
 import { createHash } from 'node:crypto';
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
@@ -43,7 +47,7 @@ const pageBytes = 4_096;
 const sectorBytes = 512;
 const keyCount = 1_200;
 
-/** Digests of the two last states of the store. */
+/** Digests of the store after its last two commits. */
 interface Digests {
   readonly last: string;
   readonly before: string;
@@ -100,7 +104,7 @@ async function build(directory: string): Promise<void> {
   await backend.close();
 }
 
-/** Of all rows, as walks and as single reads see them. */
+/** Hashes all rows, and checks that range scans and point reads agree. */
 function digestOf(backend: Backend): string {
   const hash = createHash('sha256');
   for (const bucket of allBuckets) {
@@ -130,8 +134,8 @@ async function read(directory: string, from: number, to: number, isLive: boolean
 }
 
 /**
- * A bit turned, a sector zeroed, or two pages that changed places; half of it where pages say what
- * is in them.
+ * Flips a bit, zeroes a sector or swaps two pages. Half of the bit flips target the start of a
+ * page, which describes its contents.
  */
 function damage(bytes: Buffer, random: Random): Buffer {
   const pages = bytes.length / pageBytes;
@@ -184,8 +188,8 @@ async function outcomeOfLive(directory: string, damaged: Buffer, digests: Digest
 }
 
 /**
- * Reads a store as a start does, searches it for damage, and repeats both after commits that use
- * free pages.
+ * Reads a store as startup does and scrubs it, then reads it again after commits that reuse free
+ * pages.
  */
 async function readAll(directory: string, readsValues: boolean): Promise<string> {
   const indexRestore = readsValues ? new IndexRestore(crc32c) : undefined;
@@ -214,7 +218,7 @@ async function readAll(directory: string, readsValues: boolean): Promise<string>
   }
 }
 
-/** Removes every other row of the key bucket, and uses the free pages: whether the others stay. */
+/** Deletes every other key row, reuses the freed pages, and checks that the rest are intact. */
 async function keepsRest(backend: Backend): Promise<boolean> {
   const rows = backend.range(buckets.key, { from: '' });
   for (const [i, { key }] of rows.entries()) {
