@@ -48,7 +48,7 @@ export interface ListThreads {
    * always called asynchronously, with undefined if `lend` returned no file or the worker failed.
    */
   read(wanted: WantedRows, lend: () => PinnedRows | undefined, done: (list: RowList | undefined) => void): void;
-  /** Ends the threads; what they have not read is done with undefined. */
+  /** Terminates the workers. Pending reads complete with undefined. */
   close(): Promise<void>;
 }
 

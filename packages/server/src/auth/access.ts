@@ -263,7 +263,7 @@ export function accessOf({ runtime, config, live, ...parts }: MemberAccessOption
   return new Access({ ...parts, tokens, trustsCertificates: config.clientCertAuth });
 }
 
-/** A separate function so that the closure does not retain the decoded request. */
+/** Separate from {@link propose} so that the closure does not retain the decoded request. */
 function answering(reply: Reply<unknown>): ProposalDone {
   return (outcome) => answer(reply, outcome);
 }

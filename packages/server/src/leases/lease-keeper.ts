@@ -86,7 +86,7 @@ export class LeaseKeeper {
     this.#renewals.add(request);
   }
 
-  /** Answers for a lease when this member leads, confirmed by a majority. Rejects with KvError. */
+  /** Renews or describes a lease once a quorum confirms this leader. Rejects with KvError. */
   async ask(question: PeerLeaseRequest): Promise<LeaseAnswer> {
     const { config, runtime, consensus, state } = this.#options;
     const { clock } = runtime;

@@ -156,7 +156,7 @@ export class LeaseServer {
     }).start();
   }
 
-  /** Asks the present leader until there is an answer. Rejects with KvError. */
+  /** Queries the current leader, retrying until the timeout. Rejects with KvError. */
   async #ask(question: PeerLeaseRequest, call?: ServerCall): Promise<LeaseAnswer> {
     const { clock, leadership, timeoutMs } = this.#options;
     const startedMs = clock.nowMs();
@@ -173,7 +173,7 @@ export class LeaseServer {
     }
   }
 
-  /** Undefined when there was no answer, or another member leads by now. */
+  /** Makes one attempt. Resolves with undefined if there was no response or the leader changed. */
   async #askOnce(leader: MemberId, question: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer | undefined> {
     const { leadership, keeper, peers } = this.#options;
     if (leader === noMember) return undefined;

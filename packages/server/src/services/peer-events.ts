@@ -142,7 +142,7 @@ export class PeerEvents implements PeerHandler {
   }
 }
 
-/** Rejects only with what must end the process anyway. */
+/** Serves a peer's hash request. Rejects only with errors that are fatal to the process. */
 async function answerHash(live: LiveState, ask: PeerHashRequest): Promise<HashAnswer> {
   try {
     const { store, compactionHashes } = live.state;

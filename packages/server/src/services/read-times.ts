@@ -1,8 +1,4 @@
-/**
- * Records read latency, including `etcd_server_range_duration_seconds`. Reading the clock for every
- * request would add 10% to a read, so all requests that arrive or complete in the same event loop
- * turn share one timestamp.
- */
+/** Ranges read entirely within this turn split its duration evenly. */
 import { type Clock, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 import type { Reply } from '@quorate/rpc';
 import { RequestTimes } from '../common/request-times.ts';
