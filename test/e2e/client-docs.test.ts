@@ -101,7 +101,8 @@ describe('docs/embedding.md', () => {
     // One example fills its store.
     const warnings = stderr.split('\n').filter((line) => line !== '' && !line.startsWith('(Use `node'));
     // On a busy host, the member may also report that it is still full or has recovered.
-    const full = /^\(node:\d+\) QuorateWarning: (?:store is running out of space|the store is full|alarm raised|.* \(NOSPACE\))/;
+    const full =
+      /^\(node:\d+\) QuorateWarning: (?:store is running out of space|the store is full|alarm raised|.* \(NOSPACE\))/;
     for (const line of warnings) expect(line).toMatch(full);
     expect(stdout.trimEnd().split('\n')).toEqual(promised(code));
     expect(exitCode).toBe(0);

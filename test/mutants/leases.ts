@@ -68,7 +68,7 @@ export const leases: readonly Mutant[] = [
       id: 'ended-without-majority',
       fault: 'A stalled leader expires all leases before it learns that it was deposed.',
       like: 'etcd 12528',
-      from: 'if (error === undefined && lessor !== undefined && term() === askedIn)',
+      from: 'if (error === undefined && lessor !== undefined && term() === requestTerm)',
       to: 'if (lessor !== undefined)',
     },
   ]),

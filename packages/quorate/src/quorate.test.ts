@@ -229,7 +229,9 @@ describe('process warnings without a logger', () => {
     const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: 1_000_000 } });
     for (let i = 0; i < 17; i++) await db.text.put(`key/${i}`, 'x'.repeat(50_000));
     await expect.poll(() => warned).toHaveLength(1);
-    expect(warned[0]).toMatch(/^store is running out of space: delete keys or raise tuning\.quotaBackendBytes \(share: 8\d %/);
+    expect(warned[0]).toMatch(
+      /^store is running out of space: delete keys or raise tuning\.quotaBackendBytes \(share: 8\d %/,
+    );
   });
 
   test('warns when the cluster cannot bootstrap, with the unreachable address', async () => {

@@ -18,7 +18,7 @@ import { Quota } from '@quorate/quota';
 import type { ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
-import { type Access, accessOf, theMember } from './auth/access.ts';
+import { type Access, accessOf, memberCredentials } from './auth/access.ts';
 import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
 import { Consensus } from './consensus/consensus.ts';
@@ -60,7 +60,7 @@ import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts
 import { LiveState } from './state/live-state.ts';
 import { PastRevisions, type RevisionNote } from './state/past-revisions.ts';
 import { SpaceGate } from './state/space-gate.ts';
-import { programAdvice, SpaceWatch } from './state/space-watch.ts';
+import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
 
 /** The lower layers. Each component's options type names those that it uses. */
@@ -225,8 +225,8 @@ export class Member implements MemberServices {
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);
     this.auth = new AuthServer({ ...calls, auth, bcryptCost, header, passwords, propose, signer });
     access.onNarrowed(() => {
-      this.watch.endForbidden();
-      if (access.isOn) this.#recipes.endNameless();
+      this.watch.cancelForbidden();
+      if (access.isOn) this.#recipes.cancelAnonymous();
     });
 
     // Background work.
@@ -351,7 +351,7 @@ export class Member implements MemberServices {
     this.#stopAutoCompaction();
     this.#gate.stop();
     if (live.stopping) return;
-    await consensus.leadershipTransfer.toAnyone();
+    await consensus.leadershipTransfer.toBestCandidate();
     live.markStopping();
     consensus.rejectRequests(new KvError('stopped'));
     this.#leaseKeeper.stop();
@@ -454,13 +454,13 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
     // Defer the callback: it proposes the waiting writes, which must not happen during apply.
     const later = (outcome: ApplyResult | KvError): void => clock.soon(() => done(outcome));
     try {
-      proposals.propose(request, later, 0, access.callerOf(theMember));
+      proposals.propose(request, later, 0, access.callerOf(memberCredentials));
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       done(error);
     }
   };
-  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onRoom: () => gate.check() });
+  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onSpaceFreed: () => gate.check() });
   const gate = new SpaceGate({
     memberId,
     clock,
@@ -469,7 +469,7 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
     isServing: () => live.isServing,
     state: () => live.state,
     propose,
-    makeRoom: () => compactor.makeRoom(),
+    freeSpace: () => compactor.freeSpace(),
     disarms: config.disarmNoSpace,
     timeoutMs: requestTimeoutMs(config),
   });
@@ -496,8 +496,8 @@ function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
 function watchSpace(layers: Layers, quota: Quota): SpaceWatch {
   const { config, runtime, consensus, live } = layers;
   const { meter, spaceNotices } = runtime;
-  const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: programAdvice };
-  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: config.compactOnNoSpace });
+  const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: kvdAdvice };
+  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsOnNoSpace: config.compactOnNoSpace });
   consensus.onTick(() => {
     if (!live.isServing) return;
     const { alarms, backend, store } = live.state;

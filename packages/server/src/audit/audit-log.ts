@@ -53,7 +53,7 @@ export function auditLogOf({ runtime, access, state }: AuditedCore): AuditLog | 
   return new AuditLog({ clock, write, userOf, state });
 }
 
-type Answer = { readonly header?: ResponseHeader | undefined };
+type AnyResponse = { readonly header?: ResponseHeader | undefined };
 type Touched = Pick<AuditRecord, 'put' | 'deleted'>;
 
 /** Maximum bytes read from the store to list the keys changed in one revision. */
@@ -85,7 +85,7 @@ export class AuditLog {
           audited.keys = this.#keysOfLease(facts, request);
           inner(request, call, audited);
         } catch (error) {
-          this.refused(audited, error);
+          this.failed(audited, error);
           throw error;
         }
       };
@@ -95,7 +95,7 @@ export class AuditLog {
 
   /** Logs that a lease expired and its `keys` were deleted. */
   expired(lease: LeaseId, keys: readonly Key[], revision: number): void {
-    this.#tell(undefined, {
+    this.#write(undefined, {
       method: 'lease expired',
       subject: subjectOf({ lease }),
       deleted: shown(keys),
@@ -113,33 +113,33 @@ export class AuditLog {
   }
 
   /** Fast path for puts, whose response usually contains only the header. */
-  putAnswered(call: AuditedCall, bytes: Buffer): void {
+  putSucceeded(call: AuditedCall, bytes: Buffer): void {
     const revision = revisionOf(bytes);
-    this.#tell(call, { method: 'Put', subject: subjectOfPut(call.request as PutRequest), revision, result: 'OK' });
+    this.#write(call, { method: 'Put', subject: subjectOfPut(call.request as PutRequest), revision, result: 'OK' });
   }
 
-  answered(call: AuditedCall, answer: Answer): void {
+  succeeded(call: AuditedCall, response: AnyResponse): void {
     const { method, request, keys } = call;
-    this.#tell(call, {
+    this.#write(call, {
       method: method.name,
       subject: subjectOf(request),
-      ...(keys.length > 0 ? { deleted: shown(keys) } : this.#touched(method, request, answer)),
-      revision: answer.header?.revision,
+      ...(keys.length > 0 ? { deleted: shown(keys) } : this.#touched(method, request, response)),
+      revision: response.header?.revision,
       result: 'OK',
     });
   }
 
-  refused(call: AuditedCall, error: unknown): void {
+  failed(call: AuditedCall, error: unknown): void {
     const { method, request } = call;
     const { compact, txn } = services.kv.methods;
     const result = error instanceof Error ? error.message : String(error);
     const subject = method === txn ? subjectOfRejectedTxn(request as TxnRequest) : subjectOf(request);
     // On a rejected compaction, `revision` is a deprecated alias of `compactRevision`.
     const revision = method === compact ? (request as CompactionRequest).revision : undefined;
-    this.#tell(call, { method: method.name, subject, revision, result });
+    this.#write(call, { method: method.name, subject, revision, result });
   }
 
-  #tell(audited: AuditedCall | undefined, record: Omit<AuditRecord, 'ts' | 'user' | 'address'>): void {
+  #write(audited: AuditedCall | undefined, record: Omit<AuditRecord, 'ts' | 'user' | 'address'>): void {
     const { clock, write } = this.#options;
     const ms = Math.floor(clock.wallMs());
     if (ms !== this.#ms) [this.#ms, this.#time] = [ms, new Date(ms).toISOString()];
@@ -160,13 +160,13 @@ export class AuditLog {
   }
 
   /** Returns the changed keys that the request's subject does not name. */
-  #touched(method: AnyMethod, request: unknown, answer: Answer): Touched {
+  #touched(method: AnyMethod, request: unknown, response: AnyResponse): Touched {
     const changes: Changes = { put: [], deleted: [], hasRange: false };
-    if (method === services.kv.methods.txn) addTxn(changes, request as TxnRequest, answer as TxnResponse);
+    if (method === services.kv.methods.txn) addTxn(changes, request as TxnRequest, response as TxnResponse);
     else if (method === services.kv.methods.deleteRange) {
-      addDeleted(changes, request as DeleteRangeRequest, answer as DeleteRangeResponse);
+      addDeleted(changes, request as DeleteRangeRequest, response as DeleteRangeResponse);
     }
-    return changes.hasRange ? this.#changesOf(answer.header!.revision) : changes;
+    return changes.hasRange ? this.#changesOf(response.header!.revision) : changes;
   }
 
   #changesOf(revision: number): Touched {
@@ -251,23 +251,23 @@ class AuditedReply implements Reply<unknown>, AuditedCall {
   }
 
   ok(response: unknown): void {
-    this.#log.answered(this, response as Answer);
+    this.#log.succeeded(this, response as AnyResponse);
     this.#reply.ok(response);
   }
 
   encoded(bytes: Buffer): void {
-    if (this.method === services.kv.methods.put) this.#log.putAnswered(this, bytes);
-    else this.#log.answered(this, this.method.response.decode(bytes) as Answer);
+    if (this.method === services.kv.methods.put) this.#log.putSucceeded(this, bytes);
+    else this.#log.succeeded(this, this.method.response.decode(bytes) as AnyResponse);
     this.#reply.encoded(bytes);
   }
 
   pieces(pieces: readonly Buffer[]): void {
-    this.#log.answered(this, this.method.response.decode(Buffer.concat(pieces)) as Answer);
+    this.#log.succeeded(this, this.method.response.decode(Buffer.concat(pieces)) as AnyResponse);
     this.#reply.pieces(pieces);
   }
 
   fail(error: unknown): void {
-    this.#log.refused(this, error);
+    this.#log.failed(this, error);
     this.#reply.fail(error);
   }
 }

@@ -11,7 +11,7 @@ import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import type { ReplicatedStateMachine } from '../consensus/replicated-state-machine.ts';
-import { answer, answerProposal } from '../consensus/reply.ts';
+import { replyWithProposal, sendOutcome } from '../consensus/reply.ts';
 import type { Runtime } from '../runtime.ts';
 import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';
 
@@ -41,7 +41,7 @@ export class OwnMetadata implements Metadata {
 }
 
 /** Credentials for requests that the member makes on its own behalf. */
-export const theMember: Credentials = { metadata: new OwnMetadata(), commonName: undefined };
+export const memberCredentials: Credentials = { metadata: new OwnMetadata(), commonName: undefined };
 /** Uses the maximum auth revision so that no auth change invalidates the member's proposals. */
 const memberCaller: Caller = { username: rootName, authRevision: Number.MAX_SAFE_INTEGER };
 
@@ -124,8 +124,8 @@ export class Access implements AuthListener {
     const auth = this.#options.auth();
     if (!auth.enabled) return anonymous;
     const caller = this.callerOf(call);
-    const refusal = decide(auth, caller, action, subject);
-    if (refusal !== undefined) throw new KvError(refusal);
+    const denial = decide(auth, caller, action, subject);
+    if (denial !== undefined) throw new KvError(denial);
     return caller;
   }
 
@@ -182,11 +182,11 @@ export class Access implements AuthListener {
    */
   propose(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
     if (!this.isOn) {
-      this.#propose(call, request, reply, answering(reply), anonymous);
+      this.#propose(call, request, reply, replyingTo(reply), anonymous);
       return;
     }
     this.admit(call, 'propose', request, reply, (caller) => {
-      this.#propose(call, request, reply, this.#answeringUser(call, reply), caller);
+      this.#propose(call, request, reply, this.#replyingToUser(call, reply), caller);
     });
   }
 
@@ -214,11 +214,11 @@ export class Access implements AuthListener {
   }
 
   /** Separate from {@link propose} so that the closure does not retain the decoded request. */
-  #answeringUser(call: Credentials | undefined, reply: Reply<unknown>): ProposalDone {
+  #replyingToUser(call: Credentials | undefined, reply: Reply<unknown>): ProposalDone {
     return (outcome, data) => {
       const isOld = outcome instanceof KvError && outcome.code === 'authOldRevision';
-      if (isOld) answerProposal(reply, () => this.propose(call, InternalRaftRequest.decode(data), reply));
-      else answer(reply, outcome);
+      if (isOld) replyWithProposal(reply, () => this.propose(call, InternalRaftRequest.decode(data), reply));
+      else sendOutcome(reply, outcome);
     };
   }
 
@@ -264,8 +264,8 @@ export function accessOf({ runtime, config, live, ...parts }: MemberAccessOption
 }
 
 /** Separate from {@link propose} so that the closure does not retain the decoded request. */
-function answering(reply: Reply<unknown>): ProposalDone {
-  return (outcome) => answer(reply, outcome);
+function replyingTo(reply: Reply<unknown>): ProposalDone {
+  return (outcome) => sendOutcome(reply, outcome);
 }
 
 const bearer = 'Bearer ';

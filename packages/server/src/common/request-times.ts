@@ -8,7 +8,7 @@ const secondsBuckets = exponentialBuckets(0.001, 2, 14);
 export class RequestTimes {
   readonly #meter: Meter;
   readonly #type: string;
-  #answered: Histogram | undefined;
+  #succeeded: Histogram | undefined;
   #failed: Histogram | undefined;
 
   constructor(meter: Meter, type: string) {
@@ -17,14 +17,14 @@ export class RequestTimes {
   }
 
   /** Records one request. Series are created on first use, as in etcd. */
-  observe(ms: number, isAnswered: boolean): void {
-    if (isAnswered) this.#answered ??= this.#histogram(true);
+  observe(ms: number, isSuccess: boolean): void {
+    if (isSuccess) this.#succeeded ??= this.#histogram(true);
     else this.#failed ??= this.#histogram(false);
-    (isAnswered ? this.#answered : this.#failed)!.observe(ms / 1000);
+    (isSuccess ? this.#succeeded : this.#failed)!.observe(ms / 1000);
   }
 
-  #histogram(isAnswered: boolean): Histogram {
-    const labels = { type: this.#type, success: String(isAnswered) };
+  #histogram(isSuccess: boolean): Histogram {
+    const labels = { type: this.#type, success: String(isSuccess) };
     const help = 'Request latency in seconds, from arrival to response.';
     return this.#meter.histogram({ name: 'etcd_server_request_duration_seconds', help, labels }, secondsBuckets);
   }

@@ -23,7 +23,7 @@ export class EarlyElection {
   }
 
   /** Reports that the process of `peer` exited, so there is no need to wait for a timeout. */
-  processEnded(peer: MemberId): void {
+  processExited(peer: MemberId): void {
     const { config, rawNode } = this.#options;
     if (peer === rawNode.leader && config.preVote) this.#replaceLeader('its process exited');
   }

@@ -8,16 +8,16 @@ import type { Facts, Logger } from '@quorate/base';
 export class ElectionLog implements Logger {
   readonly #logger: Logger;
   /** Messages logged since the last leader change. */
-  readonly #said: Set<string>;
+  readonly #logged: Set<string>;
 
-  constructor(logger: Logger, said: Set<string> = new Set()) {
+  constructor(logger: Logger, logged: Set<string> = new Set()) {
     this.#logger = logger;
-    this.#said = said;
+    this.#logged = logged;
   }
 
   /** Resets the suppression, so that each message is logged at info level again. */
   leaderChanged(): void {
-    this.#said.clear();
+    this.#logged.clear();
   }
 
   debug(message: string, facts?: Facts): void {
@@ -25,8 +25,8 @@ export class ElectionLog implements Logger {
   }
 
   info(message: string, facts?: Facts): void {
-    this.#logger[this.#said.has(message) ? 'debug' : 'info'](message, facts);
-    this.#said.add(message);
+    this.#logger[this.#logged.has(message) ? 'debug' : 'info'](message, facts);
+    this.#logged.add(message);
   }
 
   warn(message: string, facts?: Facts): void {
@@ -38,6 +38,6 @@ export class ElectionLog implements Logger {
   }
 
   with(facts: Facts): Logger {
-    return new ElectionLog(this.#logger.with(facts), this.#said);
+    return new ElectionLog(this.#logger.with(facts), this.#logged);
   }
 }

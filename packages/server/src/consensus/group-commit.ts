@@ -45,7 +45,7 @@ export class GroupCommit {
    * The latest hard state that was acknowledged without a sync because only its commit index
    * changed. It is written with the next group.
    */
-  #answered: HardState | undefined;
+  #unsynced: HardState | undefined;
   #saving = false;
   #stopped = false;
   #idle: (() => void) | undefined;
@@ -65,16 +65,16 @@ export class GroupCommit {
   save(): void {
     if (this.#saving || this.#stopped || this.#appends.length === 0) return;
     if (!this.#appends.some((append) => append.mustSync)) {
-      this.#answerUnsynced();
+      this.#deliverUnsynced();
       return;
     }
     this.#saving = true;
     const group = this.#appends;
-    const answered = this.#answered;
+    const unsynced = this.#unsynced;
     this.#appends = [];
-    this.#answered = undefined;
-    this.#saveGroup(group, answered).then(
-      () => this.#saved(group, answered),
+    this.#unsynced = undefined;
+    this.#saveGroup(group, unsynced).then(
+      () => this.#saved(group, unsynced),
       (error) => this.#options.onFatal(error),
     );
   }
@@ -105,17 +105,17 @@ export class GroupCommit {
    * Delivers responses without a sync. This is safe because all earlier appends are durable and
    * none of the queued ones needs to be.
    */
-  #answerUnsynced(): void {
+  #deliverUnsynced(): void {
     const appends = this.#appends;
     this.#appends = [];
-    for (const { hardState } of appends) this.#answered = hardState ?? this.#answered;
+    for (const { hardState } of appends) this.#unsynced = hardState ?? this.#unsynced;
     for (const { message } of appends) this.#options.deliver(message.responses);
   }
 
-  async #saveGroup(group: readonly Append[], answered: HardState | undefined): Promise<void> {
+  async #saveGroup(group: readonly Append[], unsynced: HardState | undefined): Promise<void> {
     const { wal, crash, installSnapshot } = this.#options;
     crash.hit('raftBeforeSave');
-    if (answered !== undefined) wal.append(answered, []);
+    if (unsynced !== undefined) wal.append(unsynced, []);
     for (const { message, hardState } of group) {
       if (message.snapshot !== undefined) await installSnapshot(message);
       wal.append(hardState, message.entries);
@@ -124,7 +124,7 @@ export class GroupCommit {
     crash.hit('raftAfterSave');
   }
 
-  #saved(group: readonly Append[], answered: HardState | undefined): void {
+  #saved(group: readonly Append[], unsynced: HardState | undefined): void {
     this.#saving = false;
     if (this.#stopped) {
       this.#idle?.();
@@ -132,7 +132,7 @@ export class GroupCommit {
     }
     const { storage, crash, deliver, saved, onFatal } = this.#options;
     try {
-      if (answered !== undefined) storage.setHardState(answered);
+      if (unsynced !== undefined) storage.setHardState(unsynced);
       for (const { message, hardState } of group) {
         if (message.entries.length > 0) storage.append(message.entries);
         if (hardState !== undefined) storage.setHardState(hardState);

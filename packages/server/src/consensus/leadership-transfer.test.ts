@@ -42,7 +42,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
 test('a stopping leader transfers to the longest-connected voter and waits for it to take over', async () => {
   const { leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
-  const handed = leadershipTransfer.toAnyone();
+  const handed = leadershipTransfer.toBestCandidate();
   expect(done).toEqual(['transfer to 3']);
   leadership.changed(noMember);
   leadership.changed(3n);
@@ -51,20 +51,20 @@ test('a stopping leader transfers to the longest-connected voter and waits for i
 
 test('a stopping leader waits at most two election timeouts, and not at all without a candidate', async () => {
   const { clock, connected, leadership, done, leadershipTransfer } = setUp();
-  await leadershipTransfer.toAnyone();
+  await leadershipTransfer.toBestCandidate();
   leadership.changed(1n);
-  const handed = leadershipTransfer.toAnyone();
+  const handed = leadershipTransfer.toBestCandidate();
   await pass(clock, 2_000);
   await handed;
   connected.clear();
-  await leadershipTransfer.toAnyone();
+  await leadershipTransfer.toBestCandidate();
   expect(done).toEqual(['transfer to 3']);
 });
 
 test('a stopping leader tries the next candidate when the first one disconnects', async () => {
   const { clock, connected, leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
-  const handed = leadershipTransfer.toAnyone();
+  const handed = leadershipTransfer.toBestCandidate();
   connected.delete(3n);
   await pass(clock, 50);
   connected.delete(2n);
@@ -77,7 +77,7 @@ test('a stopping leader prefers the voter with the longest log', async () => {
   const { leadership, matches, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
   matches.set(2n, 11);
-  const handed = leadershipTransfer.toAnyone();
+  const handed = leadershipTransfer.toBestCandidate();
   leadership.changed(2n);
   await handed;
   expect(done).toEqual(['transfer to 2']);

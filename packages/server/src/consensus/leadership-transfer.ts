@@ -24,21 +24,21 @@ export interface LeadershipTransferOptions {
 }
 
 /** State of a stalled WAL write as of the last tick. */
-interface Hang {
+interface Stall {
   readonly forMs: number;
   /** The last durable index of each voter. */
   readonly matches: ReadonlyMap<MemberId, number>;
   /** Whether a quorum made progress since the previous tick. */
-  readonly isMajorityWriting: boolean;
-  readonly isHandingOver: boolean;
+  readonly isQuorumWriting: boolean;
+  readonly isTransferring: boolean;
 }
 
 /** Interval between checks that the transferee is still connected. */
-const lookMs = 50;
+const pollMs = 50;
 
 export class LeadershipTransfer {
   readonly #options: LeadershipTransferOptions;
-  #hang: Hang | undefined;
+  #stall: Stall | undefined;
 
   constructor(options: LeadershipTransferOptions) {
     this.#options = options;
@@ -55,18 +55,18 @@ export class LeadershipTransfer {
    * another member leads, when no candidate is left, or after two election timeouts. All members
    * may be stopping together, so if a candidate disconnects, the next one is tried.
    */
-  async toAnyone(): Promise<void> {
+  async toBestCandidate(): Promise<void> {
     const { leadership, memberId, peers, electionMs, clock } = this.#options;
     if (!leadership.isLeader) return;
     const endMs = clock.nowMs() + 2 * electionMs;
     const isAnother = (leader: MemberId): boolean => leader !== memberId && leader !== noMember;
-    let heir: MemberId | undefined;
+    let transferee: MemberId | undefined;
     do {
-      if (heir !== undefined && peers.connectedSinceMs(heir) !== undefined) continue;
-      heir = leadership.isLeader ? this.#heir() : undefined;
-      if (heir === undefined) return;
-      this.transfer(heir);
-    } while (!(await leadership.waitFor(isAnother, lookMs)) && clock.nowMs() < endMs);
+      if (transferee !== undefined && peers.connectedSinceMs(transferee) !== undefined) continue;
+      transferee = leadership.isLeader ? this.#pickTransferee() : undefined;
+      if (transferee === undefined) return;
+      this.transfer(transferee);
+    } while (!(await leadership.waitFor(isAnother, pollMs)) && clock.nowMs() < endMs);
   }
 
   /**
@@ -77,7 +77,7 @@ export class LeadershipTransfer {
     const { leadership, memberId, electionMs } = this.#options;
     if (leadership.leader !== id) return;
     if (id === memberId) {
-      await this.toAnyone();
+      await this.toBestCandidate();
     } else if (this.#voters.includes(memberId)) {
       this.transfer(memberId);
       await leadership.waitFor((leader) => leader !== id && leader !== noMember, 2 * electionMs);
@@ -93,25 +93,25 @@ export class LeadershipTransfer {
     const all = this.#voters;
     if (all.length <= 1) return;
     // A shorter duration means that a different write is stalled, so start over.
-    const before = this.#hang !== undefined && forMs > this.#hang.forMs ? this.#hang : undefined;
+    const before = this.#stall !== undefined && forMs > this.#stall.forMs ? this.#stall : undefined;
     const matches = new Map(all.map((id) => [id, this.#matchOf(id)]));
     const writing = all.filter((id) => id !== memberId && matches.get(id)! > (before?.matches.get(id) ?? Infinity));
-    const isMajorityWriting = writing.length > all.length / 2;
-    const isLate = forMs > electionMs && before?.isHandingOver !== true;
+    const isQuorumWriting = writing.length > all.length / 2;
+    const isLate = forMs > electionMs && before?.isTransferring !== true;
     // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
-    const isBehind = isMajorityWriting && before?.isMajorityWriting === true;
-    const heir = isLate && isBehind ? this.#heir(writing) : undefined;
-    const isHandingOver = heir !== undefined || before?.isHandingOver === true;
-    this.#hang = { forMs, matches, isMajorityWriting, isHandingOver };
-    if (heir === undefined) node.call(() => rawNode.propose(Buffer.alloc(0)));
-    else this.#leaveHangingDisk(heir, forMs);
+    const isBehind = isQuorumWriting && before?.isQuorumWriting === true;
+    const transferee = isLate && isBehind ? this.#pickTransferee(writing) : undefined;
+    const isTransferring = transferee !== undefined || before?.isTransferring === true;
+    this.#stall = { forMs, matches, isQuorumWriting, isTransferring };
+    if (transferee === undefined) node.call(() => rawNode.propose(Buffer.alloc(0)));
+    else this.#transferOnStall(transferee, forMs);
   }
 
-  #leaveHangingDisk(heir: MemberId, forMs: number): void {
+  #transferOnStall(transferee: MemberId, forMs: number): void {
     const { logger, electionMs, clock, leadership, rawNode, node } = this.#options;
-    const to = formatId(heir);
+    const to = formatId(transferee);
     logger.warn('transferring leadership because the disk is stalled', { forMs: Math.round(forMs), to });
-    this.transfer(heir);
+    this.transfer(transferee);
     clock.after(electionMs, () => {
       if (leadership.isLeader) node.call(() => rawNode.stepDown());
     });
@@ -121,7 +121,7 @@ export class LeadershipTransfer {
    * Picks the connected voter in `among` with the longest log. Ties go to the one that has been
    * connected longest.
    */
-  #heir(among = this.#voters): MemberId | undefined {
+  #pickTransferee(among = this.#voters): MemberId | undefined {
     const { memberId, peers } = this.#options;
     let best: { readonly id: MemberId; readonly match: number; readonly sinceMs: number } | undefined;
     for (const id of among) {

@@ -104,7 +104,7 @@ export class Leadership {
    * becomes leader, so that the caller can retry there. The old leader may hang for longer than it
    * takes to elect a new one.
    */
-  answerOf<T>(leader: MemberId, answer: Promise<T>): Promise<T | undefined> {
+  unlessSuperseded<T>(leader: MemberId, response: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       const check = (now: MemberId): void => {
         if (now === noMember || now === leader) return;
@@ -112,7 +112,7 @@ export class Leadership {
         resolve(undefined);
       };
       this.#listeners.add(check);
-      answer.then(resolve, reject).finally(() => this.#listeners.delete(check));
+      response.then(resolve, reject).finally(() => this.#listeners.delete(check));
     });
   }
 

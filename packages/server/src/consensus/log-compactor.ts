@@ -107,11 +107,11 @@ export class LogCompactor {
     crash.hit('snapshotBeforeRelease');
     storage.createSnapshot(index, confState, Buffer.alloc(0));
     this.#lastCompacted = index;
-    const roomBytes = (freeBytes + this.#options.spilled.sizeBytes) / 2;
-    this.#boundKept(index, snapshot.sizeBytes(), roomBytes);
+    const diskBudgetBytes = (freeBytes + this.#options.spilled.sizeBytes) / 2;
+    this.#boundKept(index, snapshot.sizeBytes(), diskBudgetBytes);
     this.tick();
     await wal.release(index);
-    await this.#spill(index, roomBytes);
+    await this.#spill(index, diskBudgetBytes);
     logger.debug('compacted raft log', { index });
   }
 
@@ -136,7 +136,7 @@ export class LogCompactor {
    * Limits the entries retained up to `last` to half of the free disk space. By default, an
    * unreachable member gets no more log than the size of a snapshot, unless that is small.
    */
-  #boundKept(last: number, stateBytes: number, roomBytes: number): void {
+  #boundKept(last: number, stateBytes: number, diskBudgetBytes: number): void {
     const { config, retention, spilled, storage } = this.#options;
     const unspilledBytesFrom = (index: number): number =>
       bytesOf(storage, Math.max(index, storage.firstInMemory()), last + 1);
@@ -145,19 +145,19 @@ export class LogCompactor {
       diskBytesFrom: (index) => spilled.diskBytesFrom(index) + unspilledBytesFrom(index),
     };
     retention.bound(sizes, {
-      roomBytes,
-      awayBytes: config.keptLogBytes < 0 ? Math.max(stateBytes, config.logWindowBytesMax) : config.keptLogBytes,
+      diskBudgetBytes,
+      unreachableBytes: config.keptLogBytes < 0 ? Math.max(stateBytes, config.logWindowBytesMax) : config.keptLogBytes,
     });
   }
 
   /** Spills entries up to `last` to disk if they are large. Only lagging members need them. */
-  async #spill(last: number, roomBytes: number): Promise<void> {
+  async #spill(last: number, diskBudgetBytes: number): Promise<void> {
     const { config, spilled, storage } = this.#options;
     const from = storage.firstInMemory();
     if (from > last) return;
     const entries = storage.entries(from, last + 1, Number.POSITIVE_INFINITY);
     const bytes = entries.reduce((sum, { data }) => sum + data.length + entryCostBytes, 0);
-    if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, roomBytes))) return;
+    if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, diskBudgetBytes))) return;
     // A snapshot may have been installed during the write, replacing the log.
     if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.offload(last, spilled.entries);
     this.tick();

@@ -71,18 +71,18 @@ test('retains the log from the snapshot index until the recipient catches up, ho
   matches.set(2n, 10);
   kept.keep(2n, 500);
   pass(30, 3_000);
-  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 600, unreachableBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([500, []]);
   kept.arrived(2n);
   matches.set(2n, 800);
   pass(1, 3_000);
-  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 600, unreachableBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([800, []]);
   // Under steady writes, a follower is always slightly behind the end of the log.
   matches.set(2n, lastIndex);
   pass(1, 3_000);
   matches.set(2n, 900);
-  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 600, unreachableBytes: 0 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
@@ -91,10 +91,10 @@ test('treats a member that stalls after receiving a snapshot like any unreachabl
   kept.arrived(2n);
   matches.set(2n, 500);
   pass(31, 100);
-  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 600, unreachableBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([500, []]);
   pass(1, 100);
-  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 600, unreachableBytes: 0 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
@@ -102,14 +102,14 @@ test('limits retention by disk space, and by snapshot size for members not recei
   matches.set(2n, 299);
   kept.keep(3n, 199);
   matches.set(3n, 50);
-  kept.bound(sizes, { roomBytes: 800, awayBytes: 700 });
+  kept.bound(sizes, { diskBudgetBytes: 800, unreachableBytes: 700 });
   expect([kept.lastUnneeded, warnings]).toEqual([199, []]);
-  kept.bound(sizes, { roomBytes: 799, awayBytes: 700 });
+  kept.bound(sizes, { diskBudgetBytes: 799, unreachableBytes: 700 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([299, 1]);
-  kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
+  kept.bound(sizes, { diskBudgetBytes: 799, unreachableBytes: 699 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([Number.POSITIVE_INFINITY, 2]);
   // Retention does not resume until the member makes progress.
-  kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
+  kept.bound(sizes, { diskBudgetBytes: 799, unreachableBytes: 699 });
   matches.set(2n, 350);
   expect([kept.lastUnneeded, warnings.length]).toEqual([350, 2]);
 });
@@ -130,9 +130,9 @@ test('followers retain what the leader requests until the request expires', () =
 test('a follower limits retention to its own free disk space', () => {
   isLeader = false;
   kept.neededFrom(421);
-  kept.bound(sizes, { roomBytes: 579, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 579, unreachableBytes: 0 });
   expect(kept.lastUnneeded).toBe(420);
-  kept.bound(sizes, { roomBytes: 578, awayBytes: 0 });
+  kept.bound(sizes, { diskBudgetBytes: 578, unreachableBytes: 0 });
   expect(kept.lastUnneeded).toBe(Number.POSITIVE_INFINITY);
 });
 
@@ -141,9 +141,9 @@ test.each(['leader', 'follower'])('a %s counts the unneeded start of a file agai
   matches.set(2n, 900);
   kept.neededFrom(901);
   const inOneFile = { bytesFrom, diskBytesFrom: (index: number) => (index < 1_000 ? 800 : 0) };
-  kept.bound(inOneFile, { roomBytes: 800, awayBytes: 100 });
+  kept.bound(inOneFile, { diskBudgetBytes: 800, unreachableBytes: 100 });
   expect(kept.lastUnneeded).toBe(900);
-  kept.bound(inOneFile, { roomBytes: 799, awayBytes: 100 });
+  kept.bound(inOneFile, { diskBudgetBytes: 799, unreachableBytes: 100 });
   expect(kept.lastUnneeded).toBeGreaterThanOrEqual(1_000);
 });
 

@@ -33,7 +33,7 @@ export class ProposalQueue {
   #forwardedMs: number | undefined;
   /** Queued configuration changes, and the one in flight. Only one is proposed at a time. */
   #changes: Proposal[] = [];
-  #changeUnderWay: Proposal | undefined;
+  #changeInFlight: Proposal | undefined;
 
   constructor(options: ProposalQueueOptions) {
     this.#options = options;
@@ -108,7 +108,7 @@ export class ProposalQueue {
    * applied, and a leader silently drops one that is forwarded anyway.
    */
   #proposeChange(): void {
-    if (this.#changeUnderWay?.waiting === true || this.#changes.length === 0) return;
+    if (this.#changeInFlight?.waiting === true || this.#changes.length === 0) return;
     const { rawNode, proposals } = this.#options;
     this.#changes = this.#changes.filter((proposal) => proposal.waiting);
     const [next] = this.#changes;
@@ -117,7 +117,7 @@ export class ProposalQueue {
     if (result === 'dropped') return;
     this.#changes.shift();
     if (result === 'rejected') proposals.reject(next, new KvError('proposalDropped'));
-    else this.#changeUnderWay = next;
+    else this.#changeInFlight = next;
   }
 
   /**

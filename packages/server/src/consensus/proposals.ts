@@ -181,7 +181,7 @@ export class Proposals {
    * the entry's term, or if `caller` lacks permission. Throws KvError if it cannot be proposed.
    */
   propose(request: InternalRaftRequest, done: ProposalDone, leaderTerm = 0, caller: Caller = anonymous): Proposal {
-    this.#mustTakeMore(request);
+    this.#checkBacklog(request);
     this.#gate?.check(request);
     this.#beginTurn();
     const isBound = leaderTerm !== 0;
@@ -220,7 +220,7 @@ export class Proposals {
   }
 
   /** Throws KvError if the member is stopped or the apply backlog is too long. */
-  #mustTakeMore({ leaseRevoke }: InternalRaftRequest): void {
+  #checkBacklog({ leaseRevoke }: InternalRaftRequest): void {
     if (this.#stopped !== undefined) throw this.#stopped;
     const most = leaseRevoke === undefined ? applyLagMax : revokeLagMax;
     const { rawNode, state } = this.#options;
@@ -251,7 +251,7 @@ export class Proposals {
     const proposal = this.#pending.get(id - this.#idsBefore);
     if (proposal === undefined) return;
     proposal.times?.observe(nowMs - proposal.startedMs, true);
-    this.#answer(proposal, result);
+    this.#complete(proposal, result);
   }
 
   /**
@@ -310,10 +310,10 @@ export class Proposals {
 
   #fail(proposal: Proposal, error: KvError): void {
     proposal.times?.observe(this.#options.clock.nowMs() - proposal.startedMs, false);
-    this.#answer(proposal, error);
+    this.#complete(proposal, error);
   }
 
-  #answer(proposal: Proposal, outcome: ApplyResult | KvError): void {
+  #complete(proposal: Proposal, outcome: ApplyResult | KvError): void {
     invariant(proposal.waiting, 'proposal completed twice', { number: proposal.id });
     proposal.waiting = false;
     this.#pending.delete(proposal.id);

@@ -250,11 +250,11 @@ export class RaftNode {
     this.#inTurn = false;
     this.#groups.save();
     if (rawNode.hasReady() || this.#inbox.length > 0) this.wake();
-    if (this.#unapplied.length > 0) this.#goOnApplying();
+    if (this.#unapplied.length > 0) this.#continueApplying();
   }
 
   /** Schedules a turn to continue applying, after a pause that yields the CPU. */
-  #goOnApplying(): void {
+  #continueApplying(): void {
     if (this.#isPausing) return;
     this.#isPausing = true;
     this.#options.clock.after(applyPauseMs, () => {
@@ -384,11 +384,11 @@ export class RaftNode {
   #tick(): void {
     const { rawNode, clock, hooks, wal, electionMs } = this.#options;
     const syncing = wal.syncStartedAtMs;
-    const hangsMs = syncing === undefined ? 0 : clock.nowMs() - syncing;
-    const isHanging = hangsMs > electionMs / 2;
+    const stalledMs = syncing === undefined ? 0 : clock.nowMs() - syncing;
+    const isStalled = stalledMs > electionMs / 2;
     const isLeader = rawNode.role === Role.leader;
-    if (isHanging && isLeader) hooks.onDiskStall(hangsMs);
-    if (isLeader || !isHanging) rawNode.tick();
+    if (isStalled && isLeader) hooks.onDiskStall(stalledMs);
+    if (isLeader || !isStalled) rawNode.tick();
     hooks.onTick();
     this.proposals.expire();
     this.reads.tick();

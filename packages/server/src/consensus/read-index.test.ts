@@ -55,14 +55,14 @@ test('an eager read runs once leadership is confirmed, and learns whether the me
   const { state, contexts, reads } = setUp();
   const said: unknown[] = [];
   for (const isEager of [true, false]) {
-    reads.confirm((error, isBehind) => void said.push([isEager, error, isBehind]), isEager);
+    reads.confirm((error, isLagging) => void said.push([isEager, error, isLagging]), isEager);
   }
   reads.turn();
   reads.onReadState(contexts[0]!, 12);
   expect(said).toEqual([[true, undefined, true]]);
   state.applied = 12;
   reads.onApplied(12);
-  reads.confirm((error, isBehind) => void said.push([true, error, isBehind]), true);
+  reads.confirm((error, isLagging) => void said.push([true, error, isLagging]), true);
   reads.turn();
   reads.onReadState(contexts[1]!, 12);
   expect(said.slice(1)).toEqual([

@@ -16,7 +16,7 @@ import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
  * Called once, with undefined when the read may run or with the error that prevents it. See
  * {@link ReadIndex.confirm} for `isLagging`.
  */
-export type ReadDone = (error: KvError | undefined, isBehind?: boolean) => void;
+export type ReadDone = (error: KvError | undefined, isLagging?: boolean) => void;
 
 export interface ReadIndexOptions {
   readonly memberId: MemberId;
@@ -104,16 +104,16 @@ export class ReadIndex {
    */
   turn(): void {
     this.#nowMs = undefined;
-    for (const round of this.#rounds) if (round.isLate) this.#ask(round);
+    for (const round of this.#rounds) if (round.isLate) this.#sendAttempt(round);
     if (this.#arriving.length === 0 || this.#rounds.length >= roundsMax) return;
     const round: Round = { ids: [], reads: this.#arriving, sentMs: 0, isLate: false };
     // Without a leader, the reads wait for the next tick or leader change.
-    if (!this.#ask(round)) return;
+    if (!this.#sendAttempt(round)) return;
     this.#arriving = [];
     this.#rounds.push(round);
   }
 
-  #ask(round: Round): boolean {
+  #sendAttempt(round: Round): boolean {
     const id = ++this.#lastAttempt;
     if (!this.#options.rawNode.readIndex(encodeContext(this.#options.memberId, id))) return false;
     round.ids.push(id);
@@ -193,8 +193,8 @@ export class ReadIndex {
   }
 }
 
-function finish(reads: readonly Read[], error: KvError | undefined, isBehind = false): void {
-  for (const read of reads) read.done(error, isBehind);
+function finish(reads: readonly Read[], error: KvError | undefined, isLagging = false): void {
+  for (const read of reads) read.done(error, isLagging);
 }
 
 /**

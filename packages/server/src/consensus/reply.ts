@@ -5,16 +5,16 @@ import type { Reply } from '@quorate/rpc';
 import type { ProposalDone } from './proposals.ts';
 
 /** Runs `propose` and sends its outcome to `reply`, including any error that it throws. */
-export function answerProposal(reply: Reply<unknown>, propose: (done: ProposalDone) => void): void {
+export function replyWithProposal(reply: Reply<unknown>, propose: (done: ProposalDone) => void): void {
   try {
-    propose((outcome) => answer(reply, outcome));
+    propose((outcome) => sendOutcome(reply, outcome));
   } catch (error) {
     reply.fail(error);
   }
 }
 
 /** Sends a proposal's result or error to `reply`. */
-export function answer(reply: Reply<unknown>, outcome: ApplyResult | KvError): void {
+export function sendOutcome(reply: Reply<unknown>, outcome: ApplyResult | KvError): void {
   if (outcome instanceof KvError) reply.fail(outcome);
   else if (reply.takesMessages === true && outcome.message !== undefined) reply.ok(outcome.message);
   else reply.encoded(outcome.response);

@@ -34,7 +34,7 @@ interface Page {
   readonly entries: readonly Entry[];
 }
 
-interface KeptFile {
+interface SpillFile {
   readonly file: DiskFile;
   /** The first index and file offset of each page. */
   readonly pages: { readonly from: number; readonly position: number }[];
@@ -44,7 +44,7 @@ interface KeptFile {
 
 export class SpilledLog {
   readonly #options: SpilledLogOptions;
-  #files: KeptFile[] = [];
+  #files: SpillFile[] = [];
   #pages: Page[] = [];
   #isReading = false;
 
@@ -79,23 +79,23 @@ export class SpilledLog {
     const fileBytesMax = Math.min(fileBytesLimit, budgetBytes * fileBudgetFraction);
     const { pause } = this.#options;
     const files = this.#files;
-    let kept: KeptFile | undefined;
+    let spill: SpillFile | undefined;
     try {
       for (let at = 0; at < entries.length; ) {
         const from = entries[at]!.index;
-        kept = await this.#fileFor(from, fileBytesMax);
+        spill = await this.#fileFor(from, fileBytesMax);
         const page = encodePage(entries, at);
-        await kept.file.write(kept.sizeBytes, page.bytes);
-        if (!this.#holds(files, kept)) return false;
-        kept.pages.push({ from, position: kept.sizeBytes });
-        kept.sizeBytes += page.bytes.length;
-        kept.last = entries[page.end - 1]!.index;
+        await spill.file.write(spill.sizeBytes, page.bytes);
+        if (!this.#holds(files, spill)) return false;
+        spill.pages.push({ from, position: spill.sizeBytes });
+        spill.sizeBytes += page.bytes.length;
+        spill.last = entries[page.end - 1]!.index;
         at = page.end;
         await pause();
       }
       return true;
     } catch (error) {
-      if (this.#holds(files, kept)) this.#fail(error);
+      if (this.#holds(files, spill)) this.#fail(error);
       return false;
     }
   }
@@ -129,46 +129,49 @@ export class SpilledLog {
 
   /** Drops all entries. */
   clear(): void {
-    for (const kept of this.#files) this.#close(kept);
+    for (const spill of this.#files) this.#close(spill);
     this.#files = [];
     this.#pages = [];
   }
 
   /** Returns the file to append entry `index` to, creating one if needed. */
-  async #fileFor(index: number, fileBytesMax: number): Promise<KeptFile> {
+  async #fileFor(index: number, fileBytesMax: number): Promise<SpillFile> {
     const { disk } = this.#options;
     const files = this.#files;
     const last = files.at(-1);
-    invariant(last === undefined || index === last.last + 1, 'spilled log entries are not contiguous', { index, last: last?.last });
+    invariant(last === undefined || index === last.last + 1, 'spilled log entries are not contiguous', {
+      index,
+      last: last?.last,
+    });
     if (last !== undefined && last.sizeBytes < fileBytesMax) return last;
     await disk.remove(fileName);
-    const kept = { file: await disk.create(fileName), pages: [], sizeBytes: 0, last: index - 1 };
-    if (files === this.#files) files.push(kept);
-    else this.#close(kept);
+    const spill = { file: await disk.create(fileName), pages: [], sizeBytes: 0, last: index - 1 };
+    if (files === this.#files) files.push(spill);
+    else this.#close(spill);
     await disk.remove(fileName);
-    return kept;
+    return spill;
   }
 
   #readAhead(from: number): void {
-    const isThere = this.#pages.some((page) => page.from <= from && from < page.from + page.entries.length);
-    const kept = this.#files.find(({ last }) => from <= last);
-    const at = kept?.pages.findLastIndex((page) => page.from <= from) ?? -1;
-    if (this.#isReading || isThere || kept === undefined || at === -1) return;
+    const isCached = this.#pages.some((page) => page.from <= from && from < page.from + page.entries.length);
+    const spill = this.#files.find(({ last }) => from <= last);
+    const at = spill?.pages.findLastIndex((page) => page.from <= from) ?? -1;
+    if (this.#isReading || isCached || spill === undefined || at === -1) return;
     this.#isReading = true;
-    this.#read(kept, at)
+    this.#read(spill, at)
       .catch((error: unknown) => {
-        if (this.#holds(this.#files, kept)) this.#fail(error);
+        if (this.#holds(this.#files, spill)) this.#fail(error);
       })
       .finally(() => {
         this.#isReading = false;
       });
   }
 
-  async #read(kept: KeptFile, at: number): Promise<void> {
-    const { from, position } = kept.pages[at]!;
-    const end = kept.pages[at + 1]?.position ?? kept.sizeBytes;
-    const entries = decodePage(await kept.file.read(position, end - position));
-    if (!this.#holds(this.#files, kept)) return;
+  async #read(spill: SpillFile, at: number): Promise<void> {
+    const { from, position } = spill.pages[at]!;
+    const end = spill.pages[at + 1]?.position ?? spill.sizeBytes;
+    const entries = decodePage(await spill.file.read(position, end - position));
+    if (!this.#holds(this.#files, spill)) return;
     invariant(entries[0]?.index === from, 'spilled log entry has an unexpected index', { index: from });
     this.#pages.push({ from, entries });
     if (this.#pages.length > pagesMax) this.#pages.shift();
@@ -178,11 +181,11 @@ export class SpilledLog {
    * Whether `files` is still the current list and contains `spill`. Results and errors from a
    * discarded file are ignored.
    */
-  #holds(files: readonly KeptFile[], kept: KeptFile | undefined): boolean {
-    return files === this.#files && (kept === undefined || files.includes(kept));
+  #holds(files: readonly SpillFile[], spill: SpillFile | undefined): boolean {
+    return files === this.#files && (spill === undefined || files.includes(spill));
   }
 
-  #close({ file }: KeptFile): void {
+  #close({ file }: SpillFile): void {
     file.close().catch((error: unknown) => {
       this.#options.logger.warn('failed to close log spill file', { reason: String(error) });
     });

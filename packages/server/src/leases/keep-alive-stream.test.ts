@@ -46,7 +46,7 @@ function open() {
       return ResponseHeader.create({ revision: network.revision });
     },
     renew: (request) => void asked.push(request),
-    renewInFull: (id) => new Promise((resolve, reject) => void full.set(id, { resolve, reject })),
+    renewSlowPath: (id) => new Promise((resolve, reject) => void full.set(id, { resolve, reject })),
   }).start();
   return { asked, full, seen, network, take: (id: LeaseId) => take({ id }), end: () => end(), drain: () => drain() };
 }

@@ -19,7 +19,7 @@ export interface KeepAliveStreamOptions {
    * Slow path: waits for the leader or forwards to it. Resolves with the TTL in seconds, or 0 if
    * the lease does not exist. Rejects with KvError.
    */
-  readonly renewInFull: (id: LeaseId) => Promise<number>;
+  readonly renewSlowPath: (id: LeaseId) => Promise<number>;
 }
 
 /** Maximum number of renewals in flight per stream. */
@@ -52,7 +52,7 @@ class Slot implements RenewalRequest {
   }
 
   undecided(): void {
-    this.#stream.renewInFull(this);
+    this.#stream.renewSlowPath(this);
   }
 }
 
@@ -109,9 +109,9 @@ export class KeepAliveStream {
     this.#options.stream.fail(error);
   }
 
-  renewInFull(slot: Slot): void {
+  renewSlowPath(slot: Slot): void {
     if (this.#isDone) return;
-    this.#options.renewInFull(slot.id).then(
+    this.#options.renewSlowPath(slot.id).then(
       (ttl) => slot.renewed(ttl),
       (error: unknown) => slot.failed(error),
     );

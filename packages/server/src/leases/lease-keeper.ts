@@ -12,7 +12,7 @@ import { keyToBytes, sleep } from '@quorate/base';
 import type { Lessor } from '@quorate/lease';
 import { InternalRaftRequest, KvError, LeaseAnswer, LeaseCheckpointRequest, LeaseRevokeRequest } from '@quorate/proto';
 import type { AuditLog } from '../audit/audit-log.ts';
-import { type Access, theMember } from '../auth/access.ts';
+import { type Access, memberCredentials } from '../auth/access.ts';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Proposals } from '../consensus/proposals.ts';
@@ -43,7 +43,7 @@ const checkpointsMax = 1_000;
  * Number of leases scheduled for expiry per turn after a promotion. This takes under 1 ms, or a few
  * before the JIT has warmed up.
  */
-const countedPerTurn = 1_000;
+const scheduledPerTurn = 1_000;
 /** Number of expiry passes between checkpoint scans, which visit every lease. */
 const passesPerCheckpoint = 4;
 
@@ -87,7 +87,7 @@ export class LeaseKeeper {
   }
 
   /** Renews or describes a lease once a quorum confirms this leader. Rejects with KvError. */
-  async ask(question: PeerLeaseRequest): Promise<LeaseAnswer> {
+  async query(request: PeerLeaseRequest): Promise<LeaseAnswer> {
     const { config, runtime, consensus, state } = this.#options;
     const { clock } = runtime;
     const timeoutMs = requestTimeoutMs(config);
@@ -97,16 +97,16 @@ export class LeaseKeeper {
       const lessor = this.#primary();
       if (lessor === undefined) return LeaseAnswer.create({ notLeader: true });
       // A large entry detaches keys from their leases in steps, so wait until it is fully applied.
-      if (question.keys && state()?.applyLoop.isWithinEntry === true) {
+      if (request.keys && state()?.applyLoop.isWithinEntry === true) {
         await sleep(clock, entryPauseMs);
         continue;
       }
-      if (!question.renew) return describe(lessor, question);
-      const renewal = lessor.renew(question.id);
-      if (renewal.is === 'renewed') return describe(lessor, question);
+      if (!request.renew) return describe(lessor, request);
+      const renewal = lessor.renew(request.id);
+      if (renewal.is === 'renewed') return describe(lessor, request);
       if (renewal.is === 'unknown') return LeaseAnswer.create();
-      if (renewal.is === 'expired') await this.#settled(lessor, question.id, startedMs + timeoutMs - clock.nowMs());
-      else if (renewal.is === 'checkpointed') await this.#takeBackCheckpoint(question.id);
+      if (renewal.is === 'expired') await this.#settled(lessor, request.id, startedMs + timeoutMs - clock.nowMs());
+      else if (renewal.is === 'checkpointed') await this.#clearCheckpoint(request.id);
     }
     throw consensus.leadership.timeoutError(startedMs);
   }
@@ -137,14 +137,14 @@ export class LeaseKeeper {
     const { config, consensus } = this.#options;
     this.#term = consensus.rawNode.term;
     lessor.promote(config.electionMs);
-    this.#countNext(lessor, this.#term);
+    this.#scheduleNextBatch(lessor, this.#term);
   }
 
   /** Schedules the expiry of leases in batches, one batch per turn. */
-  #countNext(lessor: Lessor, term: number): void {
-    if (!lessor.scheduleNext(countedPerTurn)) return;
+  #scheduleNextBatch(lessor: Lessor, term: number): void {
+    if (!lessor.scheduleNext(scheduledPerTurn)) return;
     this.#options.runtime.clock.soon(() => {
-      if (this.#term === term && this.#primary() === lessor) this.#countNext(lessor, term);
+      if (this.#term === term && this.#primary() === lessor) this.#scheduleNextBatch(lessor, term);
     });
   }
 
@@ -199,7 +199,7 @@ export class LeaseKeeper {
   }
 
   /** Clears a lease's checkpointed TTL. Rejects with KvError if the proposal fails. */
-  #takeBackCheckpoint(id: LeaseId): Promise<void> {
+  #clearCheckpoint(id: LeaseId): Promise<void> {
     return new Promise((resolve, reject) => {
       const leaseCheckpoint = LeaseCheckpointRequest.create({ checkpoints: [{ id, remainingTTL: 0 }] });
       const isProposed = this.#propose(InternalRaftRequest.create({ leaseCheckpoint }), (outcome) => {
@@ -214,7 +214,7 @@ export class LeaseKeeper {
   #propose(request: InternalRaftRequest, done: Parameters<Proposals['propose']>[1]): boolean {
     try {
       const { consensus, access } = this.#options;
-      consensus.proposals.propose(request, done, this.#term, access.callerOf(theMember));
+      consensus.proposals.propose(request, done, this.#term, access.callerOf(memberCredentials));
       return true;
     } catch (error) {
       if (!(error instanceof KvError)) throw error;

@@ -48,7 +48,7 @@ export interface LeaseServerOptions {
 }
 
 /** Delay before a request to the leader is retried, as in etcd. */
-const askAgainMs = 50;
+const retryDelayMs = 50;
 /** Generated lease IDs are positive, as in etcd. */
 const idBits = 63;
 
@@ -107,16 +107,16 @@ export class LeaseServer {
   async timeToLive({ id, keys }: LeaseTimeToLiveRequest, call?: Credentials): Promise<LeaseTimeToLiveResponse> {
     const { access } = this.#options;
     access.check(call, 'anything', undefined);
-    const answer = await this.#ask({ id, renew: false, keys });
-    access.check(call, 'readKeys', answer.keys);
+    const response = await this.#queryLeader({ id, renew: false, keys });
+    access.check(call, 'readKeys', response.keys);
     const header = this.#options.headers.header(this.#revision());
-    if (!answer.found) return LeaseTimeToLiveResponse.create({ header, id, ttl: -1 });
+    if (!response.found) return LeaseTimeToLiveResponse.create({ header, id, ttl: -1 });
     return LeaseTimeToLiveResponse.create({
       header,
       id,
-      ttl: answer.ttl,
-      grantedTTL: answer.grantedTTL,
-      keys: answer.keys,
+      ttl: response.ttl,
+      grantedTTL: response.grantedTTL,
+      keys: response.keys,
     });
   }
 
@@ -149,37 +149,37 @@ export class LeaseServer {
         if (leadership.isLeader) keeper.renew(request);
         else request.undecided();
       },
-      renewInFull: async (id) => {
-        const { found, ttl } = await this.#ask({ id, renew: true, keys: false }, call);
+      renewSlowPath: async (id) => {
+        const { found, ttl } = await this.#queryLeader({ id, renew: true, keys: false }, call);
         return found ? ttl : 0;
       },
     }).start();
   }
 
   /** Queries the current leader, retrying until the timeout. Rejects with KvError. */
-  async #ask(question: PeerLeaseRequest, call?: ServerCall): Promise<LeaseAnswer> {
+  async #queryLeader(request: PeerLeaseRequest, call?: ServerCall): Promise<LeaseAnswer> {
     const { clock, leadership, timeoutMs } = this.#options;
     const startedMs = clock.nowMs();
     for (;;) {
       const leftMs = startedMs + timeoutMs - clock.nowMs();
       const hasLeader = await leadership.waitFor((leader) => leader !== noMember, Math.max(leftMs, 0));
       if (!hasLeader) throw new KvError('noLeader');
-      const answer = await this.#askOnce(leadership.leader, question, Math.max(leftMs, 1));
-      if (answer !== undefined && !answer.notLeader) return answer;
+      const response = await this.#queryOnce(leadership.leader, request, Math.max(leftMs, 1));
+      if (response !== undefined && !response.notLeader) return response;
       // Throws if the member is stopping.
       this.#options.state();
       if (call?.cancelled === true || clock.nowMs() - startedMs >= timeoutMs) throw new KvError('timeout');
-      await sleep(clock, askAgainMs);
+      await sleep(clock, retryDelayMs);
     }
   }
 
   /** Makes one attempt. Resolves with undefined if there was no response or the leader changed. */
-  async #askOnce(leader: MemberId, question: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer | undefined> {
+  async #queryOnce(leader: MemberId, request: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer | undefined> {
     const { leadership, keeper, peers } = this.#options;
     if (leader === noMember) return undefined;
-    if (leadership.isLeader) return leadership.answerOf(leader, keeper.ask(question));
+    if (leadership.isLeader) return leadership.unlessSuperseded(leader, keeper.query(request));
     // The request is safe to retry after any error, possibly on a new leader.
-    return leadership.answerOf(leader, peers.askLease(leader, question, timeoutMs)).catch(() => undefined);
+    return leadership.unlessSuperseded(leader, peers.askLease(leader, request, timeoutMs)).catch(() => undefined);
   }
 
   #revision(): number {

@@ -37,7 +37,7 @@ interface Batch {
   readonly renewals: readonly RenewalRequest[];
   readonly confirmedMs: number;
   /** Whether this member had unapplied entries, which might grant a lease that is unknown here. */
-  readonly isBehind: boolean;
+  readonly isLagging: boolean;
   at: number;
 }
 
@@ -51,7 +51,7 @@ export class Renewals {
   /** Batches that are waiting for their quorum confirmation. */
   readonly #confirming = new Set<readonly RenewalRequest[]>();
   #confirmed: Batch[] = [];
-  readonly #answerSoon = (): void => this.#answer();
+  readonly #processSoon = (): void => this.#process();
   readonly #confirmSoon = (): void => this.#confirm();
 
   constructor(options: RenewalsOptions) {
@@ -82,20 +82,20 @@ export class Renewals {
     if (batch.length === 0) return;
     this.#confirming.add(batch);
     const { reads, isEager } = this.#options;
-    reads.confirm((error, isBehind = false) => {
+    reads.confirm((error, isLagging = false) => {
       if (!this.#confirming.delete(batch)) return;
-      if (error === undefined) this.#take(batch, isBehind);
+      if (error === undefined) this.#take(batch, isLagging);
       else for (const request of batch) request.failed(error);
     }, isEager);
   }
 
-  #take(renewals: readonly RenewalRequest[], isBehind: boolean): void {
+  #take(renewals: readonly RenewalRequest[], isLagging: boolean): void {
     const { clock } = this.#options;
-    this.#confirmed.push({ renewals, confirmedMs: clock.nowMs(), isBehind, at: 0 });
-    if (this.#confirmed.length === 1) clock.soon(this.#answerSoon);
+    this.#confirmed.push({ renewals, confirmedMs: clock.nowMs(), isLagging, at: 0 });
+    if (this.#confirmed.length === 1) clock.soon(this.#processSoon);
   }
 
-  #answer(): void {
+  #process(): void {
     const { clock, electionMs, primary } = this.#options;
     const lessor = primary();
     const startedMs = clock.nowMs();
@@ -109,17 +109,17 @@ export class Renewals {
       // A process that stalled may have been deposed since, so an old confirmation is not valid.
       const isFresh = startedMs - batch.confirmedMs <= electionMs / 2;
       for (let at = from; at < batch.at; at++) {
-        if (isFresh) answer(batch.renewals[at]!, lessor, batch.isBehind);
+        if (isFresh) renewOne(batch.renewals[at]!, lessor, batch.isLagging);
         else this.add(batch.renewals[at]!);
       }
     }
-    if (this.#confirmed.length > 0) clock.soon(this.#answerSoon);
+    if (this.#confirmed.length > 0) clock.soon(this.#processSoon);
   }
 }
 
-function answer(request: RenewalRequest, lessor: Lessor | undefined, isBehind: boolean): void {
+function renewOne(request: RenewalRequest, lessor: Lessor | undefined, isLagging: boolean): void {
   const renewal = lessor?.renew(request.id);
   if (renewal?.is === 'renewed') request.renewed(renewal.ttl);
-  else if (renewal?.is === 'unknown' && !isBehind) request.renewed(0);
+  else if (renewal?.is === 'unknown' && !isLagging) request.renewed(0);
   else request.undecided();
 }

@@ -57,11 +57,11 @@ export class Revocations {
     const { reads, primary, term } = this.#options;
     if (primary()?.hasDue !== true) return;
     this.#isConfirming = true;
-    const askedIn = term();
+    const requestTerm = term();
     reads.confirm((error) => {
       this.#isConfirming = false;
       const lessor = primary();
-      if (error === undefined && lessor !== undefined && term() === askedIn) this.#propose(lessor);
+      if (error === undefined && lessor !== undefined && term() === requestTerm) this.#propose(lessor);
     });
   }
 
@@ -69,16 +69,16 @@ export class Revocations {
     const { clock, propose, timeoutMs } = this.#options;
     const begunMs = clock.nowMs();
     this.#confirmAfter(roundMsMax);
-    let underWay = 0;
+    let inFlight = 0;
     const done = (): void => {
       // `#next` is undefined after `stop`.
-      if (--underWay > 0 || this.#next === undefined) return;
+      if (--inFlight > 0 || this.#next === undefined) return;
       const tookMs = clock.nowMs() - begunMs;
       if ((1 + pauseFactor) * tookMs < roundMsMax) this.#confirmAfter(pauseFactor * tookMs);
     };
     for (const id of lessor.takeDue(roundLeases, timeoutMs)) {
       if (!propose(id, done)) return;
-      underWay++;
+      inFlight++;
     }
   }
 

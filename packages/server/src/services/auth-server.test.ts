@@ -14,7 +14,7 @@ import {
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { beforeEach, expect, test } from 'vitest';
-import { theMember } from '../auth/access.ts';
+import { memberCredentials } from '../auth/access.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { AuthServer } from './auth-server.ts';
 
@@ -69,10 +69,10 @@ function answered(call: (reply: Reply<never>) => void): Promise<unknown> {
 }
 
 const addUser = (fields: Partial<AuthUserAddRequest>): Promise<unknown> =>
-  answered((reply) => server.addUser(AuthUserAddRequest.create({ name: 'u', ...fields }), theMember, reply));
+  answered((reply) => server.addUser(AuthUserAddRequest.create({ name: 'u', ...fields }), memberCredentials, reply));
 const changePassword = (fields: Partial<AuthUserChangePasswordRequest>): Promise<unknown> =>
   answered((reply) =>
-    server.changePassword(AuthUserChangePasswordRequest.create({ name: 'u', ...fields }), theMember, reply),
+    server.changePassword(AuthUserChangePasswordRequest.create({ name: 'u', ...fields }), memberCredentials, reply),
   );
 const logIn = (password: string, name = 'u'): Promise<unknown> =>
   answered((reply) =>
@@ -85,7 +85,11 @@ test.each([
   ['a hash', { hashedPassword: hashOf('$2a$10$') }, '$2a$10$'],
   ['both', { password: 'secret', hashedPassword: hashOf('$2a$10$') }, '4 SECRET'],
   ['neither', {}, '4 '],
-  ['a password and the no-password option', { password: 'secret', options: UserAddOptions.create({ noPassword: true }) }, ''],
+  [
+    'a password and the no-password option',
+    { password: 'secret', options: UserAddOptions.create({ noPassword: true }) },
+    '',
+  ],
 ])('adding a user with %s proposes no plain-text password', async (_, fields, hash) => {
   expect(await addUser(fields)).toBe('applied');
   expect(proposed[0]!.authUserAdd!.password).toBe('');
@@ -106,7 +110,7 @@ test('does not hash or propose a user change that would be rejected', async () =
   expect(await changePassword({ password: 'x' })).toBe(new KvError('userNotFound').message);
   expect(await addUser({ password: 'é'.repeat(37) })).toBe('bcrypt: password length exceeds 72 bytes');
   expect(await addUser({ name: '' })).toBe(new KvError('userEmpty').message);
-  expect(await answered((reply) => server.change('authDisable', {}, theMember, reply))).toEqual({
+  expect(await answered((reply) => server.change('authDisable', {}, memberCredentials, reply))).toEqual({
     header: ResponseHeader.create({ revision: 1 }),
   });
   expect(proposed).toEqual([]);

@@ -38,7 +38,7 @@ import {
 import { type Reply, StatusError } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
-import { answer } from '../consensus/reply.ts';
+import { sendOutcome } from '../consensus/reply.ts';
 import type { PasswordHasher, TokenSigner } from '../runtime.ts';
 
 export interface AuthServerOptions {
@@ -80,7 +80,7 @@ export class AuthServer {
     reply: Reply<unknown>,
   ): void {
     this.#options.access.admit(call, 'administer', undefined, reply, (caller) => {
-      answerWith(reply, this.#change(name, request, caller));
+      respondWith(reply, this.#change(name, request, caller));
     });
   }
 
@@ -99,8 +99,8 @@ export class AuthServer {
   authenticate({ name, password }: AuthenticateRequest, reply: Reply<AuthenticateResponse>): void {
     // Truncate first: an unauthenticated request may wait a long time, and must not hold much
     // memory or flood the log.
-    const short = { name: beginningOf(name, nameBytesMax), password: beginningOf(password, passwordBytesMax) };
-    answerWith(reply, this.#authenticate(short));
+    const short = { name: truncate(name, nameBytesMax), password: truncate(password, passwordBytesMax) };
+    respondWith(reply, this.#authenticate(short));
   }
 
   status(call: Credentials, reply: Reply<AuthStatusResponse>): void {
@@ -166,7 +166,7 @@ export class AuthServer {
       return { ...withoutPassword, hashedPassword: Buffer.from(hashed).toString('base64') };
     };
     this.#options.access.admit(call, 'administer', undefined, reply, (caller) => {
-      answerWith(reply, this.#change(name, withoutPassword, caller, isHashed ? undefined : hash));
+      respondWith(reply, this.#change(name, withoutPassword, caller, isHashed ? undefined : hash));
     });
   }
 
@@ -178,22 +178,22 @@ export class AuthServer {
     request: AuthRequests[Name],
     caller: Caller,
     prepare?: () => Promise<AuthRequests[Name]>,
-  ): Promise<Answering> {
+  ): Promise<Responder> {
     const { auth, header, propose } = this.#options;
     await caughtUp(this.#options.reads);
     if (changeOf(auth(), name, request) === noChange) return (reply) => reply.ok({ header: header() });
     const proposed = prepare === undefined ? request : await prepare();
     const outcome = await propose(InternalRaftRequest.create({ [name]: proposed }), caller);
-    return (reply) => answer(reply, outcome);
+    return (reply) => sendOutcome(reply, outcome);
   }
 
-  async #authenticate({ name, password }: Pick<AuthenticateRequest, 'name' | 'password'>): Promise<Answering> {
+  async #authenticate({ name, password }: Pick<AuthenticateRequest, 'name' | 'password'>): Promise<Responder> {
     for (;;) {
       await caughtUp(this.#options.reads);
       const revision = await this.#checkPassword(name, password);
-      const answering = await this.#logIn(name, revision);
+      const respond = await this.#logIn(name, revision);
       // Retry if the auth state changed, since the password may have changed with it.
-      if (this.#options.auth().revision === revision) return answering;
+      if (this.#options.auth().revision === revision) return respond;
     }
   }
 
@@ -211,12 +211,12 @@ export class AuthServer {
     return revision;
   }
 
-  async #logIn(name: string, revision: number): Promise<Answering> {
+  async #logIn(name: string, revision: number): Promise<Responder> {
     const { signer, propose, header } = this.#options;
     if (signer === undefined) {
       const authenticate = Authentication.create({ name, simpleToken: this.#newLetters() });
       const outcome = await propose(InternalRaftRequest.create({ authenticate }));
-      return (reply) => answer(reply, outcome);
+      return (reply) => sendOutcome(reply, outcome);
     }
     const token = await signer.sign({ username: name, revision });
     await caughtUp(this.#options.reads);
@@ -233,7 +233,7 @@ export class AuthServer {
  * Truncates `text`, keeping its first `bytesMax` UTF-8 bytes and enough more to show that it
  * exceeds the limit. Returns a copy, because a V8 substring retains the whole original.
  */
-function beginningOf(text: string, bytesMax: number): string {
+function truncate(text: string, bytesMax: number): string {
   if (text.length <= bytesMax + 1) return text;
   return Buffer.from(text.slice(0, bytesMax + 1), 'utf16le').toString('utf16le');
 }
@@ -244,8 +244,8 @@ function mustFit(password: string): string {
 }
 
 /** Sends a prepared response. */
-type Answering = (reply: Reply<unknown>) => void;
+type Responder = (reply: Reply<unknown>) => void;
 
-function answerWith(reply: Reply<unknown>, made: Promise<Answering>): void {
-  made.then((answering) => answering(reply)).catch((error: unknown) => reply.fail(error));
+function respondWith(reply: Reply<unknown>, made: Promise<Responder>): void {
+  made.then((respond) => respond(reply)).catch((error: unknown) => reply.fail(error));
 }

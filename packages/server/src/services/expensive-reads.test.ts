@@ -11,7 +11,7 @@ test('rate-limits warnings, logging the slowest read with its keys and client an
   const reads = new ExpensiveReads({ clock, logger, slowMs: 100 });
   const read = (key: string, tookMs: number, bytes = 5_000): void => {
     const request = RangeRequest.create({ key: Buffer.from(key), rangeEnd: Buffer.from(`${key}0`) });
-    reads.answered({ request, client: '10.0.0.9:5123', keys: 400, bytes, tookMs });
+    reads.record({ request, client: '10.0.0.9:5123', keys: 400, bytes, tookMs });
   };
   read('short/', 100);
   expect(lines).toEqual([]);

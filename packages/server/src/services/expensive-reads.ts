@@ -46,10 +46,15 @@ export class ExpensiveReads {
   get problem(): Problem | undefined {
     const isOver = this.#options.clock.nowMs() >= this.#nextLineMs + pauseMs;
     if (this.#lastLine === undefined || isOver) return undefined;
-    return { level: 'warn', message: 'expensive reads are delaying other requests', facts: this.#lastLine, isLogged: true };
+    return {
+      level: 'warn',
+      message: 'expensive reads are delaying other requests',
+      facts: this.#lastLine,
+      isLogged: true,
+    };
   }
 
-  answered(cost: ReadCost): void {
+  record(cost: ReadCost): void {
     const { clock, slowMs } = this.#options;
     if (cost.tookMs <= slowMs && cost.bytes < largeBytes) return;
     this.#count++;

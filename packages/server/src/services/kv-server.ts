@@ -198,7 +198,7 @@ export class KvServer {
       return;
     }
     if (request.revision > 0) this.#options.historyReaders.read(request.revision);
-    reply.begins();
+    reply.startReading();
     this.#ranges.range(request, reply, call);
   }
 

@@ -33,19 +33,19 @@ export class OpenCalls {
 
   add(call: LocalCall): void {
     const last = this.#last;
-    call.before = last;
-    if (last !== undefined) last.behind = call;
+    call.previous = last;
+    if (last !== undefined) last.next = call;
     this.#last = call;
   }
 
   /** Removes a call. Safe to call more than once. */
   delete(call: LocalCall): void {
-    const { before, behind } = call;
-    if (before !== undefined) before.behind = behind;
-    if (behind !== undefined) behind.before = before;
-    else if (this.#last === call) this.#last = before;
-    call.before = undefined;
-    call.behind = undefined;
+    const { previous, next } = call;
+    if (previous !== undefined) previous.next = next;
+    if (next !== undefined) next.previous = previous;
+    else if (this.#last === call) this.#last = previous;
+    call.previous = undefined;
+    call.next = undefined;
   }
 
   /** Aborts all calls. */
@@ -56,13 +56,13 @@ export class OpenCalls {
   /** Aborts the streaming calls, which would otherwise stay open. */
   abortStreams(error: unknown): void {
     const streams: LocalCall[] = [];
-    for (let call = this.#last; call !== undefined; call = call.before) if (call.isStream) streams.push(call);
+    for (let call = this.#last; call !== undefined; call = call.previous) if (call.isStream) streams.push(call);
     for (const stream of streams) stream.abort(error);
   }
 
   /** Translates a service's error into the one that the caller sees. */
   reasonOf(error: unknown): unknown {
-    return this.closedBy !== undefined && isStopped(error) ? this.closedBy : answerable(error);
+    return this.closedBy !== undefined && isStopped(error) ? this.closedBy : rethrowIfFatal(error);
   }
 }
 
@@ -91,8 +91,8 @@ export abstract class LocalCall implements ServerCall {
   /** Clears the deadline timer and abort listener, if the call has them. */
   release: (() => void) | undefined;
   /** Links in the list of open calls. */
-  before: LocalCall | undefined;
-  behind: LocalCall | undefined;
+  previous: LocalCall | undefined;
+  next: LocalCall | undefined;
   protected readonly calls: OpenCalls;
 
   /** Registers the call in `calls` until it settles. */
@@ -183,7 +183,7 @@ export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
 }
 
 /** Rethrows a FatalError, which must stop the member instead of reaching a caller. */
-function answerable(error: unknown): unknown {
+function rethrowIfFatal(error: unknown): unknown {
   if (error instanceof FatalError) throw error;
   return error;
 }

@@ -49,7 +49,7 @@ export class LocalCaller implements Caller {
     request: Partial<Request>,
     options?: CallOptions,
   ): Promise<Response> {
-    if (method.requestStream) return this.#firstAnswer(method as Bidi<Request, Response>, request, options);
+    if (method.requestStream) return this.#firstResponse(method as Bidi<Request, Response>, request, options);
     try {
       const handler = this.#begin<AnyUnary>(method.path, options);
       const call = new LocalUnary(this.#calls, method, options);
@@ -88,7 +88,7 @@ export class LocalCaller implements Caller {
     };
   }
 
-  async #firstAnswer<Request, Response>(
+  async #firstResponse<Request, Response>(
     method: Bidi<Request, Response>,
     request: Partial<Request>,
     options?: CallOptions,

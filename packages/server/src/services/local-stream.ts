@@ -8,7 +8,7 @@ import { LocalCall, type LocalMethod, type OpenCalls } from './local-call.ts';
 /** Size of unread responses at which backpressure is applied to the service. */
 const unreadBytesMax = 1024 * 1024;
 
-interface Answer<Res> {
+interface QueuedResponse<Res> {
   readonly value: Res;
   readonly bytes: number;
 }
@@ -16,7 +16,7 @@ interface Answer<Res> {
 /** An in-process server-streaming or bidirectional call. */
 export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res>, ClientStream<Req> {
   readonly #response: Codec<Res>;
-  readonly #answers = new Mailbox<Answer<Res>>({
+  readonly #queue = new Mailbox<QueuedResponse<Res>>({
     onTake: ({ bytes }) => this.#taken(bytes),
     onLeave: () => this.leave(),
   });
@@ -32,25 +32,25 @@ export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res
 
   /** Yields the responses. Exiting the loop early cancels the call. */
   async *responses(): AsyncGenerator<Res, void, undefined> {
-    for await (const { value } of this.#answers) yield value;
+    for await (const { value } of this.#queue) yield value;
   }
 
   /** Sends a request to the service. Ignored if the call has finished. */
   request(request: Req): void {
-    if (!this.cancelled && !this.#answers.hasEnded) this.#requests.push(request);
+    if (!this.cancelled && !this.#queue.hasEnded) this.#requests.push(request);
   }
 
   /** Cancels the call from the client side, dropping unread responses and ending the iteration. */
   leave(): void {
     this.settle();
-    this.#answers.drop();
+    this.#queue.drop();
     cancelCall(this);
   }
 
   /** Aborts the call on both sides. The reader receives `error`. */
   abort(error: unknown): void {
     this.settle();
-    this.#answers.abort(error);
+    this.#queue.abort(error);
     cancelCall(this);
   }
 
@@ -69,7 +69,7 @@ export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res
   sendEncoded(bytes: Buffer): boolean {
     this.#unreadBytes += bytes.length;
     this.#isFull = this.#unreadBytes >= unreadBytesMax;
-    this.#answers.push({ value: this.#response.decode(bytes), bytes: bytes.length });
+    this.#queue.push({ value: this.#response.decode(bytes), bytes: bytes.length });
     return !this.#isFull;
   }
 
@@ -81,12 +81,12 @@ export class LocalStream<Req, Res> extends LocalCall implements ServerStream<Res
 
   end(): void {
     this.settle();
-    this.#answers.end();
+    this.#queue.end();
   }
 
   fail(error: unknown): void {
     this.settle();
-    this.#answers.fail(this.calls.reasonOf(error));
+    this.#queue.fail(this.calls.reasonOf(error));
   }
 
   onMessage(fn: (request: Req) => void): void {

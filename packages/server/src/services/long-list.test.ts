@@ -94,7 +94,7 @@ beforeEach(async () => {
     if (live === undefined) throw new KvError('stopped');
     return { store: live } as StateMachine;
   };
-  const options = { clock, headers: new HeaderSource(7n, 8n), state, expensive: { answered: () => {} } };
+  const options = { clock, headers: new HeaderSource(7n, 8n), state, expensive: { record: () => {} } };
   beside = new RangeServer({ ...options, listThreads: threads });
   alone = new RangeServer(options);
 });

@@ -37,23 +37,23 @@ const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
  */
 export function readLongList(rest: RangeRest, options: LongListOptions): boolean {
   const { threads, view, onEnd } = options;
-  const places = view.locate(rest, slice);
-  const { revisions, sizeBytes } = places;
-  if (places.rest === undefined && revisions.length <= 2 * short.keysMax && sizeBytes <= short.sizeBytesMax) {
-    readHere(places, options);
+  const locations = view.locate(rest, slice);
+  const { revisions, sizeBytes } = locations;
+  if (locations.rest === undefined && revisions.length <= 2 * short.keysMax && sizeBytes <= short.sizeBytesMax) {
+    readOnMainThread(locations, options);
     onEnd();
     return true;
   }
   if (!threads.areReady()) return false;
-  readSlice(places, options);
+  readSlice(locations, options);
   return true;
 }
 
 /** Reads the rows at `locations` on a worker, then continues with the next slice. */
-function readSlice(places: RowLocations, options: LongListOptions): void {
+function readSlice(locations: RowLocations, options: LongListOptions): void {
   const { view, soon, checkActive, onEnd } = options;
-  const { rest } = places;
-  readElsewhere(places, options, () => {
+  const { rest } = locations;
+  readOnWorker(locations, options, () => {
     if (rest === undefined) {
       onEnd();
       return;
@@ -75,13 +75,13 @@ function attempt({ onError }: LongListOptions, action: () => void): void {
   }
 }
 
-function readHere({ revisions }: Pick<RowLocations, 'revisions'>, options: LongListOptions): void {
+function readOnMainThread({ revisions }: Pick<RowLocations, 'revisions'>, options: LongListOptions): void {
   if (revisions.length === 0) return;
   const records = options.view.recordsAt(revisions);
   options.onPiece(encodeRangePiece(options.keysOnly ? records.map(keyValueWithoutValue) : records));
 }
 
-function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () => void): void {
+function readOnWorker(locations: RowLocations, options: LongListOptions, next: () => void): void {
   const { threads, store, keysOnly, checkActive } = options;
   const lend = (): PinnedRows | undefined => {
     try {
@@ -92,12 +92,12 @@ function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () 
       return undefined;
     }
   };
-  threads.read({ ...places, keysOnly }, lend, (list) => {
+  threads.read({ ...locations, keysOnly }, lend, (list) => {
     attempt(options, () => {
       checkActive();
-      if (list === undefined) readHere(places, options);
-      else takeList(list, places, options);
-      goOn();
+      if (list === undefined) readOnMainThread(locations, options);
+      else takeList(list, locations, options);
+      next();
     });
   });
 }
@@ -106,15 +106,15 @@ function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () 
 function takeList({ bytes, missing }: RowList, { revisions }: RowLocations, options: LongListOptions): void {
   let from = 0;
   for (let i = 0; i < missing.length; ) {
-    const place = missing[i + 1]!;
+    const offset = missing[i + 1]!;
     const here: number[] = [];
-    for (; missing[i + 1] === place; i += 2) {
+    for (; missing[i + 1] === offset; i += 2) {
       const row = 2 * missing[i]!;
       here.push(revisions[row]!, revisions[row + 1]!);
     }
-    if (place > from) options.onPiece(bytes.subarray(from, place));
-    readHere({ revisions: here }, options);
-    from = place;
+    if (offset > from) options.onPiece(bytes.subarray(from, offset));
+    readOnMainThread({ revisions: here }, options);
+    from = offset;
   }
   if (bytes.length > from) options.onPiece(bytes.subarray(from));
 }

@@ -26,7 +26,7 @@ import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { Proposals } from '../consensus/proposals.ts';
-import { answerProposal } from '../consensus/reply.ts';
+import { replyWithProposal } from '../consensus/reply.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import { BackendHash } from '../corruption/backend-hash.ts';
 import type { Runtime } from '../runtime.ts';
@@ -106,7 +106,7 @@ export class MaintenanceServer {
   /** Gets, activates or deactivates alarms. As in etcd, even GET goes through the Raft log. */
   alarm(request: AlarmRequest, reply: Reply<AlarmResponse>): void {
     const { proposals } = this.#options;
-    answerProposal(reply, (done) => proposals.propose(InternalRaftRequest.create({ alarm: request }), done));
+    replyWithProposal(reply, (done) => proposals.propose(InternalRaftRequest.create({ alarm: request }), done));
   }
 
   /**

@@ -38,7 +38,7 @@ export interface PeerEventsOptions {
   readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership'>;
   readonly live: LiveState;
   readonly admission: PeerAdmission;
-  readonly leaseKeeper: Pick<LeaseKeeper, 'ask'>;
+  readonly leaseKeeper: Pick<LeaseKeeper, 'query'>;
   readonly cluster: Pick<ClusterServer, 'promoteHere'>;
   readonly joins: Pick<JoinServer, 'join'>;
 }
@@ -89,11 +89,11 @@ export class PeerEvents implements PeerHandler {
   }
 
   gone(peer: MemberId): void {
-    this.#options.consensus.elections.processEnded(peer);
+    this.#options.consensus.elections.processExited(peer);
   }
 
-  lease(ask: PeerLeaseRequest): Promise<LeaseAnswer> {
-    return this.#options.leaseKeeper.ask(ask);
+  lease(query: PeerLeaseRequest): Promise<LeaseAnswer> {
+    return this.#options.leaseKeeper.query(query);
   }
 
   info(): PeerInfo {
@@ -113,16 +113,16 @@ export class PeerEvents implements PeerHandler {
     return live.transfer.open(Message.create({ from: memberId }), live.state.backend);
   }
 
-  hash(ask: PeerHashRequest): Promise<HashAnswer> {
-    return answerHash(this.#options.live, ask);
+  hash(query: PeerHashRequest): Promise<HashAnswer> {
+    return serveHash(this.#options.live, query);
   }
 
   promote(id: MemberId): Promise<PromoteAnswer> {
     return this.#options.cluster.promoteHere(id);
   }
 
-  join(ask: JoinRequest): Promise<JoinAnswer> {
-    return this.#options.joins.join(ask);
+  join(query: JoinRequest): Promise<JoinAnswer> {
+    return this.#options.joins.join(query);
   }
 
   /** Returns this member's peer URLs from the membership, falling back to the flags. */
@@ -143,10 +143,10 @@ export class PeerEvents implements PeerHandler {
 }
 
 /** Serves a peer's hash request. Rejects only with errors that are fatal to the process. */
-async function answerHash(live: LiveState, ask: PeerHashRequest): Promise<HashAnswer> {
+async function serveHash(live: LiveState, query: PeerHashRequest): Promise<HashAnswer> {
   try {
     const { store, compactionHashes } = live.state;
-    const found = ask.ofCompaction ? compactionHashes?.get(ask.revision) : await store.hashKv(ask.revision);
+    const found = query.ofCompaction ? compactionHashes?.get(query.revision) : await store.hashKv(query.revision);
     if (found === undefined) return HashAnswer.create({ error: 'no hash was recorded for that compaction' });
     return HashAnswer.create({ ...found, revision: store.currentRevision });
   } catch (error) {

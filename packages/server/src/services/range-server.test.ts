@@ -102,7 +102,7 @@ beforeEach(() => {
   rowsRead = [0];
   const state = { store: { read: () => counting(store.read()), pin } } as unknown as StateMachine;
   answered = [];
-  const expensive = { answered: (cost: ReadCost) => void answered.push(cost) };
+  const expensive = { record: (cost: ReadCost) => void answered.push(cost) };
   server = new RangeServer({ clock, headers: new HeaderSource(7n, 8n), state: () => state, expensive });
 });
 

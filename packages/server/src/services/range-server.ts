@@ -36,7 +36,7 @@ export interface RangeServerOptions {
   readonly headers: HeaderSource;
   readonly state: () => StateMachine;
   /** Receives the cost of reads that took more than one slice. */
-  readonly expensive: Pick<ExpensiveReads, 'answered'>;
+  readonly expensive: Pick<ExpensiveReads, 'record'>;
   /** Workers that read large ranges. Default: the main thread reads them. */
   readonly listThreads?: ListThreads | undefined;
 }
@@ -139,7 +139,7 @@ export class RangeServer {
       reply.pieces([this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]);
       const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
       const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
-      expensive.answered({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
+      expensive.record({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
     };
     const step = (): void => {
       try {

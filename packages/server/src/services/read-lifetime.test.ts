@@ -112,7 +112,7 @@ beforeEach(async () => {
     },
     headers: new HeaderSource(7n, 8n),
     state: () => ({ store }) as StateMachine,
-    expensive: { answered: () => {} },
+    expensive: { record: () => {} },
   });
 });
 

@@ -40,10 +40,10 @@ test("splits a turn's time among the ranges read within it, and times longer ran
   });
   const [long, ...short] = [times.range(silent), times.range(silent), times.range(silent)];
   clock.advance(30);
-  long!.begins();
+  long!.startReading();
   clock.advance(20);
   for (const reply of short) {
-    reply.begins();
+    reply.startReading();
     clock.skip(2);
     reply.encoded(Buffer.alloc(0));
   }

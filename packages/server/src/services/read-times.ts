@@ -16,7 +16,7 @@ export class ReadTimes {
   /** Cached start time of the current turn. */
   #nowMs: number | undefined;
   /** Replies completed in the current turn. */
-  #answered: TimedReply<never>[] = [];
+  #completed: TimedReply<never>[] = [];
   #endIsAwaited = false;
   readonly #onEnd = (): void => this.#endTurn();
 
@@ -43,8 +43,8 @@ export class ReadTimes {
     return this.#nowMs;
   }
 
-  answered(reply: TimedReply<never>): void {
-    this.#answered.push(reply);
+  completed(reply: TimedReply<never>): void {
+    this.#completed.push(reply);
     this.#awaitEnd();
   }
 
@@ -58,13 +58,13 @@ export class ReadTimes {
     const turnMs = this.#nowMs;
     this.#endIsAwaited = false;
     this.#nowMs = undefined;
-    const answered = this.#answered;
-    if (answered.length === 0) return;
-    this.#answered = [];
+    const completed = this.#completed;
+    if (completed.length === 0) return;
+    this.#completed = [];
     const nowMs = this.#clock.nowMs();
     // Ranges read entirely within this turn split its duration evenly.
-    const shares = answered.reduce((count, { readSinceMs }) => count + Number(readSinceMs === turnMs), 0);
-    for (const { times, sinceMs, readSinceMs, isDone } of answered) {
+    const shares = completed.reduce((count, { readSinceMs }) => count + Number(readSinceMs === turnMs), 0);
+    for (const { times, sinceMs, readSinceMs, isDone } of completed) {
       times.observe(nowMs - sinceMs, isDone);
       if (readSinceMs === undefined) continue;
       this.#readingOf(isDone).observe((nowMs - readSinceMs) / (readSinceMs === turnMs ? shares : 1) / 1000);
@@ -75,7 +75,11 @@ export class ReadTimes {
     const known = this.#reading[Number(isDone)];
     if (known !== undefined) return known;
     const labels = { success: String(isDone) };
-    const spec = { name: 'etcd_server_range_duration_seconds', help: 'Time spent reading a range, in seconds.', labels };
+    const spec = {
+      name: 'etcd_server_range_duration_seconds',
+      help: 'Time spent reading a range, in seconds.',
+      labels,
+    };
     const made = this.#meter.histogram(spec, readingBuckets);
     this.#reading[Number(isDone)] = made;
     return made;
@@ -103,28 +107,28 @@ export class TimedReply<Res> implements Reply<Res> {
   }
 
   /** Marks the end of waiting and the start of the actual read. */
-  begins(): void {
+  startReading(): void {
     this.readSinceMs = this.#reads.nowMs;
   }
 
   ok(response: Res): void {
-    this.#reads.answered(this);
+    this.#reads.completed(this);
     this.#reply.ok(response);
   }
 
   encoded(bytes: Buffer): void {
-    this.#reads.answered(this);
+    this.#reads.completed(this);
     this.#reply.encoded(bytes);
   }
 
   pieces(pieces: readonly Buffer[]): void {
-    this.#reads.answered(this);
+    this.#reads.completed(this);
     this.#reply.pieces(pieces);
   }
 
   fail(error: unknown): void {
     this.isDone = false;
-    this.#reads.answered(this);
+    this.#reads.completed(this);
     this.#reply.fail(error);
   }
 }

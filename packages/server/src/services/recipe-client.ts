@@ -49,7 +49,7 @@ export class RecipeClient {
   }
 
   /** Cancels the operations that started while authentication was disabled. */
-  endNameless(): void {
+  cancelAnonymous(): void {
     for (const end of this.#shared) end.abort(new KvError('userEmpty'));
   }
 

@@ -17,8 +17,8 @@ export function recipeError(error: unknown): unknown {
 }
 
 /** Sends the result of `result` to `reply`, translating any error. */
-export function answerRecipe<Res>(reply: Reply<Res>, made: Promise<Res>): void {
-  made.then(
+export function replyWithRecipe<Res>(reply: Reply<Res>, result: Promise<Res>): void {
+  result.then(
     (response) => reply.ok(response),
     (error: unknown) => reply.fail(recipeError(error)),
   );

@@ -22,7 +22,7 @@ import type { ElectionServer } from './election-server.ts';
 import type { KvServer } from './kv-server.ts';
 import type { LockServer } from './lock-server.ts';
 import type { MaintenanceServer } from './maintenance-server.ts';
-import { answerRecipe } from './recipe-error.ts';
+import { replyWithRecipe } from './recipe-error.ts';
 import type { WatchServer } from './watch-server.ts';
 
 /** A member's service implementations. */
@@ -61,8 +61,8 @@ export function keyServices(member: Pick<MemberServices, 'kv' | 'leases' | 'watc
       leaseGrant: (request, call, reply) => member.leases.grant(request, reply, call),
       leaseRevoke: (request, call, reply) => member.leases.revoke(request, reply, call),
       leaseKeepAlive: (requests, call, stream) => member.leases.keepAlive(requests, call, stream),
-      leaseTimeToLive: (request, call, reply) => answer(reply, () => member.leases.timeToLive(request, call)),
-      leaseLeases: (_request, call, reply) => answer(reply, async () => member.leases.leases(call)),
+      leaseTimeToLive: (request, call, reply) => respond(reply, () => member.leases.timeToLive(request, call)),
+      leaseLeases: (_request, call, reply) => respond(reply, async () => member.leases.leases(call)),
     }),
     ...handlersOf(services.watch, { watch: member.watch.watch }),
   ];
@@ -99,10 +99,10 @@ function admitting(method: ServiceMethod, access: Access): ServiceMethod {
 function clusterMethods({ cluster }: MemberServices): ServiceMethod[] {
   return handlersOf(services.cluster, {
     memberList: (request, _call, reply) => cluster.memberList(request, reply),
-    memberAdd: (request, _call, reply) => answer(reply, () => cluster.memberAdd(request)),
-    memberRemove: (request, _call, reply) => answer(reply, () => cluster.memberRemove(request)),
-    memberUpdate: (request, _call, reply) => answer(reply, () => cluster.memberUpdate(request)),
-    memberPromote: (request, _call, reply) => answer(reply, () => cluster.memberPromote(request)),
+    memberAdd: (request, _call, reply) => respond(reply, () => cluster.memberAdd(request)),
+    memberRemove: (request, _call, reply) => respond(reply, () => cluster.memberRemove(request)),
+    memberUpdate: (request, _call, reply) => respond(reply, () => cluster.memberUpdate(request)),
+    memberPromote: (request, _call, reply) => respond(reply, () => cluster.memberPromote(request)),
   });
 }
 
@@ -113,27 +113,27 @@ function maintenanceMethods({ maintenance, downgrades, access }: MemberServices)
       const action = request.action === AlarmRequestAlarmAction.GET ? 'anything' : 'administer';
       access.admit(call, action, undefined, reply, () => maintenance.alarm(request, reply));
     },
-    moveLeader: (request, _call, reply) => answer(reply, () => maintenance.moveLeader(request)),
-    downgrade: (request, _call, reply) => answer(reply, () => downgrades.downgrade(request)),
-    defragment: (_request, _call, reply) => answer(reply, () => maintenance.defragment()),
-    hash: (_request, call, reply) => answer(reply, () => maintenance.hash(call)),
+    moveLeader: (request, _call, reply) => respond(reply, () => maintenance.moveLeader(request)),
+    downgrade: (request, _call, reply) => respond(reply, () => downgrades.downgrade(request)),
+    defragment: (_request, _call, reply) => respond(reply, () => maintenance.defragment()),
+    hash: (_request, call, reply) => respond(reply, () => maintenance.hash(call)),
     snapshot: (_request, call, stream) => void maintenance.snapshot(call, stream),
-    hashKV: (request, call, reply) => answer(reply, () => maintenance.hashKv(request.revision, call)),
+    hashKV: (request, call, reply) => respond(reply, () => maintenance.hashKv(request.revision, call)),
   });
 }
 
 function recipeMethods({ locks, elections }: MemberServices): ServiceMethod[] {
   return [
     ...handlersOf(services.lock, {
-      lock: (request, call, reply) => answerRecipe(reply, locks.lock(request, call)),
-      unlock: (request, call, reply) => answerRecipe(reply, locks.unlock(request, call)),
+      lock: (request, call, reply) => replyWithRecipe(reply, locks.lock(request, call)),
+      unlock: (request, call, reply) => replyWithRecipe(reply, locks.unlock(request, call)),
     }),
     ...handlersOf(services.election, {
-      campaign: (request, call, reply) => answerRecipe(reply, elections.campaign(request, call)),
-      proclaim: (request, call, reply) => answerRecipe(reply, elections.proclaim(request, call)),
-      leader: (request, call, reply) => answerRecipe(reply, elections.leader(request, call)),
+      campaign: (request, call, reply) => replyWithRecipe(reply, elections.campaign(request, call)),
+      proclaim: (request, call, reply) => replyWithRecipe(reply, elections.proclaim(request, call)),
+      leader: (request, call, reply) => replyWithRecipe(reply, elections.leader(request, call)),
       observe: (request, call, stream) => elections.observe(request, call, stream),
-      resign: (request, call, reply) => answerRecipe(reply, elections.resign(request, call)),
+      resign: (request, call, reply) => replyWithRecipe(reply, elections.resign(request, call)),
     }),
   ];
 }
@@ -157,7 +157,7 @@ function healthMethods(): ServiceMethod[] {
   });
 }
 
-function answer<Res>(reply: Reply<Res>, make: () => Promise<Res>): void {
+function respond<Res>(reply: Reply<Res>, make: () => Promise<Res>): void {
   Promise.resolve()
     .then(make)
     .then(

@@ -72,7 +72,7 @@ const plain: Omit<WatchParts, 'revision' | 'watchId'> = {
 type Parts = Partial<WatchParts> & Pick<WatchParts, 'revision' | 'watchId'>;
 
 /** Send latency of responses other than events, which the hub times itself. */
-class AnswerTimes {
+class SendTimes {
   /** Control responses, such as created and canceled. */
   readonly control: Histogram;
   /** One round of progress notifications for all watches of a stream. */
@@ -94,24 +94,24 @@ class AnswerTimes {
 /** Serves the clients' watch streams. */
 export class WatchServer {
   readonly #options: WatchServerOptions;
-  readonly #times: AnswerTimes;
+  readonly #times: SendTimes;
   readonly #sessions = new Set<WatchSession>();
   readonly #encoder: BatchEncoder;
 
   constructor(options: WatchServerOptions) {
     this.#options = options;
-    this.#times = new AnswerTimes(options.meter);
+    this.#times = new SendTimes(options.meter);
     this.#encoder = new BatchEncoder(options.headers);
   }
 
   /** Serves one stream. */
   readonly watch: BidiHandler<WatchRequest, WatchResponse> = (requests, call, stream) => {
-    const over = (): void => void this.#sessions.delete(session);
+    const onClose = (): void => void this.#sessions.delete(session);
     const session = new WatchSession(this.#options, this.#encoder, {
       requests,
       call,
       stream,
-      over,
+      onClose,
       times: this.#times,
     });
     this.#sessions.add(session);
@@ -139,8 +139,8 @@ export class WatchServer {
   }
 
   /** Cancels the watches whose users have lost read permission on their keys. */
-  endForbidden(): void {
-    for (const session of this.#sessions) session.endForbidden();
+  cancelForbidden(): void {
+    for (const session of this.#sessions) session.cancelForbidden();
   }
 }
 
@@ -150,8 +150,8 @@ interface Ends {
   readonly call: ServerCall;
   readonly stream: ServerStream<WatchResponse>;
   /** Called once when the session closes. */
-  readonly over: () => void;
-  readonly times: AnswerTimes;
+  readonly onClose: () => void;
+  readonly times: SendTimes;
 }
 
 /** Options of a watch that the hub does not need. */
@@ -170,7 +170,7 @@ class WatchSession implements WatchSink {
   readonly #watches: ReturnType<WatchHub['open']>;
   readonly #settings = new Map<Watcher, WatchSettings>();
   readonly #ticker: ProgressTicker;
-  #over = false;
+  #isClosed = false;
 
   constructor(options: WatchServerOptions, encoder: BatchEncoder, ends: Ends) {
     const { requests, call, stream } = ends;
@@ -185,7 +185,7 @@ class WatchSession implements WatchSink {
     // handler.
     call.onCancel(() => this.#close());
     stream.onDrain(() => {
-      if (this.#over) return;
+      if (this.#isClosed) return;
       requests.resume();
       this.#watches.resume();
     });
@@ -204,16 +204,16 @@ class WatchSession implements WatchSink {
 
   /** Ends the stream with an error. */
   fail(error: unknown): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#close();
     this.#ends.stream.fail(error);
   }
 
-  endForbidden(): void {
+  cancelForbidden(): void {
     const { access } = this.#options;
     for (const [watcher, { caller, end }] of this.#settings) {
-      const refusal = access.stillMayRead(caller, { key: keyToBytes(watcher.key), rangeEnd: keyToBytes(end) });
-      if (refusal !== undefined) this.#end(watcher, reasonOf(new KvError(refusal)));
+      const denial = access.stillMayRead(caller, { key: keyToBytes(watcher.key), rangeEnd: keyToBytes(end) });
+      if (denial !== undefined) this.#end(watcher, reasonOf(new KvError(denial)));
     }
   }
 
@@ -232,15 +232,15 @@ class WatchSession implements WatchSink {
   compacted(watcher: Watcher, compactRevision: number): void {
     this.#settings.delete(watcher);
     // Like etcd, send only the compact revision: no header revision and no cancel reason.
-    this.#answer({ watchId: watcher.id, revision: 0, canceled: true, compactRevision });
+    this.#sendControl({ watchId: watcher.id, revision: 0, canceled: true, compactRevision });
   }
 
   progress(revision: number): void {
-    this.#answer({ watchId: noWatch, revision });
+    this.#sendControl({ watchId: noWatch, revision });
   }
 
   #receive(request: WatchRequest): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     const { createRequest, cancelRequest, progressRequest } = request;
     if (createRequest !== undefined) this.#create(createRequest);
     else if (cancelRequest !== undefined) this.#cancel(cancelRequest.watchId);
@@ -255,7 +255,7 @@ class WatchSession implements WatchSink {
     const { call, requests } = this.#ends;
     if (request.startRevision < 0) {
       // etcd checks this before permissions.
-      this.#refuseFor(reasons.compacted);
+      this.#rejectWith(reasons.compacted);
       return;
     }
     // The empty key cannot be written, so etcd treats it as the smallest valid key.
@@ -264,11 +264,11 @@ class WatchSession implements WatchSink {
     let isHeld = false;
     const decide = (step: () => void): void => {
       isDecided = true;
-      if (this.#over) return;
+      if (this.#isClosed) return;
       step();
       if (isHeld && !this.#watches.blocked) requests.resume();
     };
-    const fail = (error: unknown): void => decide(() => this.#refuse(error));
+    const fail = (error: unknown): void => decide(() => this.#reject(error));
     this.#options.access.admit(call, 'range', range, { fail }, (caller) => {
       decide(() => this.#watch(request, range, caller));
     });
@@ -277,17 +277,17 @@ class WatchSession implements WatchSink {
     requests.pause();
   }
 
-  #refuse(error: unknown): void {
+  #reject(error: unknown): void {
     if (!(error instanceof KvError) || error.status === Status.UNAVAILABLE) {
       this.fail(error);
       return;
     }
-    this.#refuseFor(reasonOf(error));
+    this.#rejectWith(reasonOf(error));
   }
 
-  #refuseFor(cancelReason: string): void {
+  #rejectWith(cancelReason: string): void {
     const { revision } = this.#watches;
-    this.#answer({ watchId: noWatch, revision, created: true, canceled: true, cancelReason });
+    this.#sendControl({ watchId: noWatch, revision, created: true, canceled: true, cancelReason });
   }
 
   #watch(request: WatchCreateRequest, range: KeyRange, caller: Caller): void {
@@ -304,12 +304,12 @@ class WatchSession implements WatchSink {
       prevKv,
     });
     if (typeof outcome === 'string') {
-      this.#refuseFor(reasons[outcome]);
+      this.#rejectWith(reasons[outcome]);
       return;
     }
     this.#settings.set(outcome, { fragment, progressNotify, caller, end });
     if (progressNotify) this.#ticker.start();
-    this.#answer({ watchId: outcome.id, revision, created: true });
+    this.#sendControl({ watchId: outcome.id, revision, created: true });
   }
 
   /** Cancels a watch. An unknown ID gets no response. */
@@ -322,7 +322,7 @@ class WatchSession implements WatchSink {
     const { revision } = this.#watches;
     this.#settings.delete(watcher);
     // Send this before removing the watcher, which may release a pending progress response.
-    this.#answer({ watchId: watcher.id, revision, canceled: true, cancelReason });
+    this.#sendControl({ watchId: watcher.id, revision, canceled: true, cancelReason });
     this.#watches.remove(watcher);
   }
 
@@ -341,7 +341,7 @@ class WatchSession implements WatchSink {
   }
 
   /** Sends a control response and records its latency. */
-  #answer(parts: Parts): void {
+  #sendControl(parts: Parts): void {
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
     this.#send(parts);
@@ -354,7 +354,7 @@ class WatchSession implements WatchSink {
 
   /** Sends a response. If the stream is full, also pauses requests, since each needs a response. */
   #sent(bytes: Buffer): boolean {
-    if (this.#over) return false;
+    if (this.#isClosed) return false;
     const takesMore = this.#ends.stream.sendEncoded(bytes);
     if (!takesMore) {
       this.#watches.block();
@@ -364,12 +364,12 @@ class WatchSession implements WatchSink {
   }
 
   #close(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#ticker.stop();
     this.#watches.close();
     this.#settings.clear();
-    this.#ends.over();
+    this.#ends.onClose();
   }
 }
 

@@ -24,7 +24,7 @@ export interface AutoCompactorOptions {
 
 const hourMs = 3_600_000;
 /** Number of revision samples per period. A failed compaction is retried at the next sample. */
-const looksPerPeriod = 10;
+const samplesPerPeriod = 10;
 /** Interval between compactions in revision mode. */
 const revisionModeMs = 300_000;
 
@@ -70,11 +70,11 @@ abstract class Schedule {
   #arm(): void {
     this.#timer = this.options.clock.after(this.#intervalMs, () => {
       this.#arm();
-      this.#look();
+      this.#check();
     });
   }
 
-  #look(): void {
+  #check(): void {
     if (!this.#isProposing && this.options.isLeader()) {
       const revision = this.due();
       if (revision !== undefined) this.#compact(revision);
@@ -121,7 +121,7 @@ class PeriodicCompaction extends Schedule {
   #waitMs: number;
 
   constructor(periodMs: number, options: AutoCompactorOptions) {
-    const intervalMs = Math.min(periodMs, hourMs) / looksPerPeriod;
+    const intervalMs = Math.min(periodMs, hourMs) / samplesPerPeriod;
     super(intervalMs, options);
     this.#periodMs = periodMs;
     this.#kept = Math.floor(periodMs / intervalMs) + 1;

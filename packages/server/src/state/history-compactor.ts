@@ -28,15 +28,15 @@ export interface HistoryCompactorOptions {
   readonly readers: HistoryReaders;
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
   /** Called when a compaction has freed space. */
-  readonly onRoom: () => void;
+  readonly onSpaceFreed: () => void;
 }
 
 /** Maximum fraction of the quota that history may use if a history limit is configured. */
 const historyFraction = 0.25;
 /** At this multiple of the limit, history is compacted even if readers still need it. */
-const patience = 5;
+const readerGraceFactor = 5;
 /** At this multiple of the limit, compaction runs without pauses. */
-const haste = 1.5;
+const expediteFactor = 1.5;
 /**
  * Minimum fraction of the quota that history must use for compacting half of it to be worthwhile.
  */
@@ -68,25 +68,28 @@ export class HistoryCompactor {
     const limit = keepsAll ? undefined : this.#limit;
     const history = historyOf(store);
     const isUrgent = runtime.clock.nowMs() < this.#urgentUntilMs;
-    store.expediteCompaction(isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, haste)) > 0));
+    store.expediteCompaction(
+      isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, expediteFactor)) > 0),
+    );
     if (keepsAll || !leadership.isLeader || this.#isBusy(store)) return;
-    const hasRoom = quota.hasHeadroom(backend.sizeInUseBytes());
-    const count = this.#excess(history, hasRoom);
-    if (count > 0) this.#compact(store, Math.min(store.revisionOfHistory(count), this.#keptFor(history, hasRoom)));
+    const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
+    const count = this.#excess(history, hasSpace);
+    if (count > 0)
+      this.#compact(store, Math.min(store.revisionOfHistory(count), this.#neededByReaders(history, hasSpace)));
   }
 
   /**
    * Frees space for waiting writes by compacting half of the history, or all of it if it is small.
    * Returns false if there is nothing to compact.
    */
-  makeRoom(): boolean {
+  freeSpace(): boolean {
     const { config, runtime, live } = this.#options;
     if (!live.isServing || !config.compactOnNoSpace) return false;
     const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);
       if (history.count === 0 || store.compactRevision >= store.currentRevision) return false;
-      const count = this.#isMuch(history) ? Math.ceil(history.count / 2) : history.count;
+      const count = this.#isWorthCompacting(history) ? Math.ceil(history.count / 2) : history.count;
       this.#compact(store, Math.max(store.revisionOfHistory(count), store.compactRevision + 1));
     }
     this.#urgentUntilMs = runtime.clock.nowMs() + urgentMs;
@@ -100,26 +103,27 @@ export class HistoryCompactor {
   }
 
   /** Returns the number of old versions to compact now. */
-  #excess(history: History, hasRoom: boolean): number {
+  #excess(history: History, hasSpace: boolean): number {
     const count = this.#limit === undefined ? 0 : excessOf(history, this.#limit);
-    if (count > 0 || hasRoom || !this.#options.config.compactOnNoSpace || !this.#isMuch(history)) return count;
+    if (count > 0 || hasSpace || !this.#options.config.compactOnNoSpace || !this.#isWorthCompacting(history))
+      return count;
     return Math.ceil(history.count / 2);
   }
 
-  #isMuch({ sizeBytes }: History): boolean {
+  #isWorthCompacting({ sizeBytes }: History): boolean {
     return sizeBytes > worthFraction * this.#options.quota.limitBytes;
   }
 
   /** Returns the oldest revision to preserve for readers, or Infinity if space is too short. */
-  #keptFor(history: History, hasRoom: boolean): number {
+  #neededByReaders(history: History, hasSpace: boolean): number {
     const limit = this.#limit;
-    const isBearable = hasRoom && limit !== undefined && excessOf(history, multipleOf(limit, patience)) === 0;
-    return (isBearable ? this.#options.readers.oldest() : undefined) ?? Number.POSITIVE_INFINITY;
+    const canWait = hasSpace && limit !== undefined && excessOf(history, multipleOf(limit, readerGraceFactor)) === 0;
+    return (canWait ? this.#options.readers.oldest() : undefined) ?? Number.POSITIVE_INFINITY;
   }
 
   #compact(store: Store, revision: number): void {
     if (revision <= store.compactRevision) return;
-    const { runtime, onRoom, propose } = this.#options;
+    const { runtime, onSpaceFreed, propose } = this.#options;
     const { clock, logger } = runtime;
     const { count, sizeBytes } = historyOf(store);
     logger.info('compacting history to free space', { revision, history: count, historyBytes: sizeBytes });
@@ -134,7 +138,7 @@ export class HistoryCompactor {
         logger.warn('automatic compaction failed', { revision, reason: String(outcome) });
       this.#hasFailed = isFailure;
       // This rejects when the member stops. Disk failures are reported elsewhere.
-      if (!(outcome instanceof KvError)) outcome.physical?.then(onRoom, () => {});
+      if (!(outcome instanceof KvError)) outcome.physical?.then(onSpaceFreed, () => {});
     });
   }
 }

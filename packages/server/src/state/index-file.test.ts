@@ -5,7 +5,7 @@ import { realClock } from '@quorate/base/testing';
 import { compactionMarks, encodeMark, noLeases, type SavedIndex, Store } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, expect, test } from 'vitest';
-import { fits, keepIndexFile, placeOf, takeIndexFile, writeIndexFile } from './index-file.ts';
+import { fits, keepIndexFile, positionOf, takeIndexFile, writeIndexFile } from './index-file.ts';
 
 const fileName = 'db.index';
 
@@ -28,10 +28,10 @@ function openStore(known?: SavedIndex): Promise<Store> {
   return Store.open({ ...tools, backend, leases: noLeases, checksum: crc32c, onFatal }, known);
 }
 
-const place = (): ReturnType<typeof placeOf> => placeOf(backend, 7n);
+const position = (): ReturnType<typeof positionOf> => positionOf(backend, 7n);
 
 function writeDown(): Promise<boolean> {
-  return writeIndexFile(runtime(), place(), store.imageOfIndex()!);
+  return writeIndexFile(runtime(), position(), store.imageOfIndex()!);
 }
 
 function put(i: number): void {
@@ -117,8 +117,8 @@ test.each([
 test('the index is valid only for its data directory, applied index and compaction range', async () => {
   await writeDown();
   const found = (await takeIndexFile(runtime()))!;
-  const isFitting = (change: Partial<typeof found.place> = {}, incarnation = 7n): boolean =>
-    fits({ ...found, place: { ...found.place, ...change } }, backend, incarnation);
+  const isFitting = (change: Partial<typeof found.position> = {}, incarnation = 7n): boolean =>
+    fits({ ...found, position: { ...found.position, ...change } }, backend, incarnation);
   expect(isFitting()).toBe(true);
   expect(isFitting({}, 8n)).toBe(false);
   expect(isFitting({ term: 2 })).toBe(false);
@@ -139,7 +139,7 @@ test('an index saved before or during a compaction is valid for a restart at any
     done.catch(() => {});
     if (isAmid) for (let i = 0; i < 3; i++) await nextTurn(realClock);
     expect(store.isCompacting).toBe(isAmid);
-    await writeIndexFile(runtime(), place(), [...store.imageOfIndex()!]);
+    await writeIndexFile(runtime(), position(), [...store.imageOfIndex()!]);
     if (!isAmid) await store.compact(compacted).done;
     const found = (await takeIndexFile(runtime()))!;
     expect(fits(found, backend, 7n)).toBe(true);

@@ -32,7 +32,7 @@ const headBytes = 8;
 export type IndexFileRuntime = Pick<Runtime, 'checksum' | 'clock' | 'disk' | 'logger'>;
 
 /** Identifies the store state that an index was saved from. */
-export interface IndexPlace {
+export interface IndexPosition {
   /** Incarnation of the data directory. */
   readonly incarnation: string;
   /** Index of the last applied entry. */
@@ -42,7 +42,7 @@ export interface IndexPlace {
   readonly compacted: number;
 }
 
-export function placeOf(backend: Pick<Backend, 'get' | 'range'>, incarnation: bigint): IndexPlace {
+export function positionOf(backend: Pick<Backend, 'get' | 'range'>, incarnation: bigint): IndexPosition {
   const { finished } = readCompactionMarks(backend);
   return { incarnation: formatId(incarnation), ...readConsistentIndex(backend), compacted: finished };
 }
@@ -52,12 +52,12 @@ export function placeOf(backend: Pick<Backend, 'get' | 'range'>, incarnation: bi
  * revision can be replayed on the index. A later one cannot, because it may have removed the
  * tombstone of a key that the index still has.
  */
-export function fits({ place, index }: FoundIndex, backend: Backend, incarnation: bigint): boolean {
-  const store = placeOf(backend, incarnation);
+export function fits({ position, index }: FoundIndex, backend: Backend, incarnation: bigint): boolean {
+  const store = positionOf(backend, incarnation);
   return (
-    place.incarnation === store.incarnation &&
+    position.incarnation === store.incarnation &&
     readCompactionMarks(backend).scheduled <= index.revision &&
-    (place.index < store.index || (place.index === store.index && place.term === store.term))
+    (position.index < store.index || (position.index === store.index && position.term === store.term))
   );
 }
 
@@ -67,9 +67,9 @@ export function fits({ place, index }: FoundIndex, backend: Backend, incarnation
  */
 export async function writeIndexFile(
   runtime: IndexFileRuntime,
-  place: IndexPlace,
+  position: IndexPosition,
   pieces: Iterable<Buffer | undefined>,
-  isGood: () => boolean | Promise<boolean> = async () => {
+  shouldContinue: () => boolean | Promise<boolean> = async () => {
     await nextTurn(runtime.clock);
     return true;
   },
@@ -78,10 +78,12 @@ export async function writeIndexFile(
   try {
     await disk.remove(unfinishedName);
     const file = await disk.create(unfinishedName);
-    const isWhole = await writeAll(new PartWriter(file, runtime), place, pieces, isGood).finally(() => file.close());
-    if (isWhole) await disk.rename(unfinishedName, fileName);
+    const isComplete = await writeAll(new PartWriter(file, runtime), position, pieces, shouldContinue).finally(() =>
+      file.close(),
+    );
+    if (isComplete) await disk.rename(unfinishedName, fileName);
     else await disk.remove(unfinishedName);
-    return isWhole;
+    return isComplete;
   } catch (error) {
     logger.warn('failed to save the key index; the next startup will be slower', { reason: String(error) });
     await disk.remove(unfinishedName).catch(() => {});
@@ -91,15 +93,15 @@ export async function writeIndexFile(
 
 async function writeAll(
   writer: PartWriter,
-  { incarnation, index, term, compacted }: IndexPlace,
+  { incarnation, index, term, compacted }: IndexPosition,
   pieces: Iterable<Buffer | undefined>,
-  isGood: () => boolean | Promise<boolean>,
+  shouldContinue: () => boolean | Promise<boolean>,
 ): Promise<boolean> {
   await writer.write(Buffer.from(JSON.stringify({ format, incarnation, index, term, compacted })));
   await writer.write(Buffer.alloc(0));
   for (const piece of pieces) {
     if (piece !== undefined) await writer.write(piece);
-    if (!(await isGood())) return false;
+    if (!(await shouldContinue())) return false;
   }
   await writer.write(Buffer.alloc(0));
   return true;
@@ -107,7 +109,7 @@ async function writeAll(
 
 /** An index loaded from its file. */
 export interface FoundIndex {
-  readonly place: IndexPlace;
+  readonly position: IndexPosition;
   readonly index: SavedIndex;
 }
 
@@ -158,20 +160,20 @@ async function readIndex(file: DiskFile, { checksum }: IndexFileRuntime): Promis
     at += length + headBytes;
     return part;
   };
-  const place = placeIn(await next());
-  if (place === undefined || (await next())?.length !== 0) return undefined;
+  const position = parsePosition(await next());
+  if (position === undefined || (await next())?.length !== 0) return undefined;
   const index = new SavedIndex();
   for (let piece = await next(); piece !== undefined; piece = await next()) {
-    if (piece.length === 0) return { place, index };
+    if (piece.length === 0) return { position, index };
     index.add(piece);
   }
   return undefined;
 }
 
-function placeIn(part: Buffer | undefined): IndexPlace | undefined {
+function parsePosition(part: Buffer | undefined): IndexPosition | undefined {
   if (part === undefined) return undefined;
-  const place = JSON.parse(part.toString()) as IndexPlace & { readonly format: number };
-  return place.format === format ? place : undefined;
+  const position = JSON.parse(part.toString()) as IndexPosition & { readonly format: number };
+  return position.format === format ? position : undefined;
 }
 
 /** Appends length-prefixed, checksummed parts to a file. */

@@ -51,7 +51,7 @@ async function inFile(): Promise<readonly [revision: number, compacted: number] 
   const file = await disk.open('db.index', { write: false });
   await (await copy.create('db.index')).write(0, await file.read(0, await file.size()));
   const found = await takeIndexFile({ ...runtime(), disk: copy });
-  return found && [found.index.revision, found.place.compacted];
+  return found && [found.index.revision, found.position.compacted];
 }
 
 beforeEach(async () => {

@@ -7,9 +7,9 @@
 import type { SavedIndex } from '@quorate/mvcc';
 import {
   type IndexFileRuntime,
-  type IndexPlace,
+  type IndexPosition,
   keepIndexFile,
-  placeOf,
+  positionOf,
   removeIndexFile,
   writeIndexFile,
 } from './index-file.ts';
@@ -59,7 +59,7 @@ export class IndexKeeper {
   /** When the file was last written, or adopted at startup. */
   #writtenMs = 0;
   /** Whether the file has been written since the state machine was opened. */
-  #isOwn = false;
+  #hasSaved = false;
   #isStopped = false;
 
   constructor(options: IndexKeeperOptions) {
@@ -72,7 +72,7 @@ export class IndexKeeper {
     this.#isStopped = false;
     this.#written = undefined;
     this.#writtenMs = runtime.clock.nowMs();
-    this.#isOwn = false;
+    this.#hasSaved = false;
     this.#restUntilMs = this.#writtenMs + pauseAtStartMs;
     if (known?.matchesStore === true) {
       await keepIndexFile(runtime);
@@ -83,7 +83,7 @@ export class IndexKeeper {
   /** Called once the member has applied everything that was committed before it started. */
   caughtUp(): void {
     const soonMs = this.#options.runtime.clock.nowMs() + pauseCaughtUpMs;
-    if (!this.#isOwn) this.#restUntilMs = Math.min(this.#restUntilMs, soonMs);
+    if (!this.#hasSaved) this.#restUntilMs = Math.min(this.#restUntilMs, soonMs);
   }
 
   /** Starts a save if one is due, and returns whether it did. Otherwise it is cheap. */
@@ -96,9 +96,9 @@ export class IndexKeeper {
     if (!isOld && fresh < fewShare * versionsMin) return false;
     const startedMs = runtime.clock.nowMs();
     if (startedMs < this.#restUntilMs) return false;
-    const much = this.#isOwn ? Math.max(versionsMin, newShare * versionCount) : firstShare * versionCount;
-    const isMuch = isOld || fresh >= much;
-    if (!isMuch && startedMs - this.#writtenMs < msPerVersion * versionCount) return false;
+    const threshold = this.#hasSaved ? Math.max(versionsMin, newShare * versionCount) : firstShare * versionCount;
+    const isDue = isOld || fresh >= threshold;
+    if (!isDue && startedMs - this.#writtenMs < msPerVersion * versionCount) return false;
     const { logger } = runtime;
     const warn = (error: unknown): void => logger.warn('failed to save the key index', { reason: String(error) });
     this.#writing = this.#write(state)
@@ -119,34 +119,34 @@ export class IndexKeeper {
   }
 
   /** Captures the position of a state machine before it closes, for {@link saveOnClose}. */
-  placeOf({ backend }: StateMachine): IndexPlace | undefined {
-    return placeOf(backend, this.#options.incarnation);
+  positionOf({ backend }: StateMachine): IndexPosition | undefined {
+    return positionOf(backend, this.#options.incarnation);
   }
 
   /** Saves the index of a state machine that was closed at `position`. */
-  async saveOnClose({ store }: StateMachine, place: IndexPlace | undefined): Promise<void> {
+  async saveOnClose({ store }: StateMachine, position: IndexPosition | undefined): Promise<void> {
     const { runtime, versionsMin } = this.#options;
     const { versionCount: versions, compactRevision: compacted } = store;
-    if (place === undefined || versions < versionsMin) return;
+    if (position === undefined || versions < versionsMin) return;
     if (this.#written?.versions === versions && this.#written.compacted === compacted) return;
     const pieces = store.imageOfIndex();
-    if (pieces !== undefined) await writeIndexFile(runtime, place, pieces);
+    if (pieces !== undefined) await writeIndexFile(runtime, position, pieces);
   }
 
   async #write(state: StateMachine): Promise<void> {
     const { runtime, pause } = this.#options;
     const { store } = state;
-    const place = this.placeOf(state);
+    const position = this.positionOf(state);
     const pieces = store.imageOfIndex();
-    if (place === undefined || pieces === undefined) return;
+    if (position === undefined || pieces === undefined) return;
     const { versionCount: versions, compactRevision: compacted } = store;
-    const isGood = async (): Promise<boolean> => {
+    const shouldContinue = async (): Promise<boolean> => {
       await pause();
       return !this.#isStopped && store.compactRevision === compacted;
     };
-    const isWritten = await writeIndexFile(runtime, place, pieces, isGood);
+    const isWritten = await writeIndexFile(runtime, position, pieces, shouldContinue);
     if (!isWritten) return;
     this.#written = { versions, compacted };
-    this.#isOwn = true;
+    this.#hasSaved = true;
   }
 }

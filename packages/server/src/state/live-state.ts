@@ -215,9 +215,9 @@ export class LiveState implements ReplicatedStateMachine {
   async close(): Promise<void> {
     await this.#snapshotter.stop();
     const state = this.#current;
-    const place = state && this.#indexKeeper.placeOf(state);
+    const position = state && this.#indexKeeper.positionOf(state);
     await this.#close();
-    if (state !== undefined) await this.#indexKeeper.saveOnClose(state, place);
+    if (state !== undefined) await this.#indexKeeper.saveOnClose(state, position);
   }
 
   async #close(): Promise<void> {

@@ -36,7 +36,7 @@ export class PastRevisions {
   #keptMs = Number.NEGATIVE_INFINITY;
   #nowMs = 0;
   /** Number of ages whose metric has been registered. */
-  #told = 0;
+  #metricCount = 0;
 
   constructor(meter: Meter, keeper?: NoteKeeper) {
     this.#meter = meter;
@@ -52,7 +52,7 @@ export class PastRevisions {
     if (!this.#isLoaded) this.#load();
     const valid = this.#notes.filter(([atMs, noted]) => atMs < nowMs && noted <= revision);
     this.#notes = [...thinned(valid, nowMs), [nowMs, revision]];
-    this.#tell();
+    this.#registerMetrics();
     if (Math.abs(nowMs - this.#keptMs) < keepEveryMs) return;
     this.#keptMs = nowMs;
     this.#keeper?.keep(JSON.stringify(this.#notes));
@@ -76,9 +76,13 @@ export class PastRevisions {
   }
 
   /** Registers the metric for each age once a sample that old exists. */
-  #tell(): void {
+  #registerMetrics(): void {
     const sinceMs = this.#nowMs - this.#notes[0]![0];
-    for (let age = ages[this.#told]; age !== undefined && age * secondMs <= sinceMs; age = ages[++this.#told]) {
+    for (
+      let age = ages[this.#metricCount];
+      age !== undefined && age * secondMs <= sinceMs;
+      age = ages[++this.#metricCount]
+    ) {
       const seconds = age;
       const spec = { name: 'quorate_past_revision', help: 'The store revision as of seconds_ago seconds ago.' };
       const labels = { seconds_ago: String(seconds) };

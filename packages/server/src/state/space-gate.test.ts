@@ -62,7 +62,7 @@ function gate(disarms = true): SpaceGate {
       };
       proposed.push({ request, decide });
     },
-    makeRoom: () => hasHistory,
+    freeSpace: () => hasHistory,
     disarms,
     timeoutMs,
   });

@@ -22,7 +22,7 @@ export interface SpaceGateOptions {
   /** Proposes `request` and calls `done` with its result or error. */
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
   /** Starts or continues a compaction. Returns false if no space can be freed. */
-  readonly makeRoom: () => boolean;
+  readonly freeSpace: () => boolean;
   /** Whether the alarm is disarmed automatically. */
   readonly disarms: boolean;
   /** How long a request may wait for free space, in milliseconds. */
@@ -84,9 +84,9 @@ export class SpaceGate {
 
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
   check(): void {
-    const { clock, isServing, makeRoom, memberId, state } = this.#options;
+    const { clock, isServing, freeSpace, memberId, state } = this.#options;
     if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
-    const over = this.#alarmThatIsOver();
+    const over = this.#staleAlarm();
     if (over === undefined && !state().store.isCompacting) this.#settle();
     if (over !== undefined) {
       this.#changeAlarm(AlarmRequestAlarmAction.DEACTIVATE, over, (outcome) => {
@@ -97,14 +97,14 @@ export class SpaceGate {
     }
     const isRaised = state().alarms.has(memberId, AlarmType.NOSPACE);
     if (!isRaised) this.#retry();
-    if ((!isRaised && this.#waiting.length === 0) || makeRoom()) {
+    if ((!isRaised && this.#waiting.length === 0) || freeSpace()) {
       const nowMs = clock.nowMs();
-      this.#refuse(new KvError('noSpace'), ({ untilMs }) => untilMs <= nowMs);
+      this.#reject(new KvError('noSpace'), ({ untilMs }) => untilMs <= nowMs);
     } else if (isRaised) {
-      this.#refuse(new KvError('noSpace'));
+      this.#reject(new KvError('noSpace'));
     } else {
-      const refuse = (): void => this.#refuse(new KvError('noSpace'));
-      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, refuse);
+      const reject = (): void => this.#reject(new KvError('noSpace'));
+      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, reject);
     }
   }
 
@@ -124,23 +124,23 @@ export class SpaceGate {
   stop(): void {
     this.#isStopped = true;
     this.#settle();
-    this.#refuse(new KvError('stopped'));
+    this.#reject(new KvError('stopped'));
   }
 
   /** Returns a member whose NOSPACE alarm can be disarmed, judging by local state. */
-  #alarmThatIsOver(): MemberId | undefined {
+  #staleAlarm(): MemberId | undefined {
     const { disarms, isLeader, memberId, quota, state } = this.#options;
     const { alarms, backend, members } = state();
     if (!disarms || !alarms.any(AlarmType.NOSPACE)) {
       this.#othersSinceMs = undefined;
       return undefined;
     }
-    const hasRoom = quota.hasHeadroom(backend.sizeInUseBytes());
-    if (hasRoom && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;
+    const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
+    if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;
     if (!isLeader()) return undefined;
     const raised = alarms.list(AlarmType.NOSPACE).map(({ memberID }) => memberID);
     const gone = raised.find((member) => !members.has(member));
-    return gone ?? (hasRoom ? this.#alarmOfOthers(raised) : undefined);
+    return gone ?? (hasSpace ? this.#alarmOfOthers(raised) : undefined);
   }
 
   /**
@@ -172,11 +172,11 @@ export class SpaceGate {
     }
   }
 
-  #refuse(error: KvError, isRefused: (one: Waiting) => boolean = () => true): void {
+  #reject(error: KvError, shouldReject: (one: Waiting) => boolean = () => true): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const one of waiting) {
-      if (isRefused(one)) one.reply.fail(error);
+      if (shouldReject(one)) one.reply.fail(error);
       else this.#waiting.push(one);
     }
   }

@@ -1,7 +1,7 @@
 import { type Facts, type Logger, type Meter, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
 import { Quota } from '@quorate/quota';
 import { beforeEach, expect, test } from 'vitest';
-import { programAdvice, SpaceWatch, type StoreFacts } from './space-watch.ts';
+import { kvdAdvice, SpaceWatch, type StoreFacts } from './space-watch.ts';
 
 const quota = new Quota({ limitBytes: 1_000, logger: silentLogger, meter: silentMeter });
 const logger: Logger = {
@@ -28,7 +28,7 @@ function facts(inUseBytes: number, revision: number, more: Partial<StoreFacts> =
 }
 
 test('warns once per level with the command to run, and again after space was freed', () => {
-  const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
+  const watch = new SpaceWatch({ quota, logger, meter, advice: kvdAdvice, compactsOnNoSpace: false });
   let revision = 0;
   for (const bytes of [100, 799, 800, 850, 899, 900, 950, 1_000, 2_000, 100, 820])
     watch.check(facts(bytes, ++revision));
@@ -41,7 +41,7 @@ test('warns once per level with the command to run, and again after space was fr
 });
 
 test('includes alarm disarm in the command when an alarm is active', () => {
-  const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
+  const watch = new SpaceWatch({ quota, logger, meter, advice: kvdAdvice, compactsOnNoSpace: false });
   watch.check(facts(990, 7, { isAlarmed: true }));
   expect(watch.report.run).toBe('kvctl compaction 7 --physical && kvctl alarm disarm');
   expect(said[0]).toMatchObject({ run: watch.report.run });
@@ -50,14 +50,16 @@ test('includes alarm disarm in the command when an alarm is active', () => {
 });
 
 test('does not recommend compaction when live keys fill the store', () => {
-  const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
+  const watch = new SpaceWatch({ quota, logger, meter, advice: kvdAdvice, compactsOnNoSpace: false });
   watch.check(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
   expect(watch.report.run).toBe('');
-  expect(said).toMatchObject([{ message: 'store is running out of space: delete keys or raise --quota-backend-bytes' }]);
+  expect(said).toMatchObject([
+    { message: 'store is running out of space: delete keys or raise --quota-backend-bytes' },
+  ]);
 });
 
 test('warns about uncompacted history at 50% of the quota', () => {
-  const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
+  const watch = new SpaceWatch({ quota, logger, meter, advice: kvdAdvice, compactsOnNoSpace: false });
   watch.check(facts(499, 5, { historyBytes: 490 }));
   watch.check(facts(600, 6, { historyBytes: 290 }));
   expect(said).toEqual([]);
@@ -76,12 +78,14 @@ test('warns about uncompacted history at 50% of the quota', () => {
 
 test('with automatic compaction, warns only about the space used by live keys', () => {
   const advice = { compact: () => 'compact()', disarm: 'disarm()', quota: 'quotaBytes', automatic: 'automatic' };
-  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: true });
+  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsOnNoSpace: true });
   watch.check(facts(990, 5, { historyBytes: 900 }));
   expect(said).toEqual([]);
   expect(levels.at(-1)).toBe(2);
   watch.check(facts(990, 6, { historyBytes: 100, isCompacting: true }));
   expect(said).toEqual([]);
   watch.check(facts(990, 6, { historyBytes: 100 }));
-  expect(said).toEqual([expect.objectContaining({ message: 'store is running out of space: delete keys or raise quotaBytes' })]);
+  expect(said).toEqual([
+    expect.objectContaining({ message: 'store is running out of space: delete keys or raise quotaBytes' }),
+  ]);
 });

@@ -19,7 +19,7 @@ const historyLevel = 0.5;
 const disarm = 'kvctl alarm disarm';
 
 /** The default advice, in terms of kvd flags and kvctl commands. */
-export const programAdvice: SpaceAdvice = {
+export const kvdAdvice: SpaceAdvice = {
   compact: (revision, isAlarmed) => `kvctl compaction ${revision} --physical${isAlarmed ? ` && ${disarm}` : ''}`,
   disarm,
   quota: '--quota-backend-bytes',
@@ -32,7 +32,7 @@ export interface SpaceWatchOptions {
   readonly meter: Meter;
   readonly advice: SpaceAdvice;
   /** Whether history is compacted automatically before the quota is exhausted. */
-  readonly compactsForRoom: boolean;
+  readonly compactsOnNoSpace: boolean;
 }
 
 /** Current space usage of the store. */
@@ -105,8 +105,8 @@ export class SpaceWatch {
   }
 
   #levelOf({ inUseBytes, historyBytes }: StoreFacts): number {
-    const { compactsForRoom, quota } = this.#options;
-    if (compactsForRoom) return levels[quota.pressure(inUseBytes - historyBytes)];
+    const { compactsOnNoSpace, quota } = this.#options;
+    if (compactsOnNoSpace) return levels[quota.pressure(inUseBytes - historyBytes)];
     const level = levels[quota.pressure(inUseBytes)];
     const isHistory = inUseBytes >= historyFraction * quota.limitBytes && historyBytes > inUseBytes / 2;
     return level === 0 && isHistory && quota.limitBytes > 0 ? historyLevel : level;
@@ -114,8 +114,8 @@ export class SpaceWatch {
 
   /** Returns the compaction command, or an empty string if compacting would not free space. */
   #commandFor({ historyBytes, revision, isAlarmed }: StoreFacts): string {
-    const { advice, compactsForRoom, quota } = this.#options;
-    if (compactsForRoom) return '';
+    const { advice, compactsOnNoSpace, quota } = this.#options;
+    if (compactsOnNoSpace) return '';
     return historyBytes < worthwhile * quota.limitBytes ? '' : advice.compact(revision, isAlarmed);
   }
 
