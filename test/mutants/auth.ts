@@ -109,7 +109,7 @@ export const auth: readonly Mutant[] = [
     {
       id: 'watch-outlives-permission',
       fault: 'A watch continues after its user loses read permission for its keys.',
-      from: 'if (refusal !== undefined) this.#end(watcher, reasonOf(new KvError(refusal)));',
+      from: 'if (denial !== undefined) this.#end(watcher, reasonOf(new KvError(denial)));',
       to: '',
     },
   ]),

@@ -42,7 +42,7 @@ export const quota: readonly Mutant[] = [
     {
       id: 'alarm-never-ends',
       fault: 'Writes are still rejected after space has been freed.',
-      from: 'if (hasRoom && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;',
+      from: 'if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;',
       to: '',
     },
   ]),
