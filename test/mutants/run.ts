@@ -30,7 +30,7 @@ for (const test of new Set(chosen.map(testOf))) {
     chosen.filter((mutant) => testOf(mutant) === test),
   );
 }
-console.log(`\n${chosen.length - survivors.length} of ${chosen.length} mutants were noticed`);
+console.log(`\n${chosen.length - survivors.length} of ${chosen.length} mutants were detected`);
 process.exitCode = survivors.length === 0 ? 0 : 1;
 
 function named(name: string): readonly Mutant[] {
@@ -88,6 +88,6 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
 function report(mutant: Mutant, failure: string | undefined): void {
   if (failure === undefined) survivors.push(mutant);
   console.log(
-    failure === undefined ? `  SURVIVED ${mutant.id}: ${mutant.fault}` : `  noticed ${mutant.id}: ${failure}`,
+    failure === undefined ? `  SURVIVED ${mutant.id}: ${mutant.fault}` : `  detected ${mutant.id}: ${failure}`,
   );
 }

@@ -281,11 +281,6 @@ export class Member implements MemberServices {
     return this.#layers.consensus.rawNode.learner;
   }
 
-  /** Whether the cluster has no other member. */
-  get isAlone(): boolean {
-    return this.#layers.live.current?.members.count === 1;
-  }
-
   /**
    * Publishes this member's name and client URLs through Raft, retrying until they are applied.
    * This is the point at which etcd opens its client port. Resolves early if the member stops.

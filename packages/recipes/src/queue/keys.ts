@@ -30,7 +30,7 @@ export interface IndexEntry {
 /** The prefix of all queues. The name of a queue is the next path segment. */
 export const queuesPrefix = 'queue/';
 export const jobStates: readonly JobState[] = ['ready', 'delayed', 'active', 'dead'];
-/** Priorities range from its negative to this value. */
+/** Highest job priority. The lowest is its negative. */
 export const priorityMax = 4_999;
 /** A time in the year 2255. Later times are capped, because keys sort by a 16-digit time. */
 export const timeMicrosMax = 9e15;
