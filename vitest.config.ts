@@ -65,7 +65,7 @@ const simulator = processPool('simulator', { program: otherNodes()[0]?.program ?
 
 const faults = 'test/e2e/faults.test.ts';
 /** Run by `test/e2e/install.test.ts` against the installed package. */
-const integrations = 'test/e2e/neighbours.test.ts';
+const integrations = 'test/e2e/integrations.test.ts';
 /** The simulator rejects real timers, including any that another test file left behind. */
 const simulatorUnitTests = 'packages/sim/src/**/*.test.ts';
 

@@ -28,7 +28,7 @@ export default defineConfig({
   plugins: [installed],
   test: {
     pool: 'forks',
-    include: ['test/e2e/neighbours.test.ts'],
+    include: ['test/e2e/integrations.test.ts'],
     globalSetup: folder === undefined ? 'test/build.ts' : [],
     server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
     testTimeout: 120_000,

@@ -6,7 +6,7 @@ import { formatClients } from './clients-report.ts';
 import { formatCores } from './cores-report.ts';
 import type { Figures, Measurement, MemoryRow, StepName, StepRows } from './figures.ts';
 import { count, millis, seconds, times } from './format.ts';
-import { othersShareMax } from './machine-use.ts';
+import { othersShareMax } from './host-load.ts';
 import { formatNetwork } from './network-report.ts';
 import { groupBy, markdownTable, median, type Row } from './report.ts';
 import { formatRestarts } from './restarts-report.ts';

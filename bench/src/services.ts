@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { othersShare as othersShareOf, readTicks } from './machine-use.ts';
+import { othersShare as othersShareOf, readTicks } from './host-load.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { findEtcd, programOf } from './servers.ts';
 import { type Cluster, findRedis, startEmbedded, startMembers, startRedis } from './services/clusters.ts';

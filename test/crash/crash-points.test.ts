@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CrashPointName, SeededRandom } from '@quorate/base';
 import { afterEach, describe, expect, test } from 'vitest';
-import { crashPlaces, crashPointsAt } from '../support/crash-table.ts';
+import { crashPointsAt, crashSites } from '../support/crash-table.ts';
 import { KvdCluster, type KvdProcess } from '../support/kvd-process.ts';
 import { Ledger } from '../support/ledger.ts';
 import { load } from '../support/load.ts';
@@ -121,12 +121,12 @@ describe.each(Array.from({ length: rounds }, (_, i) => i + 1))('round %i: a memb
 });
 
 function passesOf(name: CrashPointName): number {
-  const place = crashPlaces[name];
+  const place = crashSites[name];
   return place.at === 'alone' ? place.passes : 1;
 }
 
 function isTorn(name: CrashPointName): boolean {
-  const place = crashPlaces[name];
+  const place = crashSites[name];
   return place.at === 'recovery' && place.torn;
 }
 

@@ -4,7 +4,7 @@
  * `QUORATE_POWER_SEED` their timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
-import { DiskLife } from '../support/disk-life.ts';
+import { DiskFaultScenario } from '../support/disk-fault-scenario.ts';
 import { needsMounts } from '../support/mounted-disk.ts';
 import { tally } from '../support/tally.ts';
 
@@ -12,22 +12,22 @@ const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 3);
 const seed = Number(process.env['QUORATE_POWER_SEED'] ?? Date.now() % 1_000_000);
 
 describe(`no acknowledged write is lost (seed ${seed})`, needsMounts(), () => {
-  let life: DiskLife | undefined;
-  afterEach(() => life?.close());
+  let scenario: DiskFaultScenario | undefined;
+  afterEach(() => scenario?.close());
 
   test(`across ${failures} power failures`, async () => {
-    life = await DiskLife.begin({ seed });
-    for (let n = 0; n < failures; n++) await life.failPower();
-    await life.judge();
-    tally({ 'power failures': failures, 'acknowledged writes': life.ledger.acknowledgedCount });
-    expect(life.problems).toEqual([]);
+    scenario = await DiskFaultScenario.begin({ seed });
+    for (let n = 0; n < failures; n++) await scenario.failPower();
+    await scenario.verify();
+    tally({ 'power failures': failures, 'acknowledged writes': scenario.ledger.acknowledgedCount });
+    expect(scenario.problems).toEqual([]);
   });
 
   test('when the disk hangs for seconds, fills up, and recovers', async () => {
-    life = await DiskLife.begin({ seed });
-    await life.stall(2_000);
-    await life.fill();
-    await life.judge();
-    expect(life.problems).toEqual([]);
+    scenario = await DiskFaultScenario.begin({ seed });
+    await scenario.stall(2_000);
+    await scenario.fill();
+    await scenario.verify();
+    expect(scenario.problems).toEqual([]);
   });
 });

@@ -152,10 +152,10 @@ function lateness(lease: HeldLease, counting: readonly number[]): number {
 }
 
 test('renewed leases survive leader crashes, and others expire promptly', async () => {
-  const lives = await Promise.all(
+  const runs = await Promise.all(
     [true, false].map(async (checkpoints) => ({ checkpoints, ...(await live(checkpoints)) })),
   );
-  for (const { checkpoints, leases, long, left, alive, deaths, counting, lost, survivors, log } of lives) {
+  for (const { checkpoints, leases, long, left, alive, deaths, counting, lost, survivors, log } of runs) {
     const name = checkpoints ? 'with checkpoints' : 'without checkpoints';
     const worstMs = Math.max(...leases.map((lease) => lateness(lease, counting)));
     const renewals = leases.reduce((sum, lease) => sum + lease.renewals, 0);

@@ -4,32 +4,32 @@
  * twenty times.
  */
 import { afterEach, test } from 'vitest';
-import { MemberLife } from '../support/member-life.ts';
+import { MembershipScenario } from '../support/membership-scenario.ts';
 import { tally } from '../support/tally.ts';
 
 const seed = Number(process.env['QUORATE_MEMBER_SEED'] ?? Date.now() % 1_000_000);
 
-const open: { life: MemberLife | undefined } = { life: undefined };
+const open: { life: MembershipScenario | undefined } = { life: undefined };
 afterEach(async () => {
   await open.life?.close();
   open.life = undefined;
 });
 
-async function begin(size: number, flags: readonly string[]): Promise<MemberLife> {
-  open.life = await MemberLife.begin(size, flags, seed);
+async function begin(size: number, flags: readonly string[]): Promise<MembershipScenario> {
+  open.life = await MembershipScenario.begin(size, flags, seed);
   return open.life;
 }
 
 test(`replaces all three members under load, with the strict reconfiguration check (seed ${seed})`, async () => {
-  const life = await begin(3, []);
-  await life.replaceAll();
-  await life.judge();
-  tally(life.counts);
+  const scenario = await begin(3, []);
+  await scenario.replaceAll();
+  await scenario.verify();
+  tally(scenario.counts);
 });
 
 test(`grows a cluster from one member to five and shrinks it back (seed ${seed})`, async () => {
-  const life = await begin(1, ['--strict-reconfig-check=false']);
-  await life.pass([3, 5, 3, 1]);
-  await life.judge();
-  tally(life.counts);
+  const scenario = await begin(1, ['--strict-reconfig-check=false']);
+  await scenario.pass([3, 5, 3, 1]);
+  await scenario.verify();
+  tally(scenario.counts);
 });

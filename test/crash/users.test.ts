@@ -111,7 +111,7 @@ test('role changes apply immediately on all members despite crashes', async () =
   const changing = users.map((name) => new ChangingUser(name, root, endpoints));
   const endMs = performance.now() + durationMs;
   const isOver = (): boolean => performance.now() > endMs;
-  const lives = changing.map(async (user) => {
+  const runs = changing.map(async (user) => {
     while (!isOver()) await user.change();
   });
   let deaths = 0;
@@ -123,7 +123,7 @@ test('role changes apply immediately on all members despite crashes', async () =
     await member.healthy();
     await pause(random.below(500));
   }
-  await Promise.all(lives);
+  await Promise.all(runs);
 
   expect(changing.flatMap(({ mistakes }) => mistakes)).toEqual([]);
   const sum = (counts: readonly number[]): number => counts.reduce((all, count) => all + count, 0);

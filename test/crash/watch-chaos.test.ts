@@ -190,7 +190,7 @@ test('watchers see no missing, duplicate, reordered or partial revisions despite
 
   const { problems, unknownCount } = checkWatches(history, logs, { lastRevision, kvs });
   expect(problems, members.map((member) => member.log().slice(-1_000)).join('\n')).toEqual([]);
-  tell(history, logs, streams, { deaths, compactions, lastRevision, unknownCount });
+  report(history, logs, streams, { deaths, compactions, lastRevision, unknownCount });
   expect(unknownCount).toBeLessThan(lastRevision / 100);
 });
 
@@ -204,7 +204,7 @@ function settled(clients: readonly RawClient[]): Promise<number> {
 }
 
 /** Prints the statistics of a run, and checks that enough happened in it. */
-function tell(
+function report(
   history: WriteHistory,
   logs: readonly WatchLog[],
   streams: readonly ChaosStream[],

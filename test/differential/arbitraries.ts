@@ -439,7 +439,7 @@ export function sequence(lengthMin: number): Arbitrary<Sequence> {
       size: 'max',
     });
   return fc.record({
-    patient: fc.boolean(),
+    waitsForEvents: fc.boolean(),
     operations: fc.oneof(
       { arbitrary: operations(withoutCompaction), weight: 6 },
       { arbitrary: operations(withCompaction), weight: 12 },

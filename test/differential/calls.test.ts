@@ -19,8 +19,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { bytesOf as b } from './requests.ts';
-import { rulingsFor } from './rulings.ts';
 import { type Names, textOf } from './text.ts';
+import { exceptionsFor } from './version-exceptions.ts';
 import { OwnWire } from './wire.ts';
 
 const oracle = installedEtcds().findLast(({ minor }) => minor !== '3.4');
@@ -38,7 +38,7 @@ class Side {
   constructor(endpoint: string) {
     this.#endpoint = endpoint;
     this.#wires.set('', new OwnWire(endpoint));
-    const omitted = rulingsFor(oracle!).unknownFields;
+    const omitted = exceptionsFor(oracle!).unknownFields;
     this.#names = { memberId: 0n, clusterId: 0n, omitted, lease: String };
   }
 
@@ -65,12 +65,12 @@ class Side {
       const messages = requests.map((one) => codec.create(one));
       const encoded = messages.map((one) => codec.encode(one));
       const title = [path, ...messages.map((one) => textOf(codec, one, this.#names))].join(' ');
-      const answers = requestStream
+      const responses = requestStream
         ? await this.#stream(this.#wire(user), method, encoded)
         : [await this.#wire(user).unary(path, encoded[0]!)].map(({ code, message, body }) =>
             body === undefined ? `${code} ${message}` : textOf(response, response.decode(body), this.#names),
           );
-      lines.push(...answers.map((answer) => `${title}: ${answer}`));
+      lines.push(...responses.map((response) => `${title}: ${response}`));
     }
     return lines;
   }
@@ -94,14 +94,14 @@ class Side {
   /** Waits until every request has a response or the stream has closed. */
   #stream(wire: OwnWire, { path, response }: AnyMethod, requests: readonly Buffer[]): Promise<string[]> {
     return new Promise((resolve) => {
-      const answers: string[] = [];
-      const add = (answer: string, isLast: boolean): void => {
-        answers.push(answer);
-        if (isLast) resolve(answers);
+      const responses: string[] = [];
+      const add = (response: string, isLast: boolean): void => {
+        responses.push(response);
+        if (isLast) resolve(responses);
       };
       const stream = wire.stream(path, {
         onMessage: (bytes) =>
-          add(textOf(response, response.decode(bytes), this.#names), answers.length + 1 === requests.length),
+          add(textOf(response, response.decode(bytes), this.#names), responses.length + 1 === requests.length),
         onEnd: ({ code, message }) => add(`${code} ${message}`, true),
       });
       for (const request of requests) stream.write(request);
@@ -264,8 +264,9 @@ describe('kvd returns the same responses as etcd', needs('etcd 3.5', oracle !== 
 
   test('an unreachable learner', async () => {
     // A new member's id depends on the time, and the list is ordered by id.
-    const leveled = (line: string): string => line.replace(/ID: \d+/, 'ID: new').replace(/members: \[.*\]/, 'members');
+    const normalize = (line: string): string =>
+      line.replace(/ID: \d+/, 'ID: new').replace(/members: \[.*\]/, 'members');
     const [ours, etcds] = await Promise.all(sides.map((side) => side.told(learnerCalls)));
-    expect(ours!.map(leveled)).toEqual(etcds!.map(leveled));
+    expect(ours!.map(normalize)).toEqual(etcds!.map(normalize));
   });
 });

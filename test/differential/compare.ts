@@ -9,14 +9,16 @@ class Difference extends Error {}
 export function mustAgree(sequence: Sequence, etcd: Transcript, kvd: Transcript): void {
   const operations = sequence.operations.filter((one) => one !== undefined);
   operations.forEach((operation, i) => {
-    if (etcd.answers[i] !== kvd.answers[i]) {
-      throw new Difference(told(`operation ${i + 1}, ${operationText(operation)}`, etcd.answers[i], kvd.answers[i]));
+    if (etcd.responses[i] !== kvd.responses[i]) {
+      throw new Difference(
+        describeDifference(`operation ${i + 1}, ${operationText(operation)}`, etcd.responses[i], kvd.responses[i]),
+      );
     }
   });
   const count = Math.max(etcd.watched.length, kvd.watched.length);
   for (let i = 0; i < count; i++) {
     if (etcd.watched[i] !== kvd.watched[i]) {
-      throw new Difference(told(`watch responses, line ${i + 1}`, etcd.watched[i], kvd.watched[i]));
+      throw new Difference(describeDifference(`watch responses, line ${i + 1}`, etcd.watched[i], kvd.watched[i]));
     }
   }
 }
@@ -32,11 +34,11 @@ function operationText({ kind, ...rest }: Operation): string {
 }
 
 /** Formats a sequence with one operation per line. */
-export function sequenceText({ operations, patient }: Sequence): string {
+export function sequenceText({ operations, waitsForEvents }: Sequence): string {
   const lines = operations.filter((one) => one !== undefined).map((one, i) => `  ${i + 1}. ${operationText(one)}`);
-  return [`${patient ? 'waiting' : 'not waiting'} for events after each operation:`, ...lines].join('\n');
+  return [`${waitsForEvents ? 'waiting' : 'not waiting'} for events after each operation:`, ...lines].join('\n');
 }
 
-function told(where: string, etcd = 'nothing', kvd = 'nothing'): string {
+function describeDifference(where: string, etcd = 'nothing', kvd = 'nothing'): string {
   return `${where}\n  etcd: ${etcd}\n  kvd:  ${kvd}`;
 }

@@ -144,7 +144,7 @@ export interface Sequence {
    * Whether to wait for all watch events before the next operation, so that the batching of events
    * into responses can be compared too.
    */
-  readonly patient: boolean;
+  readonly waitsForEvents: boolean;
   readonly operations: readonly (Operation | undefined)[];
 }
 

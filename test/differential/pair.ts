@@ -2,8 +2,8 @@
 import { type EtcdInstallation, EtcdProcess } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { requestBytesMax, type Sequence, txnOpsMax } from './operations.ts';
-import { rulingsFor } from './rulings.ts';
 import { ServerSide, type Transcript } from './server-side.ts';
+import { exceptionsFor } from './version-exceptions.ts';
 import type { Connect } from './wire.ts';
 
 /** Request limits for both servers, small enough for sequences to reach them. */
@@ -27,10 +27,10 @@ export class Pair {
       EtcdProcess.start({ installation, flags: [...limits, ...withoutSync] }),
     ]);
     await waitFor('etcd to report its storage version', 30_000, () => hasOwnStore(etcd.endpoint));
-    const rulings = rulingsFor(installation);
+    const exceptions = exceptionsFor(installation);
     const sides = await Promise.all([
-      ServerSide.open('etcd', etcd.endpoint, connect, rulings),
-      ServerSide.open('kvd', cluster.endpoints[0]!, connect, rulings),
+      ServerSide.open('etcd', etcd.endpoint, connect, exceptions),
+      ServerSide.open('kvd', cluster.endpoints[0]!, connect, exceptions),
     ]);
     return new Pair(cluster, etcd, sides);
   }
@@ -47,8 +47,8 @@ export class Pair {
   /** Returns whether both servers respond. */
   async isAlive(): Promise<boolean> {
     const endpoints = [this.#etcd.endpoint, this.#cluster.endpoints[0]!];
-    const answers = await Promise.allSettled(endpoints.map((endpoint) => fetch(`http://${endpoint}/version`)));
-    return answers.every(({ status }) => status === 'fulfilled');
+    const responses = await Promise.allSettled(endpoints.map((endpoint) => fetch(`http://${endpoint}/version`)));
+    return responses.every(({ status }) => status === 'fulfilled');
   }
 
   async stop(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Runs random call sequences against kvd and a real etcd. Every response field, status, error
- * message and watch event must match. text.ts lists the values that are masked, rulings.ts the
+ * message and watch event must match. text.ts lists the values that are masked, version-exceptions.ts the
  * operations that are skipped, and docs/internals/differences.md the reasons for both.
  *
  * A failing sequence is shrunk and printed with both responses and a command that reproduces it.
@@ -52,7 +52,7 @@ const sampled = 20;
  * Errors that the sequences must trigger for the run to be meaningful: every error that a client of
  * a single member can cause.
  */
-const expectedRefusals: readonly KvErrorCode[] = [
+const expectedErrors: readonly KvErrorCode[] = [
   ...(['emptyKey', 'keyNotFound', 'valueProvided', 'leaseProvided', 'tooManyOps', 'duplicateKey'] as const),
   ...(['invalidSortOption', 'requestTooLarge', 'compacted', 'futureRev', 'leaseTtlTooLarge', 'noSpace'] as const),
   ...(['leaseNotFound', 'leaseExist', 'badLeaderTransferee', 'corrupt', 'electionNoLeader'] as const),
@@ -71,7 +71,7 @@ class Lane {
   readonly count: Count = { sequences: 0, operations: 0, watched: 0 };
   #pair: Pair | undefined;
   /** Status and message of each rejected call. */
-  readonly refusals: Set<string> = new Set();
+  readonly errors: Set<string> = new Set();
   #failedAtMs: number | undefined;
   readonly #oracle: EtcdInstallation;
   readonly #connect: Connect;
@@ -89,9 +89,9 @@ class Lane {
       const [etcd, kvd] = await this.#pair.play(one);
       mustAgree(one, etcd, kvd);
       this.count.sequences++;
-      this.count.operations += etcd.answers.length;
+      this.count.operations += etcd.responses.length;
       this.count.watched += etcd.watched.length;
-      for (const answer of kvd.answers) if (/^\d/.test(answer)) this.refusals.add(answer);
+      for (const response of kvd.responses) if (/^\d/.test(response)) this.errors.add(response);
     } catch (error) {
       this.#failedAtMs ??= Date.now();
       // One of the servers may have crashed.
@@ -131,9 +131,9 @@ describe('kvd returns the same responses as etcd', needs(`etcd ${wanted ?? ''}`.
       expect(lane.count.sequences).toBeGreaterThanOrEqual(numRuns);
       expect(lane.count.operations).toBeGreaterThanOrEqual(numRuns * operationsMin);
       if (numRuns < tellingRuns) return;
-      const missed = expectedRefusals.filter((code) => {
+      const missed = expectedErrors.filter((code) => {
         const { status, message } = kvErrors[code];
-        return !lane.refusals.has(`${status} ${message}`);
+        return !lane.errors.has(`${status} ${message}`);
       });
       expect(missed).toEqual([]);
     },

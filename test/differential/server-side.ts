@@ -49,8 +49,8 @@ import {
   txnRequest,
   watchRequest,
 } from './requests.ts';
-import type { Rulings } from './rulings.ts';
 import { type Names, textOf } from './text.ts';
+import type { VersionExceptions } from './version-exceptions.ts';
 import { Journal, Watches } from './watches.ts';
 import type { Connect, Wire, WireStream } from './wire.ts';
 
@@ -60,13 +60,13 @@ const maintenance = services.maintenance.methods;
 
 /** A unary method. */
 type Method<Req, Res> = MethodInfo<Req, Res, false, false>;
-type Answering<Res> = Pick<MethodInfo<unknown, Res, false, false>, 'path' | 'response'>;
+type ResponseCodec<Res> = Pick<MethodInfo<unknown, Res, false, false>, 'path' | 'response'>;
 
 /** Makes a unary call. */
-export type Call = <Req, Res>(method: Method<Req, Res>, request: Req) => Promise<Told<Res>>;
+export type Call = <Req, Res>(method: Method<Req, Res>, request: Req) => Promise<Outcome<Res>>;
 
 /** A response in both decoded and text form. */
-interface Told<Res> {
+interface Outcome<Res> {
   readonly code: number;
   readonly message: string;
   readonly response: Res | undefined;
@@ -75,7 +75,7 @@ interface Told<Res> {
 
 /** One server's output for a sequence: a line per operation and a line per watch response. */
 export interface Transcript {
-  readonly answers: readonly string[];
+  readonly responses: readonly string[];
   readonly watched: readonly string[];
 }
 
@@ -92,7 +92,7 @@ export class ServerSide implements Meaning {
   readonly #journal: Journal;
   readonly #watches: Watches;
   readonly #recipes: Recipes;
-  readonly #rulings: Rulings;
+  readonly #exceptions: VersionExceptions;
   #names: Names;
   #start = 0;
   #current = 0;
@@ -103,11 +103,11 @@ export class ServerSide implements Meaning {
   /** Whether an alarm may be active. */
   #alarmed = false;
 
-  private constructor(name: string, endpoint: string, connect: Connect, rulings: Rulings) {
+  private constructor(name: string, endpoint: string, connect: Connect, exceptions: VersionExceptions) {
     this.name = name;
     this.#connect = () => connect(endpoint);
-    this.#rulings = rulings;
-    const omitted = rulings.unknownFields;
+    this.#exceptions = exceptions;
+    const omitted = exceptions.unknownFields;
     this.#names = { memberId: 0n, clusterId: 0n, omitted, lease: (id) => this.#leaseName(id) };
     this.#wire = this.#connect();
     this.#journal = new Journal(this.#wire);
@@ -115,8 +115,13 @@ export class ServerSide implements Meaning {
     this.#recipes = new Recipes((method, request) => this.#call(method, request), this);
   }
 
-  static async open(name: string, endpoint: string, connect: Connect, rulings: Rulings): Promise<ServerSide> {
-    const side = new ServerSide(name, endpoint, connect, rulings);
+  static async open(
+    name: string,
+    endpoint: string,
+    connect: Connect,
+    exceptions: VersionExceptions,
+  ): Promise<ServerSide> {
+    const side = new ServerSide(name, endpoint, connect, exceptions);
     await side.#journal.ready();
     const { response } = await side.#call(maintenance.status, StatusRequest.create());
     const { memberId, clusterId } = response!.header!;
@@ -169,18 +174,18 @@ export class ServerSide implements Meaning {
     this.#journal.forget(revision);
   }
 
-  async play({ operations, patient }: Sequence): Promise<Transcript> {
-    const answers: string[] = [];
+  async play({ operations, waitsForEvents }: Sequence): Promise<Transcript> {
+    const responses: string[] = [];
     for (const operation of operations) {
       if (operation === undefined) continue;
-      const answer = this.#ruled(operation) ?? (await this.#play(operation));
-      answers.push(this.#rulings.leveled(operation, answer));
-      if (patient) await this.#watches.settle(this.#current);
+      const response = this.#cannedResponse(operation) ?? (await this.#play(operation));
+      responses.push(this.#exceptions.normalize(operation, response));
+      if (waitsForEvents) await this.#watches.settle(this.#current);
     }
     await this.#watches.settle(this.#current);
     await this.#watches.close();
-    const watched = this.#watches.history(this.#names, patient);
-    return { answers, watched };
+    const watched = this.#watches.history(this.#names, waitsForEvents);
+    return { responses, watched };
   }
 
   revision(ref: RevisionRef): number {
@@ -206,9 +211,9 @@ export class ServerSide implements Meaning {
   }
 
   /** Returns a canned response if the operation must not be sent to this server. */
-  #ruled(operation: Operation): string | undefined {
-    if (this.#rulings.skips(operation)) return 'not asked';
-    return this.name === 'etcd' ? this.#rulings.answer(operation) : undefined;
+  #cannedResponse(operation: Operation): string | undefined {
+    if (this.#exceptions.skips(operation)) return 'not asked';
+    return this.name === 'etcd' ? this.#exceptions.cannedResponse(operation) : undefined;
   }
 
   #leaseName(id: bigint): string {
@@ -296,20 +301,21 @@ export class ServerSide implements Meaning {
       return this.#keepAlive.renew(id, this.#names);
     }
     if (op.kind === 'time to live') return this.#timeToLive(LeaseTimeToLiveRequest.create({ id, keys: op.keys }));
-    const told = await this.#call(lease.leaseGrant, LeaseGrantRequest.create({ id, ttl: op.ttl }));
-    const granted = (told.response as LeaseGrantResponse | undefined)?.id;
-    if (id !== 0n || granted === undefined) return told.text;
+    const reported = await this.#call(lease.leaseGrant, LeaseGrantRequest.create({ id, ttl: op.ttl }));
+    const granted = (reported.response as LeaseGrantResponse | undefined)?.id;
+    if (id !== 0n || granted === undefined) return reported.text;
     this.#picked.push(granted);
-    return told.text.replace(String(granted), this.#leaseName(granted));
+    return reported.text.replace(String(granted), this.#leaseName(granted));
   }
 
   /**
    * Lists leases sorted by id. etcd sorts by remaining time, which ties for leases with equal TTLs.
    */
   async #leases(): Promise<string> {
-    const told = await this.#call(lease.leaseLeases, LeaseLeasesRequest.create());
-    const ids = (told.response as LeaseLeasesResponse | undefined)?.leases.map(({ id }) => this.#leaseName(id)) ?? [];
-    return `${told.text.replace(/leases: .*/, '')} ${ids.sort().join(' ')}`;
+    const reported = await this.#call(lease.leaseLeases, LeaseLeasesRequest.create());
+    const ids =
+      (reported.response as LeaseLeasesResponse | undefined)?.leases.map(({ id }) => this.#leaseName(id)) ?? [];
+    return `${reported.text.replace(/leases: .*/, '')} ${ids.sort().join(' ')}`;
   }
 
   /**
@@ -330,7 +336,7 @@ export class ServerSide implements Meaning {
 
   async #playWatch(op: Extract<Operation, { kind: 'watch' | 'unwatch' | 'progress' }>): Promise<string> {
     if (op.kind === 'watch') {
-      if (!this.#rulings.keepsDeletions && this.revision(op.start) === this.#compacted) return 'not asked';
+      if (!this.#exceptions.keepsDeletions && this.revision(op.start) === this.#compacted) return 'not asked';
       const revisions = { current: this.#current, compacted: this.#compacted };
       return this.#watches.create(op.stream, watchRequest(op, this), revisions, this.#names);
     }
@@ -374,7 +380,7 @@ export class ServerSide implements Meaning {
    */
   async #hash(revision: number): Promise<string> {
     if (this.#compactions.has(revision)) return 'not asked';
-    if (!this.#rulings.keepsDeletions && this.#compacted > this.#start) return 'not asked';
+    if (!this.#exceptions.keepsDeletions && this.#compacted > this.#start) return 'not asked';
     return this.#text(maintenance.hashKV, HashKVRequest.create({ revision }));
   }
 
@@ -420,11 +426,11 @@ export class ServerSide implements Meaning {
     return (await this.#call(method, request)).text;
   }
 
-  #call<Req, Res>(method: Method<Req, Res>, request: Req): Promise<Told<Res>> {
+  #call<Req, Res>(method: Method<Req, Res>, request: Req): Promise<Outcome<Res>> {
     return this.#exchange(method, method.request.encode(request));
   }
 
-  async #exchange<Res>(method: Answering<Res>, bytes: Buffer, wire: Wire = this.#wire): Promise<Told<Res>> {
+  async #exchange<Res>(method: ResponseCodec<Res>, bytes: Buffer, wire: Wire = this.#wire): Promise<Outcome<Res>> {
     const { code, message, body } = await wire.unary(method.path, bytes);
     if (body === undefined) return { code, message, response: undefined, text: `${code} ${message}` };
     const response = method.response.decode(body);
@@ -455,12 +461,12 @@ class KeepAlive {
 
   async renew(id: bigint, names: Names): Promise<string> {
     if (this.#ended !== undefined) return this.#ended;
-    const answer = await new Promise<LeaseKeepAliveResponse | string>((done) => {
+    const response = await new Promise<LeaseKeepAliveResponse | string>((done) => {
       this.#done = done;
       this.#stream.write(LeaseKeepAliveRequest.encode(LeaseKeepAliveRequest.create({ id })));
     });
     this.#done = undefined;
-    return typeof answer === 'string' ? answer : textOf(LeaseKeepAliveResponse, answer, names);
+    return typeof response === 'string' ? response : textOf(LeaseKeepAliveResponse, response, names);
   }
 
   close(): void {

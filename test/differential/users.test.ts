@@ -27,13 +27,13 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
-import type { Answer } from './wire.ts';
+import type { Result } from './wire.ts';
 
 const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_200);
 const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
 /** Time limit for half of the sequences: ten times their duration on an idle host. */
 const limitMs = Math.max(1_200_000, runs * 600);
-/** Older etcd versions respond differently to several of these calls (see rulings.ts). */
+/** Older etcd versions respond differently to several of these calls (see version-exceptions.ts). */
 const installation = installedEtcds().find(({ minor }) => minor === '3.7');
 /** Suppresses the logging of failed logins, of which there are thousands. */
 const flags = ['--bcrypt-cost', '4', '--log-level', 'error'];
@@ -221,9 +221,9 @@ class Side {
    * Removes the keys, leases, users and roles that a sequence left. Keeps the users and roles of
    * {@link founding} if they are needed and unchanged, and returns whether it kept them.
    */
-  async clear(mayKeepFounders: boolean): Promise<boolean> {
+  async clear(mayKeepInitialUsers: boolean): Promise<boolean> {
     const done = this.#succeeded;
-    if (changesOfUsers.some((method) => done.has(method)) || (this.#founders !== undefined && !mayKeepFounders)) {
+    if (changesOfUsers.some((method) => done.has(method)) || (this.#founders !== undefined && !mayKeepInitialUsers)) {
       await this.#clearUsers();
       this.#founders = undefined;
     }
@@ -253,16 +253,16 @@ class Side {
     ]);
   }
 
-  async #ask({ as, method, request }: Step): Promise<Answer> {
+  async #ask({ as, method, request }: Step): Promise<Result> {
     const { path, request: codec } = methods[method];
     const terms = as === 'nobody' ? nobody : (this.#tokens.get(as) ?? wrong);
-    const answer = await ask(this.#connection, path, codec.encode(codec.create(request) as never), terms);
-    if (answer.body !== undefined) this.#succeeded.add(method);
-    if (method === 'authenticate' && answer.body !== undefined) {
-      const { token } = AuthenticateResponse.decode(answer.body);
+    const response = await send(this.#connection, path, codec.encode(codec.create(request) as never), terms);
+    if (response.body !== undefined) this.#succeeded.add(method);
+    if (method === 'authenticate' && response.body !== undefined) {
+      const { token } = AuthenticateResponse.decode(response.body);
       this.#tokens.set(String(request['name']), withToken(token));
     }
-    return answer;
+    return response;
   }
 
   async #must(one: Step): Promise<Buffer> {
@@ -278,7 +278,7 @@ const nobody: RpcCallOptions = { timeoutMs: callLimitMs };
 const wrong = withToken('wrong.1');
 
 /** Never rejects: a broken connection is reported as a status. */
-function ask(connection: RpcConnection, path: string, request: Buffer, terms: RpcCallOptions): Promise<Answer> {
+function send(connection: RpcConnection, path: string, request: Buffer, terms: RpcCallOptions): Promise<Result> {
   return new Promise((resolve) => {
     let body: Buffer | undefined;
     const listener: CallListener = {
@@ -291,8 +291,8 @@ function ask(connection: RpcConnection, path: string, request: Buffer, terms: Rp
   });
 }
 
-function textOf(answer: unknown): string {
-  return JSON.stringify(answer, (name, value: unknown) => {
+function textOf(response: unknown): string {
+  return JSON.stringify(response, (name, value: unknown) => {
     if (name === 'header') return (value as { revision: number } | undefined)?.revision;
     if (name === 'token') return value === '' ? '' : 'given';
     // etcd lists a lease's keys in no particular order, and the TTL depends on timing.
@@ -326,7 +326,7 @@ const sequence = fc.array(anyStep, { minLength: 10, maxLength: 20 });
  * Runs half of the sequences and returns the errors they triggered. Throws if it runs out of time.
  */
 async function playAll(isOn: boolean): Promise<Set<string>> {
-  const refusals = new Set<string>();
+  const errors = new Set<string>();
   await fc.assert(
     fc.asyncProperty(sequence, async (steps) => {
       const [isFounded] = await Promise.all(sides.map((side) => side.clear(isOn)));
@@ -335,13 +335,13 @@ async function playAll(isOn: boolean): Promise<Set<string>> {
         for (const side of sides) side.founded();
       }
       for (const one of steps) {
-        const answer = await mustAgree(one);
-        if (/^\d/.test(answer)) refusals.add(answer);
+        const response = await mustAgree(one);
+        if (/^\d/.test(response)) errors.add(response);
       }
     }),
     { numRuns: Math.ceil(runs / 2), seed, interruptAfterTimeLimit: limitMs, markInterruptAsFailure: true },
   );
-  return refusals;
+  return errors;
 }
 
 async function mustAgree(one: Step): Promise<string> {
@@ -357,8 +357,8 @@ describe(
     test.each([
       ['authentication is disabled', false, 5],
       ['authentication is enabled', true, 15],
-    ])('while %s', { timeout: limitMs + 60_000 }, async (_, isOn, refusalsMin) => {
-      expect((await playAll(isOn)).size).toBeGreaterThan(refusalsMin);
+    ])('while %s', { timeout: limitMs + 60_000 }, async (_, isOn, errorsMin) => {
+      expect((await playAll(isOn)).size).toBeGreaterThan(errorsMin);
     });
   },
 );

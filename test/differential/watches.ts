@@ -14,13 +14,13 @@ import {
   WatchRequest,
   WatchResponse,
 } from '@quorate/proto';
-import { ask } from '../support/http-ask.ts';
+import { httpRequest } from '../support/http-request.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { type Names, textOf } from './text.ts';
 import type { Wire, WireStream } from './wire.ts';
 
 /** Maximum wait for an expected response. After that, the responses so far are compared. */
-const patienceMs = 20_000;
+const timeoutMs = 20_000;
 const noWatch = -1n;
 
 /** A Watch stream and all responses received on it. */
@@ -59,7 +59,7 @@ class Channel {
         this.#waiting = undefined;
         resolve();
       };
-      const limit = setTimeout(done, patienceMs);
+      const limit = setTimeout(done, timeoutMs);
       this.#waiting = { isDue: holds, done };
     });
   }
@@ -185,16 +185,16 @@ export class Watches {
     const { channel } = group;
     const since = channel.responses.length;
     const due = ++group.createdCount;
-    const answers = (): WatchResponse[] => channel.responses.filter(({ created }) => created);
+    const responses = (): WatchResponse[] => channel.responses.filter(({ created }) => created);
     channel.send({ createRequest: request });
-    await channel.until(() => answers().length >= due);
-    const answer = answers()[due - 1];
-    if (answer === undefined) return `nothing ${channel.ended ?? ''}`;
-    if (!answer.canceled) {
+    await channel.until(() => responses().length >= due);
+    const response = responses()[due - 1];
+    if (response === undefined) return `nothing ${channel.ended ?? ''}`;
+    if (!response.canceled) {
       const from = request.startRevision === 0 ? revisions.current + 1 : request.startRevision;
       const isTooLate = from < revisions.compacted;
       group.watches.push({
-        id: answer.watchId,
+        id: response.watchId,
         request,
         from,
         isTooLate,
@@ -204,7 +204,7 @@ export class Watches {
       });
       group.spent = isTooLate;
     }
-    return textOf(WatchResponse, answer, names);
+    return textOf(WatchResponse, response, names);
   }
 
   /** Waits until every watch has received its events up to `revision`. */
@@ -222,8 +222,8 @@ export class Watches {
     await this.settle(revision);
     const behind = this.#open().filter(({ mayBeBehind }) => mayBeBehind);
     if (behind.length === 0) return;
-    await waitFor('watches to catch up', patienceMs, async () => {
-      const { text } = await ask(this.#endpoint, { path: '/metrics', method: 'GET' });
+    await waitFor('watches to catch up', timeoutMs, async () => {
+      const { text } = await httpRequest(this.#endpoint, { path: '/metrics', method: 'GET' });
       const slow = /^etcd_debugging_mvcc_slow_watcher_total (\d+)$/m.exec(text);
       return slow?.[1] === '0' ? true : undefined;
     });
@@ -239,9 +239,9 @@ export class Watches {
     group.channel.send({ cancelRequest: WatchCancelRequest.create({ watchId }) });
     if (watch === undefined || !watch.open) return 'no watch';
     watch.open = false;
-    const answer = (): WatchResponse | undefined => group.responsesOf(watch).find(({ canceled }) => canceled);
-    await group.channel.until(() => answer() !== undefined);
-    const found = answer();
+    const cancellation = (): WatchResponse | undefined => group.responsesOf(watch).find(({ canceled }) => canceled);
+    await group.channel.until(() => cancellation() !== undefined);
+    const found = cancellation();
     return found === undefined ? 'nothing' : textOf(WatchResponse, found, names);
   }
 
@@ -256,12 +256,12 @@ export class Watches {
     group.channel.send({ progressRequest: WatchProgressRequest.create() });
     if (open.length === 0) return 'none due';
     const due = ++group.progressCount;
-    const answers = (): WatchResponse[] =>
+    const responses = (): WatchResponse[] =>
       group.channel.responses.filter(
         ({ watchId, created, events }) => watchId === noWatch && !created && events.length === 0,
       );
-    await group.channel.until(() => answers().length >= due);
-    const found = answers()[due - 1];
+    await group.channel.until(() => responses().length >= due);
+    const found = responses()[due - 1];
     return found === undefined ? 'nothing' : textOf(WatchResponse, found, names);
   }
 

@@ -16,7 +16,7 @@ interface Ending {
 }
 
 /** The result of a unary call. A failed call has no body. */
-export interface Answer extends Ending {
+export interface Result extends Ending {
   readonly body: Buffer | undefined;
 }
 
@@ -28,7 +28,7 @@ const prefixBytes = 5;
 /** A connection that is reopened if the server closes it. */
 export interface Wire {
   /** Never rejects: a broken connection is reported as a status. */
-  unary(path: string, message: Buffer): Promise<Answer>;
+  unary(path: string, message: Buffer): Promise<Result>;
   stream(path: string, listener: WireListener): WireStream;
   close(): void;
 }
@@ -61,7 +61,7 @@ export class OwnWire implements Wire {
     this.#metadata = metadata;
   }
 
-  unary(path: string, message: Buffer): Promise<Answer> {
+  unary(path: string, message: Buffer): Promise<Result> {
     return new Promise((resolve) => {
       let body: Buffer | undefined;
       const onMessage = (bytes: Buffer): void => {
@@ -112,7 +112,7 @@ export class NodeWire implements Wire {
     this.#session = this.#connect();
   }
 
-  unary(path: string, message: Buffer): Promise<Answer> {
+  unary(path: string, message: Buffer): Promise<Result> {
     return new Promise((resolve) => {
       let body: Buffer | undefined;
       const listener: WireListener = {

@@ -118,13 +118,13 @@ describe('etcdctl', needsEtcd, () => {
   });
 
   test('prints the same for user and role commands on both servers', async () => {
-    const told: string[] = [];
+    const reported: string[] = [];
     const expected: string[] = [];
     for (const line of walk) {
       const [ours, theirs] = await Promise.all([ctl(kvd.endpoints[0]!, line), ctl(etcd.endpoint, line)]);
-      told.push(`${line} => ${ours}`);
+      reported.push(`${line} => ${ours}`);
       expected.push(`${line} => ${isOld ? (sinceThen[line] ?? theirs) : theirs}`);
     }
-    expect(told).toEqual(expected);
+    expect(reported).toEqual(expected);
   });
 });

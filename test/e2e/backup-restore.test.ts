@@ -18,7 +18,7 @@ import {
   restoreCluster,
   revisionOf,
   Writers,
-} from '../support/backup-story.ts';
+} from '../support/backup-scenario.ts';
 import { installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { runCommand, runKvctl, runKvctlHere } from '../support/kvctl.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../support/kvd-process.ts';
@@ -279,8 +279,8 @@ async function stallingMember(): Promise<string> {
   server.addService(
     { status: methodOf(status, false), snapshot: methodOf(snapshot, true) },
     {
-      status: (_call: unknown, answer: (error: null, bytes: Buffer) => void) =>
-        answer(null, StatusResponse.encode(StatusResponse.create())),
+      status: (_call: unknown, respond: (error: null, bytes: Buffer) => void) =>
+        respond(null, StatusResponse.encode(StatusResponse.create())),
       snapshot: (call: ServerWritableStream<Buffer, Buffer>) =>
         call.write(SnapshotResponse.encode(SnapshotResponse.create({ blob: Buffer.alloc(1_024), remainingBytes: 9 }))),
     },

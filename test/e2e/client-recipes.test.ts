@@ -176,11 +176,13 @@ describe('compared with etcd', needsEtcd, () => {
   });
 
   test('locks, elections and transactional memory end in the same state', async () => {
-    const told = await Promise.all([...cluster.endpoints, etcd.endpoint].map((endpoint) => story(connect([endpoint]))));
-    expect(told[0]).toEqual(told[1]);
+    const reported = await Promise.all(
+      [...cluster.endpoints, etcd.endpoint].map((endpoint) => scenario(connect([endpoint]))),
+    );
+    expect(reported[0]).toEqual(reported[1]);
   });
 
-  async function story(client: Client): Promise<unknown> {
+  async function scenario(client: Client): Promise<unknown> {
     const [one, two] = await Promise.all([
       Session.open(client, { lease: (await client.lease.grant(60, { id: 17n })).id }),
       Session.open(client, { lease: (await client.lease.grant(60, { id: 18n })).id }),

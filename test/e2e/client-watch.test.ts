@@ -161,11 +161,13 @@ describe('kvd and etcd', needsEtcd, () => {
   });
 
   test('deliver the same events to every kind of watch', async () => {
-    const told = await Promise.all([...cluster.endpoints, etcd.endpoint].map((endpoint) => story(connect([endpoint]))));
-    expect(told[0]).toEqual(told[1]);
+    const reported = await Promise.all(
+      [...cluster.endpoints, etcd.endpoint].map((endpoint) => scenario(connect([endpoint]))),
+    );
+    expect(reported[0]).toEqual(reported[1]);
   });
 
-  async function story(client: Client): Promise<unknown> {
+  async function scenario(client: Client): Promise<unknown> {
     for (let i = 0; i < 20; i += 1) await client.kv.put(`k${i % 4}`, 'x'.repeat(100_000));
     const logs = [
       new Log(client.watch('k', { prefix: true, startRevision: 1 })),

@@ -121,13 +121,13 @@ test(
 );
 
 /**
- * Returns the exit code and last log line of a kvd running as PID 1. `told` receives its output so
+ * Returns the exit code and last log line of a kvd running as PID 1. `observed` receives its output so
  * far and its PID outside the namespace.
  */
-async function lastWords(
+async function logTail(
   setUp: string,
   flags: readonly string[],
-  told: (text: string, pid: number) => void = () => {},
+  observed: (text: string, pid: number) => void = () => {},
 ): Promise<[number | null, string]> {
   const quick = ['packages/kvd/bin/kvd.js', '--heartbeat-interval', '10', '--election-timeout', '100'];
   const child = inContainer(`${setUp} exec "$0" "$@"`, [...quick, ...flags]);
@@ -135,7 +135,7 @@ async function lastWords(
   for (const stream of [child.stdout!, child.stderr!]) {
     stream.on('data', (chunk: Buffer) => {
       text += String(chunk);
-      told(text, Number.parseInt(readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8'), 10));
+      observed(text, Number.parseInt(readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8'), 10));
     });
   }
   const [code] = (await once(child, 'close')) as [number | null];
@@ -154,16 +154,16 @@ test(
     // Only once, because the process may have exited by the time its last lines arrive.
     let isStopped = false;
     const outcomes = await Promise.all([
-      lastWords('', ['--data-dir', owned.path], (text, pid) => {
+      logTail('', ['--data-dir', owned.path], (text, pid) => {
         if (isStopped) return;
         isStopped = text.includes('ready to serve');
         if (isStopped) process.kill(pid, 'SIGTERM');
         else if (text.includes('locked by another process; waiting')) void owned.release();
       }),
-      lastWords(on('ro'), ['--data-dir', join(volume, 'a', 'b')]),
-      lastWords('', ['--heartbeat-interval', 'soon']),
-      lastWords('', ['--data-dir', join(volume, 'damaged')]),
-      lastWords(on('size=1m'), ['--data-dir', join(volume, 'a')]),
+      logTail(on('ro'), ['--data-dir', join(volume, 'a', 'b')]),
+      logTail('', ['--heartbeat-interval', 'soon']),
+      logTail('', ['--data-dir', join(volume, 'damaged')]),
+      logTail(on('size=1m'), ['--data-dir', join(volume, 'a')]),
     ]);
     expect(outcomes).toEqual([
       [0, expect.stringContaining('stopped')],

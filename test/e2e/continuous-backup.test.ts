@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, describe, expect, test } from 'vitest';
-import { History, kvctl, putLeased, restoreCluster, Writers } from '../support/backup-story.ts';
+import { History, kvctl, putLeased, restoreCluster, Writers } from '../support/backup-scenario.ts';
 import { restoredEtcd } from '../support/etcd-after-restore.ts';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../support/kvd-process.ts';

@@ -5,7 +5,7 @@
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, services } from '@quorate/proto';
 import { afterEach, expect, test } from 'vitest';
 import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
-import { forgeValue } from '../support/page-damage.ts';
+import { forgeValue } from '../support/page-corruption.ts';
 import { RawClient } from '../support/raw-client.ts';
 
 /** Generous timeouts for a busy host. */

@@ -550,7 +550,7 @@ export const checkCases: readonly CtlCase[] = [
   ]),
 ];
 
-const refusalCases: readonly CtlCase[] = [
+const errorCases: readonly CtlCase[] = [
   refused('get --no-such-flag k'),
   refused('get --no-such-flag=x k'),
   refused('get -z k'),
@@ -630,7 +630,7 @@ export const ctlCases: readonly CtlCase[] = [
   ...txnCases,
   ...clusterCases,
   ...alarmCases,
-  ...refusalCases,
+  ...errorCases,
   ...compactionCases,
 ];
 

@@ -197,8 +197,8 @@ describe('a running kvd', () => {
       env: { KVD_DATA_DIR: join(directory, 'ignored') },
     });
     await waitFor('health', 30_000, async () => {
-      const answer = await fetch(`${client}/health`).catch(() => undefined);
-      return answer?.ok === true ? true : undefined;
+      const response = await fetch(`${client}/health`).catch(() => undefined);
+      return response?.ok === true ? true : undefined;
     });
     const { pid } = JSON.parse(readFileSync(join(directory, 'data', 'lock'), 'utf8')) as { pid: number };
     process.kill(pid, 'SIGTERM');

@@ -9,7 +9,7 @@ import { Queue } from '@quorate/recipes/queue';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { Client } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { chromiumProgram, DashboardPage, openBrowser } from '../support/dashboard-browser.ts';
 import { addDeadJobs, fillForDashboard, longLine, markup } from '../support/dashboard-data.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
@@ -336,7 +336,7 @@ test('names a killed member and explains the loss of quorum', needsChromium, asy
 });
 
 test('shows only what the logged-in user may see, over TLS', needsChromium, async () => {
-  const authority = new TestAuthority();
+  const authority = new TestCa();
   const { cert, key } = authority.issue('server');
   const secured = await KvdCluster.create(3, ['--cert-file', cert, '--key-file', key]);
   const ports = await freePorts(3);

@@ -6,17 +6,17 @@ import { join } from 'node:path';
 import { Client } from '@quorate/client';
 import { type OpenOptions, open, type Quorate } from 'quorate';
 import { afterAll, afterEach, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
-const authority = new TestAuthority();
+const ca = new TestCa();
 const directory = mkdtempSync(join(tmpdir(), 'embedded-tls-'));
 const opened: Quorate[] = [];
 afterEach(() => Promise.all(opened.splice(0).map((db) => db.close())));
 afterAll(() => {
-  authority.close();
+  ca.close();
   rmSync(directory, { recursive: true });
 });
 
@@ -24,19 +24,19 @@ const names = ['m1', 'm2', 'm3'];
 
 /** Options for a member with client and peer certificates. */
 async function openSecure(name: string, members: Readonly<Record<string, string>>): Promise<Quorate> {
-  const { cert, key } = authority.issue(name);
+  const { cert, key } = ca.issue(name);
   const options: OpenOptions = {
     name,
     dataDir: join(directory, `${Object.values(members).join().replace(/\W/g, '')}-${name}`),
     listenClientUrls: ['https://127.0.0.1:0'],
     certFile: cert,
     keyFile: key,
-    trustedCaFile: authority.cert,
+    trustedCaFile: ca.cert,
     cluster: {
       members,
       peerCertFile: cert,
       peerKeyFile: key,
-      peerTrustedCaFile: authority.cert,
+      peerTrustedCaFile: ca.cert,
       peerCertAllowedCn: names,
     },
     tuning: { heartbeatMs: 100, electionMs: 3_000 },
@@ -51,7 +51,7 @@ function get(port: number, path: string, own?: { readonly cert: string; readonly
   const identity = own && { cert: readFileSync(own.cert), key: readFileSync(own.key) };
   return new Promise((resolve) => {
     const call = request(
-      { host: '127.0.0.1', port, path, ca: readFileSync(authority.cert), agent: false, ...identity },
+      { host: '127.0.0.1', port, path, ca: readFileSync(ca.cert), agent: false, ...identity },
       async (response) => resolve((await response.setEncoding('utf8').toArray()).join('')),
     );
     call.on('error', () => resolve('refused')).end();
@@ -66,8 +66,8 @@ test('three embedded members replicate over mTLS, and serve only clients with ce
   expect(await Promise.all(dbs.map((db) => db.text.get('k')))).toEqual(['v', 'v', 'v']);
 
   const [port] = dbs[1]!.clientPorts;
-  const own = authority.issue('someone');
-  const tls = { ca: readFileSync(authority.cert), cert: readFileSync(own.cert), key: readFileSync(own.key) };
+  const own = ca.issue('someone');
+  const tls = { ca: readFileSync(ca.cert), cert: readFileSync(own.cert), key: readFileSync(own.key) };
   const client = new Client({ endpoints: [`https://127.0.0.1:${port}`], tls });
   expect(await client.text.get('k')).toBe('v');
   client.close();
@@ -83,8 +83,8 @@ test('an embedded member and two kvd members form a cluster over mTLS', async ()
   const initial = names.map((name, i) => `${name}=${urls[i]}`).join(',');
   const kvds = cluster.members.slice(0, 2);
   for (const [i, kvd] of kvds.entries()) {
-    const { cert, key } = authority.issue(names[i]!);
-    const files = { 'peer-cert-file': cert, 'peer-key-file': key, 'peer-trusted-ca-file': authority.cert };
+    const { cert, key } = ca.issue(names[i]!);
+    const files = { 'peer-cert-file': cert, 'peer-key-file': key, 'peer-trusted-ca-file': ca.cert };
     const places = { 'listen-peer-urls': urls[i], 'initial-advertise-peer-urls': urls[i], 'initial-cluster': initial };
     const flags = Object.entries({ ...files, ...places, 'peer-cert-allowed-cn': names.join() });
     kvd.start({ flags: flags.map(([name, value]) => `--${name}=${value}`) });

@@ -4,15 +4,15 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { kvdProgram, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
-let ca: TestAuthority;
+let ca: TestCa;
 let child: ChildProcess | undefined;
 let stderr: string;
 beforeEach(() => {
-  ca = new TestAuthority();
+  ca = new TestCa();
   stderr = '';
 });
 afterEach(async () => {

@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { kvctl } from '../support/backup-story.ts';
+import { kvctl } from '../support/backup-scenario.ts';
 import { restoredEtcd } from '../support/etcd-after-restore.ts';
 import { type EtcdInstallation, EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { runCommand, runKvctlHere } from '../support/kvctl.ts';

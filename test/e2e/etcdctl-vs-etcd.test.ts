@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ByteResult } from '../support/byte-command.ts';
 import { type EtcdInstallation, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 import { runEtcdctl } from '../support/etcdctl.ts';
-import { etcdTwin, kvdTwin, leveled, type Twin } from '../support/twins.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 import { type CtlCase, ctlCases, quotaCases } from './ctl-cases.ts';
 import { afterQuotaCases, refusedEverywhere, serverCases } from './server-cases.ts';
 
@@ -98,7 +98,7 @@ async function run(client: EtcdInstallation, line: CtlCase, twin: Twin, i: numbe
   const asked = everybody ? twin.members : [twin.members[i % 3]!];
   const endpoints = asked.map(({ endpoint }) => (asUrls(i) ? `http://${endpoint}` : endpoint)).join(',');
   const result = await runEtcdctl(client.etcdctl, ['--endpoints', endpoints, ...args], line);
-  return leveled(result, twin, args);
+  return normalize(result, twin, args);
 }
 
 /** Formats a command line with its environment variables. */

@@ -39,13 +39,13 @@ afterAll(async () => {
 const textOf = (kvs: readonly KeyValue[]): string[] => kvs.map(({ key, value }) => `${key}=${value}`);
 
 test('0.1.0 programs read and write, with optional response headers', async () => {
-  const patient: CallOptions = { timeoutMs: 20_000, retry: 'always' };
-  const put: PutResponse = await client.kv.put('first/a', '1', { prevKv: true }, patient);
+  const longTimeout: CallOptions = { timeoutMs: 20_000, retry: 'always' };
+  const put: PutResponse = await client.kv.put('first/a', '1', { prevKv: true }, longTimeout);
   const revision = put.header?.revision ?? 0;
   await db.kv.put(Buffer.from('first/b'), new Uint8Array([0x32]));
-  const answer: RangeResponse = await client.kv.get('first/', { prefix: true, sortBy: 'KEY', order: 'DESCEND' });
-  expect(textOf(answer.kvs)).toEqual(['first/b=2', 'first/a=1']);
-  expect(answer.header!.revision).toBe(revision + 1);
+  const response: RangeResponse = await client.kv.get('first/', { prefix: true, sortBy: 'KEY', order: 'DESCEND' });
+  expect(textOf(response.kvs)).toEqual(['first/b=2', 'first/a=1']);
+  expect(response.header!.revision).toBe(revision + 1);
   const { succeeded } = await db.kv.txn({
     compare: [compare.version('first/a', '=', 1)],
     success: [op.get('first/a')],

@@ -66,9 +66,9 @@ test('a frozen leader that was replaced serves no stale read when it resumes', a
     ),
   );
   // These requests are in its socket when it resumes, before it can learn about its successor.
-  const answers = Array.from({ length: 20 }, () => read(sleeping, 'k').catch(() => 'refused'));
+  const responses = Array.from({ length: 20 }, () => read(sleeping, 'k').catch(() => 'refused'));
   former.signal('SIGCONT');
-  expect(new Set(await Promise.all(answers))).not.toContain('old');
+  expect(new Set(await Promise.all(responses))).not.toContain('old');
   await waitFor('a read by the former leader', 30_000, async () => {
     const value = await read(sleeping, 'k').catch(() => undefined);
     expect(value).not.toBe('old');

@@ -5,7 +5,7 @@
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { ask, type HttpAnswer, type Question } from '../support/http-ask.ts';
+import { type HttpRequest, type HttpResponse, httpRequest } from '../support/http-request.ts';
 import { calm, KvdCluster } from '../support/kvd-process.ts';
 
 /** Gateways before etcd 3.5 return different statuses. */
@@ -17,7 +17,7 @@ const [a, b, c, z] = [base64('a'), base64('b'), base64('c'), base64('z')];
 const id = '7587848390123456789';
 
 const range = '/v3/kv/range';
-const writes: Question[] = [
+const writes: HttpRequest[] = [
   { path: '/v3/kv/put', body: `{"key":"${a}","value":"${base64('1')}"}` },
   { path: '/v3/kv/put', body: `{"key":"${a}","value":"${base64('2')}","prev_kv":true}` },
   { path: '/v3/lease/grant', body: `{"TTL":"500","ID":${id}}` },
@@ -59,7 +59,7 @@ const writes: Question[] = [
   { path: '/v3/kv/compaction', body: '{"revision":4}' },
 ];
 
-const watches: Question[] = [
+const watches: HttpRequest[] = [
   { path: '/v3/watch', body: `{"create_request":{"key":"${a}"}}`, lines: 1 },
   { path: '/v3/watch', body: `{"create_request":{"key":"${a}","range_end":"${z}","start_revision":"5"}}`, lines: 2 },
   {
@@ -76,7 +76,7 @@ const watches: Question[] = [
 ];
 
 /** Requests as Patroni, etcd3gw and lua-resty-etcd send them, including headers. */
-const ofPrograms: Question[] = [
+const ofPrograms: HttpRequest[] = [
   { path: '/v3/cluster/member/list', body: '{}', headers: { 'content-type': 'application/json' } },
   {
     path: '/v3/kv/txn',
@@ -99,7 +99,7 @@ const ofPrograms: Question[] = [
   { path: '/v3/auth/authenticate' },
 ];
 
-const others: Question[] = [
+const others: HttpRequest[] = [
   { path: '/v3/cluster/member/list', body: '{"linearizable":false}' },
   { path: '/v3/cluster/member/remove', body: '{"ID":"5"}' },
   { path: '/v3/cluster/member/promote', body: '{"ID":"5"}' },
@@ -116,7 +116,7 @@ const others: Question[] = [
 ];
 
 /** Bodies that are not JSON, or do not match the request message. */
-const malformed: Question[] = [
+const malformed: HttpRequest[] = [
   ...['{"key":', 'hello', '[]', 'null', '"x"', '{"key":"YQ=="}{', '{"key":"YQ==",}', '{"key":"YQ==" "a":1}'],
   ...['{"key" 1}', '{"a":tru}', '{"a":-}', '{"a":1.}', '{"a":1e}', '{"a":"\\x"}', '{"a":"\\u12"}', '{"a":"\u0001"}'],
   ...["{'a':1}", '{"a":[1 2]}', '{"a":[1,2,}', '{"a":01}', '{"x":{"a":[1,2,{"b":null}]},"key":"YQ"}'],
@@ -138,7 +138,7 @@ const malformed: Question[] = [
   ...['"true"', '1', 'null'].map((word) => `{"key":"YQ","serializable":${word}}`),
 ].map((body) => ({ path: range, body }));
 
-const elsewhere: Question[] = [
+const elsewhere: HttpRequest[] = [
   { path: '/v3beta/kv/range', body: `{"key":"${a}"}` },
   { path: `${range}?limit=1`, body: `{"key":"${a}"}` },
   ...['/v3/', '/v3/nope', '/v3/kv/range/', '/v3/kv', '/v2/keys', '/v3alpha/kv/range'].map((path) => ({ path })),
@@ -150,7 +150,7 @@ const elsewhere: Question[] = [
 /** The most recently issued token, which the following requests send. */
 const token = '<token>';
 /** Runs last, because every later request would need a token. */
-const users: Question[] = [
+const users: HttpRequest[] = [
   { path: '/v3/auth/role/add', body: '{"name":"root"}' },
   { path: '/v3/auth/role/add', body: '{"name":"reader"}' },
   { path: '/v3/auth/role/grant', body: `{"name":"reader","perm":{"permType":"READWRITE","key":"${a}"}}` },
@@ -199,8 +199,8 @@ function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null;
 }
 
-function leveled(question: Question, { status, text }: HttpAnswer): string {
-  return [JSON.stringify(question), status, ...text.split('\n').map(leveledLine)].join('\n');
+function normalize(request: HttpRequest, { status, text }: HttpResponse): string {
+  return [JSON.stringify(request), status, ...text.split('\n').map(leveledLine)].join('\n');
 }
 
 describe('compared with etcd', needs('etcd 3.5', installation !== undefined), () => {
@@ -223,22 +223,22 @@ describe('compared with etcd', needs('etcd 3.5', installation !== undefined), ()
     ['bodies that are malformed', malformed],
     ['other paths and methods', elsewhere],
     ['users and their tokens', users],
-  ])('%s get the same responses', async (_name, questions) => {
-    const answers = async (endpoint: string): Promise<string[]> => {
+  ])('%s get the same responses', async (_name, requests) => {
+    const collectResponses = async (endpoint: string): Promise<string[]> => {
       const all: string[] = [];
       let given = '';
-      for (const question of questions) {
-        const headers = Object.entries(question.headers ?? {}).map(([name, value]) => [
+      for (const request of requests) {
+        const headers = Object.entries(request.headers ?? {}).map(([name, value]) => [
           name,
           value.replace(token, given),
         ]);
-        const answer = await ask(endpoint, { ...question, headers: Object.fromEntries(headers) });
-        given = /"token": *"(.*?)"/.exec(answer.text)?.[1] ?? given;
-        all.push(leveled(question, answer));
+        const response = await httpRequest(endpoint, { ...request, headers: Object.fromEntries(headers) });
+        given = /"token": *"(.*?)"/.exec(response.text)?.[1] ?? given;
+        all.push(normalize(request, response));
       }
       return all;
     };
-    const [ours, theirs] = await Promise.all([kvd.endpoints[0]!, etcd.endpoint].map(answers));
+    const [ours, theirs] = await Promise.all([kvd.endpoints[0]!, etcd.endpoint].map(collectResponses));
     expect(ours!.join('\n\n')).toBe(theirs!.join('\n\n'));
   });
 });

@@ -84,7 +84,7 @@ describe('compared with etcd', needsEtcd, () => {
     const [ours, theirs] = await Promise.all(
       sides.map((raw) =>
         raw.call(hashKV, HashKVRequest.create({ revision })).then(
-          (answer) => ({ hash: answer.hash, compact: answer.compactRevision, at: answer.header?.revision }),
+          (response) => ({ hash: response.hash, compact: response.compactRevision, at: response.header?.revision }),
           (error: { code: number; details: string }) => ({ code: error.code, details: error.details }),
         ),
       ),

@@ -1,12 +1,12 @@
 /** Tests the container image's health check against typical member configurations. */
 import { afterAll, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { type CommandResult, runCommand } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { enableUsers } from '../support/users.ts';
 
 const program = new URL('../../deploy/healthcheck.mjs', import.meta.url).pathname;
-const authority = new TestAuthority();
+const authority = new TestCa();
 afterAll(() => authority.close());
 
 /** Runs the check with the environment of a member that serves clients at `url`. */

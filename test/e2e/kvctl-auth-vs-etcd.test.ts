@@ -117,12 +117,12 @@ async function outcomes(run: Run, endpoint: string): Promise<string[]> {
     const { code, stdout, stderr } = masked(await run(args, stdin));
     // Both truncate a piped password at whitespace, but only kvctl warns.
     const text = `${code} ${stdout}${stderr.replace(/^(?:stty: |Warning: as in etcdctl, ).*\n/gm, '')}`;
-    results.push(`${line}\n${leveled(text, args).replaceAll(endpoint, '<endpoint>')}`);
+    results.push(`${line}\n${normalize(text, args).replaceAll(endpoint, '<endpoint>')}`);
   }
   return results;
 }
 
-function leveled(text: string, args: readonly string[]): string {
+function normalize(text: string, args: readonly string[]): string {
   // Skips the response header, whose ids are arbitrary and whose revision is 1.
   if (args.includes('protobuf')) return text.slice(text.indexOf('\x18\x01 ') + 4);
   return text

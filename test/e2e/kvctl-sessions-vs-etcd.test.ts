@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { SessionResult } from '../support/command-session.ts';
-import { leveledKeys, type Side, sides, told } from '../support/ctl-sides.ts';
+import { leveledKeys, normalizeSession, type Side, sides } from '../support/ctl-sides.ts';
 import { EtcdProcess, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 
 /** Uses only the newest etcd, because these tests take a minute per version. */
@@ -74,7 +74,7 @@ for (const installation of installations) {
         ]);
         await session.says(/"e\/end"\n.*\n.*\n-x --rev 7\n$/s);
         session.signal('SIGTERM');
-        return told(await session.ended());
+        return normalizeSession(await session.ended());
       });
     });
 
@@ -88,7 +88,7 @@ for (const installation of installations) {
         const rev = (await side.revision()) + 1;
         await side.ctl('put f 1');
         await side.ctl('put f 2');
-        return told(await side.start(['watch', 'f', `--rev=${rev}`, '--', ...command]).ended());
+        return normalizeSession(await side.start(['watch', 'f', `--rev=${rev}`, '--', ...command]).ended());
       });
     });
 
@@ -100,7 +100,7 @@ for (const installation of installations) {
         const session = side.start(`watch --rev ${rev} -- echo ran`, { WATCH_KEY: 'n/', WATCH_RANGE_END: 'n0' });
         await session.says(/ran\nran\n$/);
         session.signal('SIGINT');
-        return told(await session.ended());
+        return normalizeSession(await session.ended());
       });
     });
 
@@ -118,7 +118,7 @@ for (const installation of installations) {
         await session.says(/i\/a\n3\n$/);
         session.type('watch i/ --prefix --prev-kv\nwatch a b --prefix\n');
         session.closeInput();
-        return told(await session.ended());
+        return normalizeSession(await session.ended());
       });
     });
 
@@ -171,7 +171,7 @@ for (const installation of installations) {
       return /^lease (\S+) granted/.exec(await side.ctl(`lease grant ${ttl}`))![1]!;
     }
 
-    const leveled = ({ end, stdout, stderr }: SessionResult, id: string): SessionResult => ({
+    const normalize = ({ end, stdout, stderr }: SessionResult, id: string): SessionResult => ({
       end,
       stdout: stdout.replaceAll(id, '<id>').replaceAll(String(BigInt(`0x${id}`)), '<id>'),
       stderr,
@@ -180,7 +180,7 @@ for (const installation of installations) {
     test.each(['simple', 'json', 'fields', 'protobuf', 'table'])('once, -w %s', async (format) => {
       await same(async (side) => {
         const id = await granted(side, 600);
-        return leveled(await side.run(`lease keep-alive --once ${id} -w ${format}`), id);
+        return normalize(await side.run(`lease keep-alive --once ${id} -w ${format}`), id);
       });
     });
 
@@ -196,7 +196,7 @@ for (const installation of installations) {
       const renewal = format === 'fields' ? /("TTL" : 15\n[\s\S]*){2}/ : /(.*\n){2}/;
       await session.says(renewal);
       await side.ctl(`lease revoke ${id}`);
-      const { end, stdout, stderr } = leveled(told(await session.ended()), id);
+      const { end, stdout, stderr } = normalize(normalizeSession(await session.ended()), id);
       // The number of renewals depends on timing.
       return { end, lines: [...new Set(stdout.split('\n'))], stderr };
     }
@@ -226,7 +226,7 @@ for (const installation of installations) {
       'lock r --ttl 0 true',
       'lock r --ttl 20 -- sh -c true',
     ])('%s', async (line) => {
-      await same(async (side) => told(await side.start(line).ended()));
+      await same(async (side) => normalizeSession(await side.start(line).ended()));
     });
 
     test.each([
@@ -237,7 +237,9 @@ for (const installation of installations) {
       // 3.4 exits with 1 regardless of the command's exit code.
       const codes = installation.minor !== '3.4';
       await same(async (side) => {
-        const result = leveledKeys(told(await side.start(['lock', 'x', 'sh', '--', '-c', script, 'a', '-b']).ended()));
+        const result = leveledKeys(
+          normalizeSession(await side.start(['lock', 'x', 'sh', '--', '-c', script, 'a', '-b']).ended()),
+        );
         expect(await side.ctl('get x/ --prefix')).toBe('');
         return codes ? result : { ...result, end: result.end === 0 ? 0 : 'not 0' };
       });
@@ -252,13 +254,13 @@ for (const installation of installations) {
         const third = side.start('lock h');
         await side.until('get h/ --prefix --keys-only', /(?:h\/.*\n\n){3}/);
         third.signal(signal);
-        const gaveUp = told(await third.ended());
+        const gaveUp = normalizeSession(await third.ended());
         await side.until('get h/ --prefix --keys-only', /^(?:h\/.*\n\n){2}$/);
         holder.signal(signal);
-        const released = leveledKeys(told(await holder.ended()));
+        const released = leveledKeys(normalizeSession(await holder.ended()));
         await waiter.says(/"Count" : 1\n/);
         waiter.signal(signal);
-        const next = leveledKeys(told(await waiter.ended()));
+        const next = leveledKeys(normalizeSession(await waiter.ended()));
         return {
           gaveUp,
           released,
@@ -272,7 +274,7 @@ for (const installation of installations) {
         const holder = side.start('lock lost --ttl 3');
         const [, lease] = await holder.says(/^lost\/(.*)\n\n/);
         await side.ctl(`lease revoke ${lease}`);
-        return leveledKeys(told(await holder.ended()));
+        return leveledKeys(normalizeSession(await holder.ended()));
       });
     });
 
@@ -307,16 +309,16 @@ for (const installation of installations) {
         const late = side.start('elect e three');
         await side.until('get e/ --prefix', /three\n/);
         late.signal('SIGINT');
-        const gaveUp = told(await late.ended());
+        const gaveUp = normalizeSession(await late.ended());
         await listener.says(/one\n/);
         first.signal('SIGINT');
-        const resigned = leveledKeys(told(await first.ended()));
+        const resigned = leveledKeys(normalizeSession(await first.ended()));
         await second.says(/"Count" : 1\n/);
         await listener.says(/two\n/);
         second.signal('SIGTERM');
-        const next = leveledKeys(told(await second.ended()));
+        const next = leveledKeys(normalizeSession(await second.ended()));
         listener.signal('SIGINT');
-        const heard = leveledKeys(told(await listener.ended()));
+        const heard = leveledKeys(normalizeSession(await listener.ended()));
         return {
           gaveUp,
           resigned,

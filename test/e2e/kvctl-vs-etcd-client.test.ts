@@ -56,12 +56,14 @@ describe('against a real etcd', needsEtcd, () => {
   });
 
   test('rejections arrive as the matching errors', async () => {
-    const refusal = (promise: Promise<unknown>): Promise<unknown> => promise.catch((error: unknown) => error);
-    expect(await refusal(client.kv.put('', 'v'))).toMatchObject({ name: 'KvError', code: 'emptyKey' });
-    expect(await refusal(client.kv.put('k', 'v', { lease: 2n ** 64n - 5n }))).toMatchObject({ code: 'leaseNotFound' });
-    expect(await refusal(client.kv.get('k', { revision: 2 ** 40 }))).toMatchObject({ code: 'futureRev' });
-    expect(await refusal(client.rpc.lease.leaseRevoke({ id: 99n }))).toBeInstanceOf(KvError);
-    expect(await refusal(client.maintenance.moveLeader(1n))).toMatchObject({ code: 'badLeaderTransferee' });
+    const rejectionOf = (promise: Promise<unknown>): Promise<unknown> => promise.catch((error: unknown) => error);
+    expect(await rejectionOf(client.kv.put('', 'v'))).toMatchObject({ name: 'KvError', code: 'emptyKey' });
+    expect(await rejectionOf(client.kv.put('k', 'v', { lease: 2n ** 64n - 5n }))).toMatchObject({
+      code: 'leaseNotFound',
+    });
+    expect(await rejectionOf(client.kv.get('k', { revision: 2 ** 40 }))).toMatchObject({ code: 'futureRev' });
+    expect(await rejectionOf(client.rpc.lease.leaseRevoke({ id: 99n }))).toBeInstanceOf(KvError);
+    expect(await rejectionOf(client.maintenance.moveLeader(1n))).toMatchObject({ code: 'badLeaderTransferee' });
   });
 
   test('compaction removes old revisions, and reads of them fail', async () => {
@@ -120,8 +122,8 @@ describe('against a real etcd', needsEtcd, () => {
 
   test('1,000 concurrent calls each get their own response', async () => {
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.kv.put(`many/${i}`, String(i))));
-    const answers = await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.kv.get(`many/${i}`)));
-    expect(answers.map(({ kvs }) => Number(kvs[0]!.value))).toEqual(Array.from({ length: 1_000 }, (_, i) => i));
+    const responses = await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.kv.get(`many/${i}`)));
+    expect(responses.map(({ kvs }) => Number(kvs[0]!.value))).toEqual(Array.from({ length: 1_000 }, (_, i) => i));
   });
 
   test('an aborted call fails immediately without affecting others', async () => {

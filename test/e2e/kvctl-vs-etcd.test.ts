@@ -34,7 +34,7 @@ const peerUrl = 'http://127.0.0.1:2380';
 /** A port that is always closed. */
 const deadEndpoint = '127.0.0.1:1';
 
-function askEtcdctl({ etcdctl }: EtcdInstallation, line: CtlCase, target: string): Promise<CtlResult> {
+function runCase({ etcdctl }: EtcdInstallation, line: CtlCase, target: string): Promise<CtlResult> {
   return runEtcdctl(etcdctl, ['--endpoints', target, ...line.args], line);
 }
 
@@ -136,7 +136,7 @@ class Leases {
    * Replaces lease ids and remaining TTLs in a result, and records any lease that the command
    * granted.
    */
-  leveled({ args }: CtlCase, result: CtlResult): CtlResult {
+  normalize({ args }: CtlCase, result: CtlResult): CtlResult {
     const id = args.includes('grant') ? grantedId(result.stdout) : undefined;
     if (id !== undefined) this.#ids.push(id);
     return { code: result.code, stdout: this.#text(result.stdout), stderr: this.#text(result.stderr) };
@@ -184,10 +184,10 @@ function compareAll(installation: EtcdInstallation, cases: readonly CtlCase[], f
     const their = theirs!.endpoint;
     const our = ours!.endpoint;
     const [expected, actual] = await Promise.all([
-      askEtcdctl(installation, theirLeases.filledIn(line), targetOf(line, their)).then((result) =>
-        theirLeases.leveled(line, result),
+      runCase(installation, theirLeases.filledIn(line), targetOf(line, their)).then((result) =>
+        theirLeases.normalize(line, result),
       ),
-      runKvctlHere(ourLeases.filledIn(line), targetOf(line, our)).then((result) => ourLeases.leveled(line, result)),
+      runKvctlHere(ourLeases.filledIn(line), targetOf(line, our)).then((result) => ourLeases.normalize(line, result)),
     ]);
     const { kvctlDiffers: difference } = line;
     if (difference?.from.includes(installation.minor) !== true) {
@@ -239,7 +239,7 @@ describe('a cluster of three', needsEtcd, () => {
     // If the output names the responding member, only one member is queried.
     const asked = words.startsWith('endpoint') ? members : members.slice(0, 1);
     const target = asked.map(({ endpoint }) => endpoint).join(',');
-    const expected = comparable(line, await askEtcdctl(newest, line, target), target);
+    const expected = comparable(line, await runCase(newest, line, target), target);
     const actual = comparable(line, await runKvctlHere(line, target), target);
     expect(words.includes('health') ? inLines(actual) : actual).toEqual(
       words.includes('health') ? inLines(expected) : expected,

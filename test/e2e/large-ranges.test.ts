@@ -48,7 +48,7 @@ afterAll(async () => {
   await cluster.close();
 });
 
-const ask = (more: Partial<RangeRequest>): Promise<RangeResponse> =>
+const send = (more: Partial<RangeRequest>): Promise<RangeResponse> =>
   raw.call(range, RangeRequest.create({ ...all, ...more }), 30_000);
 
 function streamed(more: Partial<RangeRequest>): Promise<RangeStreamResponse[]> {
@@ -64,16 +64,16 @@ function streamed(more: Partial<RangeRequest>): Promise<RangeStreamResponse[]> {
 }
 
 test('a large range returns all keys in order at its starting revision, despite concurrent writes', async () => {
-  const answer = ask({ revision: first });
+  const response = send({ revision: first });
   for (let i = 0; i < 20; i++) await raw.put('later', String(i));
-  const { kvs, count, more } = await answer;
+  const { kvs, count, more } = await response;
   expect(kvs.map((kv) => kv.key.toString())).toEqual(Array.from({ length: keyCount }, (_, i) => keyOf(i)));
   expect(kvs[777]!.value).toEqual(valueAt(777));
   expect({ count, more }).toEqual({ count: keyCount, more: false });
 });
 
 test('a large range can be sorted by value, descending, and limited', async () => {
-  const { kvs, count, more } = await ask({
+  const { kvs, count, more } = await send({
     revision: first,
     sortTarget: RangeRequestSortTarget.VALUE,
     sortOrder: RangeRequestSortOrder.DESCEND,
@@ -87,7 +87,7 @@ test('a large range can be sorted by value, descending, and limited', async () =
 });
 
 test('a large range can be filtered by revision and limited, without values', async () => {
-  const { kvs, count, more } = await ask({
+  const { kvs, count, more } = await send({
     revision: first,
     maxModRevision: first - 10,
     limit: 3_000,
@@ -99,11 +99,11 @@ test('a large range can be filtered by revision and limited, without values', as
 });
 
 test('keys are counted at an old revision', async () => {
-  expect(await ask({ revision: first - 60, countOnly: true })).toMatchObject({ kvs: [], count: keyCount - 6_000 });
+  expect(await send({ revision: first - 60, countOnly: true })).toMatchObject({ kvs: [], count: keyCount - 6_000 });
 });
 
 test('a streamed range arrives in bounded messages, with the summary in the last one', async () => {
-  const whole = await ask({ revision: first });
+  const whole = await send({ revision: first });
   const messages = (await streamed({ revision: first })).map((message) => message.rangeResponse!);
   expect(messages.length).toBeGreaterThan(5);
   expect(messages.flatMap((message) => message.kvs)).toEqual(whole.kvs);
@@ -138,7 +138,7 @@ test.each([
 ])('a streamed range with %j is rejected', async (more, code, details) => {
   const error = await streamed(more).then(
     () => undefined,
-    (refusal: ServiceError) => ({ code: refusal.code, details: refusal.details }),
+    (rejection: ServiceError) => ({ code: rejection.code, details: rejection.details }),
   );
   expect(error).toEqual({ code, details });
 });

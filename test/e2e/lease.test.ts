@@ -10,7 +10,7 @@ import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { countingSince, logsCounting } from '../support/lease-holders.ts';
 import { RawClient } from '../support/raw-client.ts';
 import { leaderOf } from '../support/storm.ts';
-import { etcdTwin, kvdTwin, leveled, type Twin } from '../support/twins.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 
 const { leaseGrant, leaseRevoke, leaseTimeToLive } = services.lease.methods;
 const installation = installedEtcds().at(-1);
@@ -78,7 +78,7 @@ describe('etcdctl against three members of each', needsEtcd, () => {
     });
     const found = /^lease ([0-9a-f]{16}) granted/.exec(result.stdout)?.[1];
     if (found !== undefined) granted.push(found);
-    const { code, stdout, stderr } = leveled(result, twin, args);
+    const { code, stdout, stderr } = normalize(result, twin, args);
     return { code, stdout: leveledLeases(stdout, granted), stderr: leveledLeases(stderr, granted) };
   }
 
@@ -128,10 +128,10 @@ describe('a cluster of three', () => {
     const before = (await client.range({ key: Buffer.from('a') })).header!.revision;
     await leader.kill('SIGKILL');
     const gone = await waitFor('the keys to end', 30_000, async () => {
-      const answer = await client
+      const response = await client
         .range({ key: Buffer.from('a'), rangeEnd: Buffer.from('c') }, 2_000)
         .catch(() => undefined);
-      return answer?.count === 0 ? answer : undefined;
+      return response?.count === 0 ? response : undefined;
     });
     const now = performance.now();
     expect(gone.header!.revision).toBe(before + 1);
@@ -153,10 +153,10 @@ describe('a cluster of three', () => {
     await cluster.healthy();
     for (const member of cluster.members) {
       const reader = new RawClient(member.endpoint);
-      const answer = await reader.call(leaseTimeToLive, LeaseTimeToLiveRequest.create({ id, keys: true }));
-      expect(answer.keys.map(String)).toEqual(['x', 'y']);
-      expect(answer).toMatchObject({ grantedTTL: 600 });
-      expect(answer.ttl).toBeGreaterThan(590);
+      const response = await reader.call(leaseTimeToLive, LeaseTimeToLiveRequest.create({ id, keys: true }));
+      expect(response.keys.map(String)).toEqual(['x', 'y']);
+      expect(response).toMatchObject({ grantedTTL: 600 });
+      expect(response.ttl).toBeGreaterThan(590);
       reader.close();
     }
     client.close();

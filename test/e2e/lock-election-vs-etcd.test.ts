@@ -52,9 +52,9 @@ class Side {
     const request = method.request.create(init);
     const at = this.told.push('under way') - 1;
     try {
-      const answer = await this.raw.call(method as never, request as never, timeoutMs);
-      this.told[at] = [method.path, leveled(answer)];
-      return answer as Res;
+      const response = await this.raw.call(method as never, request as never, timeoutMs);
+      this.told[at] = [method.path, normalize(response)];
+      return response as Res;
     } catch (error) {
       const { code, details } = error as ServiceError;
       // At the deadline, the client cancels and the server resets the stream. Whichever comes first
@@ -86,8 +86,8 @@ class Side {
 }
 
 /** Normalizes a response. Server-generated ids are large, and the tests use small ones. */
-function leveled(answer: unknown): unknown {
-  const text = JSON.stringify(answer, (key, value: unknown) => {
+function normalize(response: unknown): unknown {
+  const text = JSON.stringify(response, (key, value: unknown) => {
     if (key === 'clusterId' || key === 'memberId' || key === 'raftTerm') return undefined;
     if (key === 'lease') return BigInt(value as string) > 0xffffffffn ? 'chosen' : BigInt(value as string).toString(16);
     const bytes = value as { type?: string; data?: number[] } | null;
@@ -111,7 +111,7 @@ class Observation {
     const encode = (request: LeaderRequest): Buffer => LeaderRequest.encode(request);
     const request = LeaderRequest.create({ name: b(name) });
     this.#stream = this.#client.makeServerStreamRequest(observe.path, encode, LeaderResponse.decode, request);
-    this.#stream.on('data', (response: LeaderResponse) => this.seen.push(leveled(response)));
+    this.#stream.on('data', (response: LeaderResponse) => this.seen.push(normalize(response)));
     this.#stream.on('error', () => {
       // The stream is canceled at the end. A caller that still waits for a response reports that
       // itself.
@@ -128,7 +128,7 @@ class Observation {
   }
 }
 
-const stories: Readonly<Record<string, (side: Side) => Promise<void>>> = {
+const scenarios: Readonly<Record<string, (side: Side) => Promise<void>>> = {
   'a lock is taken, taken again by its owner, and given back': async (side) => {
     await side.grant(0x11n);
     await side.tell(lock, { name: b('a'), lease: 0x11n });
@@ -156,10 +156,10 @@ const stories: Readonly<Record<string, (side: Side) => Promise<void>>> = {
     const third = side.raw.call(lock, LockRequest.create({ name: b('order'), lease: 0x21n }));
     await side.inLine('order', 3);
     await side.tell(unlock, { key: b('order/22') });
-    side.told.push(leveled(await second));
+    side.told.push(normalize(await second));
     await side.tell(range, { key: b('order/'), rangeEnd: b('order0') });
     await side.tell(unlock, { key: b('order/23') });
-    side.told.push(leveled(await third));
+    side.told.push(normalize(await third));
     await side.tell(unlock, { key: b('order/21') });
   },
   'who stops waiting leaves no key': async (side) => {
@@ -242,8 +242,8 @@ describe('locks and elections respond as in etcd', needsEtcd, () => {
     etcd?.stop();
   });
 
-  test.each(Object.entries(stories))('%s', async (_name, story) => {
-    await Promise.all(sides.map((side) => story(side)));
+  test.each(Object.entries(scenarios))('%s', async (_name, scenario) => {
+    await Promise.all(sides.map((side) => scenario(side)));
     const [ours, theirs] = sides.map((side) => side.told.splice(0));
     expect(ours!.length).toBeGreaterThan(1);
     expect(ours).toEqual(theirs);

@@ -30,7 +30,7 @@ afterAll(async () => {
   await cluster.close();
 });
 
-const ask = (more: Partial<RangeRequest> = {}): Promise<RangeResponse> =>
+const send = (more: Partial<RangeRequest> = {}): Promise<RangeResponse> =>
   raw.call(range, RangeRequest.create({ key: Buffer.from('key/'), rangeEnd: Buffer.from('key0'), ...more }), limitMs);
 
 /** Finds the member's low-priority threads, which are the list readers. */
@@ -45,7 +45,7 @@ function listThreads(): number {
 /** Lists until a worker thread handles the request. */
 const withThread = (): Promise<true> =>
   waitFor('a thread that reads lists', limitMs, async () => {
-    await ask();
+    await send();
     return listThreads() > 0 ? true : undefined;
   });
 
@@ -70,7 +70,7 @@ async function writeMeanwhile(until: Promise<unknown>): Promise<void> {
 
 test('the first long list starts the worker thread', async () => {
   expect(listThreads()).toBe(0);
-  await ask({ limit: 10 });
+  await send({ limit: 10 });
   expect(listThreads()).toBe(0);
   await withThread();
 });
@@ -78,13 +78,13 @@ test('the first long list starts the worker thread', async () => {
 test('a long list under writes equals the short lists at its revision', async () => {
   await withThread();
   for (let round = 0; round < 5; round++) {
-    const answer = ask();
-    await writeMeanwhile(answer);
-    const whole = await answer;
+    const response = send();
+    await writeMeanwhile(response);
+    const whole = await response;
     mustBeRight(whole);
     const revision = whole.header!.revision;
     const pages = Array.from({ length: keyCount / 20 }, (_, page) =>
-      ask({ key: Buffer.from(keyOf(page * 20)), limit: 20, revision }),
+      send({ key: Buffer.from(keyOf(page * 20)), limit: 20, revision }),
     );
     expect((await Promise.all(pages)).flatMap(({ kvs }) => kvs)).toEqual(whole.kvs);
   }
@@ -93,7 +93,7 @@ test('a long list under writes equals the short lists at its revision', async ()
 test('lists stay correct during compaction and defragmentation', async () => {
   await withThread();
   const lists = (async () => {
-    for (let i = 0; i < 12; i++) mustBeRight(await ask({ serializable: i % 2 === 0 }));
+    for (let i = 0; i < 12; i++) mustBeRight(await send({ serializable: i % 2 === 0 }));
   })();
   const upkeep = (async () => {
     for (let i = 0; i < 3; i++) {
@@ -107,12 +107,12 @@ test('lists stay correct during compaction and defragmentation', async () => {
 
 test.each(['SIGKILL', 'SIGTERM'] as const)('lists interrupted by %s are either correct or fail', async (signal) => {
   await withThread();
-  const lists = Array.from({ length: 16 }, () => ask());
+  const lists = Array.from({ length: 16 }, () => send());
   const outcomes = Promise.allSettled(lists);
   await Promise.race(lists);
   expect(await member.kill(signal)).toBe(signal === 'SIGKILL' ? signal : 0);
   for (const outcome of await outcomes) if (outcome.status === 'fulfilled') mustBeRight(outcome.value);
   member.start();
   await member.healthy();
-  mustBeRight(await ask());
+  mustBeRight(await send());
 });

@@ -26,7 +26,7 @@ async function started(size: number, flags: readonly string[] = calm): Promise<C
 }
 
 /** Returns the error of a rejected call. */
-async function refusal(call: Promise<unknown>): Promise<Pick<ServiceError, 'code' | 'details'>> {
+async function rejectionOf(call: Promise<unknown>): Promise<Pick<ServiceError, 'code' | 'details'>> {
   try {
     await call;
   } catch (error) {
@@ -68,13 +68,13 @@ describe('a learner', () => {
     );
     const { id: idleId } = idle.member!;
     await cluster.with(cluster.member('m1'), async (client) => {
-      const notReady = await refusal(client.call(memberPromote, MemberPromoteRequest.create({ id: idleId })));
+      const notReady = await rejectionOf(client.call(memberPromote, MemberPromoteRequest.create({ id: idleId })));
       expect(notReady).toEqual({
         code: 9,
         details: 'etcdserver: can only promote a learner member which is in sync with leader',
       });
       const another = MemberAddRequest.create({ peerURLs: ['http://127.0.0.1:1'], isLearner: true });
-      expect(await refusal(client.call(memberAdd, another))).toEqual({
+      expect(await rejectionOf(client.call(memberAdd, another))).toEqual({
         code: 9,
         details: 'etcdserver: too many learner members in cluster',
       });
@@ -86,8 +86,8 @@ describe('a learner', () => {
     await learner.healthy();
     await cluster.with(learner, async (client) => {
       const gate = { code: 9, details: 'etcdserver: rpc not supported for learner' };
-      expect(await refusal(client.put('a', 'b'))).toEqual(gate);
-      expect(await refusal(client.range({ key: Buffer.from('k1') }))).toEqual(gate);
+      expect(await rejectionOf(client.put('a', 'b'))).toEqual(gate);
+      expect(await rejectionOf(client.range({ key: Buffer.from('k1') }))).toEqual(gate);
       const { kvs } = await client.range({ key: Buffer.from('k1'), serializable: true });
       expect(kvs[0]?.value.toString()).toBe('v1');
       expect((await client.status()).isLearner).toBe(true);
@@ -107,7 +107,7 @@ describe('a learner', () => {
     await cluster.remove('m1');
     await cluster.with(learner, async (client) => {
       await client.put('alone', 'again');
-      expect(await refusal(client.call(memberRemove, MemberRemoveRequest.create({ id })))).toEqual({
+      expect(await rejectionOf(client.call(memberRemove, MemberRemoveRequest.create({ id })))).toEqual({
         code: 9,
         details: 'etcdserver: re-configuration failed due to not enough started members',
       });
@@ -327,11 +327,11 @@ describe('--strict-reconfig-check', () => {
     const idOfDown = await cluster.idOf(downer.options.name);
     await downer.kill('SIGKILL');
     await cluster.with(leader, async (client) => {
-      expect(await refusal(client.call(memberRemove, MemberRemoveRequest.create({ id: idOfAlive })))).toEqual({
+      expect(await rejectionOf(client.call(memberRemove, MemberRemoveRequest.create({ id: idOfAlive })))).toEqual({
         code: 14,
         details: 'etcdserver: unhealthy cluster',
       });
-      expect(await refusal(client.call(memberRemove, MemberRemoveRequest.create({ id: 1n })))).toEqual({
+      expect(await rejectionOf(client.call(memberRemove, MemberRemoveRequest.create({ id: 1n })))).toEqual({
         code: 5,
         details: 'etcdserver: member not found',
       });
@@ -343,11 +343,11 @@ describe('--strict-reconfig-check', () => {
       await waitFor('a connection of five seconds', 30_000, async () =>
         client.call(memberAdd, add(urls[0]!)).catch(() => undefined),
       );
-      expect(await refusal(client.call(memberAdd, add(urls[1]!)))).toEqual({
+      expect(await rejectionOf(client.call(memberAdd, add(urls[1]!)))).toEqual({
         code: 9,
         details: 'etcdserver: re-configuration failed due to not enough started members',
       });
-      expect(await refusal(client.call(memberAdd, add(urls[0]!)))).toMatchObject({ code: 9 });
+      expect(await rejectionOf(client.call(memberAdd, add(urls[0]!)))).toMatchObject({ code: 9 });
     });
   });
 });

@@ -11,7 +11,7 @@ import { runEtcdctl } from '../support/etcdctl.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
 import { freePorts } from '../support/ports.ts';
 import { RawClient } from '../support/raw-client.ts';
-import { etcdTwin, kvdTwin, leveled, type Twin } from '../support/twins.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 
 const [oldest, newest] = [etcdsToCompare()[0]!, etcdsToCompare().at(-1)!];
 /** Without this, etcd rejects changes until all members have been connected for five seconds. */
@@ -155,7 +155,7 @@ async function printed(run: Run, { words, at }: Line): Promise<ByteResult> {
   const removed = before.find((member) => after.every(({ id }) => id !== member.id));
   if (added !== undefined) ids.added = added.id;
   if (removed !== undefined) ids.removed = removed.id;
-  const { code, stdout, stderr } = leveled(result, twin, args);
+  const { code, stdout, stderr } = normalize(result, twin, args);
   return { code, stdout: canonical(stdout, run), stderr: canonical(stderr, run) };
 }
 

@@ -30,7 +30,7 @@ while (defined recv($s, my $text, 100, 0)) { print "$text\\n" }
 const directory = mkdtempSync(join(tmpdir(), 'kvd-moved-'));
 const notifyName = `kvd-moved-${process.pid}`;
 const processes: ChildProcess[] = [];
-let told = '';
+let reported = '';
 let log = '';
 let plain: string;
 let secure: string;
@@ -46,7 +46,7 @@ beforeAll(async () => {
     const listener = spawn('perl', ['-e', manager, notifyName], { stdio: ['ignore', 'pipe', 'inherit'] });
     processes.push(listener);
     listener.stdout.on('data', (data) => {
-      told += data;
+      reported += data;
     });
     await once(listener.stdout, 'data');
   }
@@ -102,7 +102,7 @@ function get(origin: string, path: string): Promise<readonly [status: unknown, b
 }
 
 test('notifies systemd when a member with etcd settings is ready', needs('perl'), async () => {
-  await waitFor('READY=1', 20_000, async () => (told.includes('READY=1\n') ? true : undefined));
+  await waitFor('READY=1', 20_000, async () => (reported.includes('READY=1\n') ? true : undefined));
 });
 
 test('serves health, metrics and version over HTTP/2, with and without TLS, also on metrics ports', async () => {

@@ -9,21 +9,21 @@ afterEach(async () => {
   for (const cluster of open.splice(0)) await cluster.close();
 });
 
-type Facts = Readonly<Record<string, unknown>>;
+type LogFields = Readonly<Record<string, unknown>>;
 
 /** Parses a log, in which every line must be JSON. */
-function linesOf(member: KvdProcess): Facts[] {
+function linesOf(member: KvdProcess): LogFields[] {
   return member
     .log()
     .trim()
     .split('\n')
-    .map((line) => JSON.parse(line) as Facts);
+    .map((line) => JSON.parse(line) as LogFields);
 }
 
 /** Checks only errors, because a busy host can cause warnings. */
-async function errorsOf(member: KvdProcess): Promise<readonly Facts[]> {
-  const answer = await fetch(`http://${member.endpoint}/health?verbose`);
-  const { problems } = (await answer.json()) as { readonly problems: readonly Facts[] };
+async function errorsOf(member: KvdProcess): Promise<readonly LogFields[]> {
+  const response = await fetch(`http://${member.endpoint}/health?verbose`);
+  const { problems } = (await response.json()) as { readonly problems: readonly LogFields[] };
   return problems.filter(({ level }) => level === 'error');
 }
 

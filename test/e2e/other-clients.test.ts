@@ -9,10 +9,10 @@ import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
-import { grpcStory, type JavaSource, JavaStory, jetcdStory } from '../support/java-story.ts';
+import { grpcScenario, JavaScenario, type JavaSource, jetcdScenario } from '../support/java-scenario.ts';
 import { runCommand } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
-import { npmEtcd3Story } from '../support/npm-etcd3-story.ts';
+import { npmEtcd3Scenario } from '../support/npm-etcd3-scenario.ts';
 import { pythonWith } from '../support/python.ts';
 import { enableUsers } from '../support/users.ts';
 
@@ -23,14 +23,14 @@ const pythonForEtcd3 = pythonWith('etcd3');
 const pythonForAetcd = pythonWith('aetcd');
 const pythonForGateway = pythonWith('etcd3gw', 'tooz');
 
-async function pythonStory(
+async function pythonScenario(
   python: string | undefined,
   file: string,
   endpoints: readonly string[],
   user?: string,
 ): Promise<unknown[]> {
-  const story = [join(support, file), endpoints.at(-1)!, ...(user === undefined ? [] : [user])];
-  const { code, stdout, stderr } = await runCommand(python!, story, { limitMs: 60_000 });
+  const scenario = [join(support, file), endpoints.at(-1)!, ...(user === undefined ? [] : [user])];
+  const { code, stdout, stderr } = await runCommand(python!, scenario, { limitMs: 60_000 });
   // The library's threads print errors on close, so only the exit code counts.
   expect(code, stderr).toBe(0);
   return stdout
@@ -39,15 +39,15 @@ async function pythonStory(
     .map((line) => JSON.parse(line) as unknown);
 }
 
-const compiled = new Map<JavaSource, JavaStory>();
+const compiled = new Map<JavaSource, JavaScenario>();
 afterAll(() => {
-  for (const story of compiled.values()) story.close();
+  for (const scenario of compiled.values()) scenario.close();
 });
 
-async function javaStory(source: JavaSource, endpoints: readonly string[], user?: string): Promise<unknown[]> {
-  const story = compiled.get(source) ?? (await JavaStory.compile(source));
-  compiled.set(source, story);
-  return story.tell(endpoints.at(-1)!, user);
+async function javaScenario(source: JavaSource, endpoints: readonly string[], user?: string): Promise<unknown[]> {
+  const scenario = compiled.get(source) ?? (await JavaScenario.compile(source));
+  compiled.set(source, scenario);
+  return scenario.tell(endpoints.at(-1)!, user);
 }
 
 interface Setting {
@@ -65,10 +65,10 @@ const withUser: Setting = { name: 'one member with users', size: 1, user: 'calle
 /** For operations that need the root role, such as snapshots. */
 const asRoot: Setting = { name: 'one member as root', size: 1, user: 'root' };
 const clients = [
-  { name: 'npm etcd3', story: npmEtcd3Story, runs: true, steps: 20, clusters: [one, three, withUser] },
+  { name: 'npm etcd3', scenario: npmEtcd3Scenario, runs: true, steps: 20, clusters: [one, three, withUser] },
   {
     name: 'python3-etcd3',
-    story: pythonStory.bind(undefined, pythonForEtcd3, 'python_etcd3_story.py'),
+    scenario: pythonScenario.bind(undefined, pythonForEtcd3, 'python_etcd3_scenario.py'),
     runs: pythonForEtcd3 !== undefined,
     steps: 20,
     // The library sends tokens over TLS only.
@@ -76,41 +76,41 @@ const clients = [
   },
   {
     name: 'aetcd',
-    story: pythonStory.bind(undefined, pythonForAetcd, 'python_aetcd_story.py'),
+    scenario: pythonScenario.bind(undefined, pythonForAetcd, 'python_aetcd_scenario.py'),
     runs: pythonForAetcd !== undefined,
     steps: 22,
     clusters: [three, asRoot],
   },
   {
     name: 'python3-etcd3gw and python3-tooz',
-    story: pythonStory.bind(undefined, pythonForGateway, 'python_gateway_story.py'),
+    scenario: pythonScenario.bind(undefined, pythonForGateway, 'python_gateway_scenario.py'),
     runs: pythonForGateway !== undefined,
     steps: 13,
     clusters: [one, withUser],
   },
   {
     name: 'gRPC for Java',
-    story: javaStory.bind(undefined, grpcStory),
-    runs: grpcStory.canRun,
+    scenario: javaScenario.bind(undefined, grpcScenario),
+    runs: grpcScenario.canRun,
     steps: 24,
     clusters: [one],
   },
   {
     name: 'jetcd',
-    story: javaStory.bind(undefined, jetcdStory),
-    runs: jetcdStory.canRun,
+    scenario: javaScenario.bind(undefined, jetcdScenario),
+    runs: jetcdScenario.canRun,
     steps: 23,
     clusters: [asRoot],
   },
 ];
 
-describe.each(clients)('$name', needsEtcd, ({ name, story, runs, steps, clusters }) => {
+describe.each(clients)('$name', needsEtcd, ({ name, scenario, runs, steps, clusters }) => {
   let etcd: EtcdProcess;
   let expected: unknown[];
   beforeAll(async () => {
     if (!runs) return;
     etcd = await EtcdProcess.start({ installation: installation! });
-    expected = await story([etcd.endpoint]);
+    expected = await scenario([etcd.endpoint]);
     expect(expected.length).toBeGreaterThanOrEqual(steps);
   });
   afterAll(() => etcd?.stop());
@@ -122,7 +122,7 @@ describe.each(clients)('$name', needsEtcd, ({ name, story, runs, steps, clusters
         // The root user always exists.
         await enableUsers(cluster.endpoints[0]!, user === 'root' ? [] : [{ name: user, access: 'READWRITE' }]);
       }
-      expect(await story(cluster.endpoints, user)).toEqual(expected);
+      expect(await scenario(cluster.endpoints, user)).toEqual(expected);
     } finally {
       await cluster.close();
     }

@@ -6,7 +6,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { ask } from '../support/http-ask.ts';
+import { httpRequest } from '../support/http-request.ts';
 import { type CommandResult, runCommand, runKvctl } from '../support/kvctl.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 
@@ -79,7 +79,7 @@ test('no program retains or prints a password', async () => {
   heard(await runCommand(process.execPath, ['--input-type=module', '-e', program], { env, limitMs }));
 
   const authenticate = async (body: string): Promise<void> => {
-    const { status, text } = await ask(endpoint, { path: '/v3/auth/authenticate', body });
+    const { status, text } = await httpRequest(endpoint, { path: '/v3/auth/authenticate', body });
     said.push(`${status} ${text}`);
   };
   await authenticate(JSON.stringify({ name: 'root', password: right }));

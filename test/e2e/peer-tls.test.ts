@@ -2,12 +2,12 @@
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:tls';
 import { afterAll, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 
-const authority = new TestAuthority();
-afterAll(() => authority.close());
+const ca = new TestCa();
+afterAll(() => ca.close());
 
 /** Three members whose peer URLs are https. */
 async function secureCluster(flagsOf: (name: string) => readonly string[]): Promise<KvdCluster> {
@@ -26,7 +26,7 @@ async function secureCluster(flagsOf: (name: string) => readonly string[]): Prom
 /** Connects without a certificate, and resolves with the reason that the connection closed. */
 function dialWithout(port: number): Promise<string> {
   return new Promise((resolve) => {
-    const socket = connect({ host: '127.0.0.1', port, ca: readFileSync(authority.cert), ALPNProtocols: ['h2'] });
+    const socket = connect({ host: '127.0.0.1', port, ca: readFileSync(ca.cert), ALPNProtocols: ['h2'] });
     socket.on('error', (error) => resolve(error.message));
     socket.on('close', () => resolve('closed'));
   });
@@ -34,14 +34,8 @@ function dialWithout(port: number): Promise<string> {
 
 test('three members with certificates replicate and reject other peers', async () => {
   const cluster = await secureCluster((name) => {
-    const { cert, key } = authority.issue(name);
-    const auth = [
-      '--peer-client-cert-auth',
-      '--peer-trusted-ca-file',
-      authority.cert,
-      '--peer-cert-allowed-cn',
-      'm1,m2,m3',
-    ];
+    const { cert, key } = ca.issue(name);
+    const auth = ['--peer-client-cert-auth', '--peer-trusted-ca-file', ca.cert, '--peer-cert-allowed-cn', 'm1,m2,m3'];
     return ['--peer-cert-file', cert, '--peer-key-file', key, ...auth];
   });
   try {

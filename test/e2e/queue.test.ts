@@ -36,7 +36,7 @@ function idle(queue: Queue<Task>): Promise<true> {
 }
 
 /** Exercises priorities, delays, deduplication, retries and the dead-letter queue. */
-async function story(db: ValueSpace): Promise<void> {
+async function scenario(db: ValueSpace): Promise<void> {
   const queue = new Queue<Task>(db, 'tasks');
   await queue.addAll(
     Array.from({ length: 300 }, (_, n) => ({ n })),
@@ -134,7 +134,7 @@ async function expectDrained(queue: Queue<Task>): Promise<void> {
 describe('a queue processes every job', () => {
   test('on an embedded member', async () => {
     const db = await open({ inMemory: true });
-    await story(db);
+    await scenario(db);
     await administration(db);
     await db.close();
   });
@@ -193,7 +193,7 @@ describe('a queue processes every job', () => {
     const etcd = await EtcdProcess.start({ installation: etcdsToCompare().at(-1)! });
     const client = new Client({ endpoints: [etcd.endpoint] });
     try {
-      await story(client.namespace('tenant/7/'));
+      await scenario(client.namespace('tenant/7/'));
       await administration(client.namespace('tenant/8/'));
     } finally {
       client.close();

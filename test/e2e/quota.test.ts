@@ -20,26 +20,26 @@ function startAll(cluster: KvdCluster, quota: number, flags: readonly string[] =
 async function fill(client: RawClient): Promise<number> {
   const value = Buffer.alloc(valueBytes, 'x');
   for (let i = 0; i < (2 * quotaBytes) / valueBytes; i++) {
-    const refusal = await client.put(`fill${i}`, value).then(
+    const rejection = await client.put(`fill${i}`, value).then(
       () => undefined,
       (error: unknown) => error,
     );
-    if (refusal === undefined) continue;
-    expect(refusal).toMatchObject(noSpace);
+    if (rejection === undefined) continue;
+    expect(rejection).toMatchObject(noSpace);
     return i;
   }
   throw new Error('the quota was never reached');
 }
 
 /** /health returns 503 during the alarm, so query the member directly for readiness. */
-async function answering({ members }: KvdCluster): Promise<void> {
-  const answers = async (member: KvdProcess): Promise<true | undefined> => {
-    const answer = await fetch(`http://${member.endpoint}/health?exclude=NOSPACE`).catch(() => undefined);
-    return answer?.ok === true ? true : undefined;
+async function waitUntilServing({ members }: KvdCluster): Promise<void> {
+  const collectResponses = async (member: KvdProcess): Promise<true | undefined> => {
+    const response = await fetch(`http://${member.endpoint}/health?exclude=NOSPACE`).catch(() => undefined);
+    return response?.ok === true ? true : undefined;
   };
   await Promise.all(
     members.map((member) =>
-      waitFor(`${member.options.name} answers`, 30_000, () => answers(member)).catch((error: unknown) => {
+      waitFor(`${member.options.name} answers`, 30_000, () => collectResponses(member)).catch((error: unknown) => {
         throw new Error(member.log().slice(-4_000), { cause: error });
       }),
     ),
@@ -107,7 +107,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
 
     await Promise.all(cluster.members.map((member) => member.kill('SIGKILL')));
     startAll(cluster, raisedBytes);
-    await answering(cluster);
+    await waitUntilServing(cluster);
     await Promise.all(clients.map((client) => client.ready()));
     await expectAllRefuse(clients);
 
@@ -133,7 +133,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
     const restart = async (...flags: string[]): Promise<void> => {
       await Promise.all(cluster.members.map((member) => member.kill('SIGTERM')));
       startAll(cluster, quotaBytes, flags);
-      await answering(cluster);
+      await waitUntilServing(cluster);
       await Promise.all(clients.map((client) => client.ready()));
     };
     await restart();

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client } from '@quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { ask } from '../support/http-ask.ts';
+import { httpRequest } from '../support/http-request.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { enableUsers } from '../support/users.ts';
 
@@ -29,7 +29,7 @@ afterAll(async () => {
 /** Returns the status and text of an error. */
 async function call(path: string, request: object, token?: string): Promise<{ status: number; text: string }> {
   const headers: Record<string, string> = token === undefined ? {} : { authorization: token };
-  return ask(cluster.endpoints[0]!, { path: `/v3/${path}`, body: JSON.stringify(request), headers });
+  return httpRequest(cluster.endpoints[0]!, { path: `/v3/${path}`, body: JSON.stringify(request), headers });
 }
 
 const logIn = async (password: string): Promise<string> => {

@@ -95,12 +95,12 @@ describe('defragmentation by etcdctl', needsEtcd, () => {
     const said = async (endpoint: string, words: readonly string[]) => {
       const args = ['defrag', '--endpoints', endpoint, '--command-timeout', '2s', ...words];
       const { code, stdout, stderr } = await runCommand(installation.etcdctl, args, { env: { ETCDCTL_API: '3' } });
-      const leveled = (text: string): string =>
+      const normalize = (text: string): string =>
         text
           .replaceAll(/\{"level".*\n/g, '')
           .replaceAll(endpoint.split(',')[0]!, 'MEMBER')
           .replaceAll(/took [\d.]+(ns|µs|ms|s)/g, 'took TIME');
-      return { code, stdout: leveled(stdout), stderr: leveled(stderr) };
+      return { code, stdout: normalize(stdout), stderr: normalize(stderr) };
     };
     const ours = cluster.endpoints[0]!;
     for (const words of [[], ['--cluster']]) expect(await said(ours, words)).toEqual(await said(etcd.endpoint, words));

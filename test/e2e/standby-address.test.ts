@@ -32,7 +32,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
   () => {
     const directory = mkdtempSync(join(tmpdir(), 'quorate-address-'));
     let hosts: NetworkHosts;
-    let answers = '';
+    let responses = '';
     const logs: Record<string, string> = { a: '', b: '' };
 
     beforeAll(async () => {
@@ -45,7 +45,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       await isAt('a');
       start('b');
       hosts.spawn('client', [process.execPath, '-e', client]).stdout!.on('data', (text: Buffer) => {
-        answers += String(text);
+        responses += String(text);
       });
       await isServedBy('a', 0);
     });
@@ -89,7 +89,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
     /** Returns the milliseconds until `name` responds at both addresses. */
     async function isServedBy(name: string, sinceMs: number): Promise<number> {
       return waitFor(`answers of ${name}`, 60_000, async () => {
-        const found = answers.split('\n').map((line) => line.split(' ') as [string, string, string]);
+        const found = responses.split('\n').map((line) => line.split(' ') as [string, string, string]);
         const first = ['10.0.0.100', '[fd00::100]'].map((host) =>
           found.find(([at, to, who]) => Number(at) > sinceMs && to === host && who === name),
         );

@@ -140,7 +140,7 @@ test('prints the address of the active host', () => {
 });
 
 /** Returns the response body from a port, or undefined if the request fails. */
-async function ask(port: number): Promise<string | undefined> {
+async function send(port: number): Promise<string | undefined> {
   try {
     const response = await fetch(`http://127.0.0.1:${port}/`, { signal: AbortSignal.timeout(5_000) });
     return response.ok ? await response.text() : undefined;
@@ -154,7 +154,7 @@ test('HAProxy routes to the active host before and after a switchover', needs('h
   writeFileSync(join(directory, 'haproxy.cfg'), here(config!));
   start(['haproxy', '-db', '-f', 'haproxy.cfg']);
   const served = (text: string): Promise<unknown> =>
-    waitFor(text, 60_000, async () => ((await ask(ports[3]!)) === text ? true : undefined));
+    waitFor(text, 60_000, async () => ((await send(ports[3]!)) === text ? true : undefined));
   await served('served by a');
   await admin.switch('b');
   await served('served by b');
@@ -165,7 +165,7 @@ test('a Node.js service joins a group without kvctl', async () => {
   start([process.execPath, '--input-type=module', '-e', here(code!)], root);
   await becomes('c', 'standby');
   await admin.switch('c');
-  await waitFor('its answer', 60_000, async () => ((await ask(ports[2]!)) === 'served by c\n' ? true : undefined));
+  await waitFor('its answer', 60_000, async () => ((await send(ports[2]!)) === 'served by c\n' ? true : undefined));
   // It leaves the group, which allows an immediate failover, and exits cleanly.
   const service = started.pop()!;
   const exit = once(service, 'exit');

@@ -107,13 +107,13 @@ describe.skipIf(missing || setup.skip === true)('standby examples', { ...setup, 
   test('the monitoring server fails over with its virtual IP when a host loses the database', async () => {
     const programs = { 'monitoring-server': server, pg_isready: '! [ -e "$PLACE/lost-by-$(hostname)" ]' };
     site = new Site('monitoring.md', ['a', 'b'], programs);
-    const ask = 'curl -s --max-time 1 http://10.0.0.100/';
+    const curl = 'curl -s --max-time 1 http://10.0.0.100/';
     site.start('a', site.commands('Start the server'));
-    await site.shows('client', ask, 'a');
+    await site.shows('client', curl, 'a');
     site.start('b', site.commands('Start the server'));
     await site.shows('client', 'kvctl standby status >/dev/null && echo well', 'well\n');
     writeFileSync(join(site.directory, 'lost-by-a'), '');
-    await site.shows('client', ask, 'b');
+    await site.shows('client', curl, 'b');
   });
 
   test('the scheduler runs on two of five hosts, each with half of the jobs', async () => {

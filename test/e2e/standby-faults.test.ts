@@ -222,7 +222,7 @@ const faults: readonly Fault[] = [
     strike: async ({ cables }, { member }) => {
       for (const cable of cables.get(member)!) cable.cut();
       return () => {
-        for (const cable of cables.get(member)!) cable.mend();
+        for (const cable of cables.get(member)!) cable.reconnect();
       };
     },
   },
@@ -250,12 +250,12 @@ async function play(group: Group): Promise<void> {
     const { name: fault, isHarmless, mayOverlap, strike } = faults[round % faults.length]!;
     struck.push({ fault, token: active.token });
     const struckAt = uptime();
-    const mend = await strike(group, active);
+    const reconnect = await strike(group, active);
     if (isHarmless === true) await new Promise((resolve) => setTimeout(resolve, failoverDelay * 1_000));
     if (isHarmless !== true || group.running?.token !== active.token) {
       takeOvers.push({ fault, seconds: await group.takenOver(active.token, struckAt) });
     }
-    await mend();
+    await reconnect();
     if (mayOverlap !== true) continue;
     await group.settled();
     for (const { token } of startsIn(group.directory)) if (token > active.token) overlappedFrozen.add(token);

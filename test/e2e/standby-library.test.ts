@@ -146,8 +146,8 @@ for (const { name, isThere, start } of stores) {
       const third = await next(second.token);
       expect(third.name).not.toBe(second.name);
       stopped.signal('SIGCONT');
-      const refusal = `refused ${second.token}`;
-      await until('a refused write', async () => (stopped.lines.includes(refusal) ? true : undefined));
+      const rejection = `refused ${second.token}`;
+      await until('a refused write', async () => (stopped.lines.includes(rejection) ? true : undefined));
 
       // The newest holder wrote last, and no stale write came in between.
       const { kvs, header } = await client.kv.get('writer');

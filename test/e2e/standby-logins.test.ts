@@ -7,17 +7,17 @@ import { needs } from '@quorate/base/testing';
 import { type Auth, Client } from '@quorate/client';
 import { StandbyAdmin, StandbyMember } from '@quorate/standby';
 import { afterAll, describe, expect, test } from 'vitest';
-import { type CertificatePaths, TestAuthority } from '../support/certificates.ts';
+import { type CertificatePaths, TestCa } from '../support/certificates.ts';
 import { CuttableProxy } from '../support/cuttable-proxy.ts';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
 import { calm, KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
-const authority = new TestAuthority();
-const server = authority.issue('server');
+const ca = new TestCa();
+const server = ca.issue('server');
 const flags = ['--cert-file', server.cert, '--key-file', server.key];
-flags.push('--client-cert-auth', '--trusted-ca-file', authority.cert);
+flags.push('--client-cert-auth', '--trusted-ca-file', ca.cert);
 /** Lifetime of a member's certificate: long enough to join the group. */
 const certificateSeconds = 20;
 const password = 'secret';
@@ -75,7 +75,7 @@ class Group {
   constructor(store: Store, cable: CuttableProxy) {
     this.#store = store;
     this.#cable = cable;
-    this.certificate = authority.issue('expired', { file: store.plain, notAfter: this.#certificateEndsAt });
+    this.certificate = ca.issue('expired', { file: store.plain, notAfter: this.#certificateEndsAt });
     this.root = new Client({ endpoints: [store.plain], username: 'root', password });
     this.#admin = new StandbyAdmin(this.root, 'reports');
   }
@@ -98,7 +98,7 @@ class Group {
   async expire(): Promise<void> {
     const endMs = this.#certificateEndsAt.getTime() + 1_000;
     await waitFor('the end of the certificate', 60_000, async () => (Date.now() > endMs ? true : undefined));
-    this.#cable.mend();
+    this.#cable.reconnect();
   }
 
   /** Waits until the status shows these conditions, ordered by member name. */
@@ -121,7 +121,7 @@ class Group {
 
   #clientWithCertificate(): Client {
     const { cert, key } = this.certificate;
-    const tls = { ca: readFileSync(authority.cert), cert: readFileSync(cert), key: readFileSync(key) };
+    const tls = { ca: readFileSync(ca.cert), cert: readFileSync(cert), key: readFileSync(key) };
     return new Client({ endpoints: [`https://${this.#cable.endpoint}`], tls });
   }
 }
@@ -148,7 +148,7 @@ async function play(group: Group, store: Store): Promise<void> {
     stderr: expect.stringContaining('authentication failed, invalid user ID or password'),
   });
   const { cert, key } = group.certificate;
-  const tls = ['--cacert', authority.cert, '--cert', cert, '--key', key, '--command-timeout', '2s'];
+  const tls = ['--cacert', ca.cert, '--cert', cert, '--key', key, '--command-timeout', '2s'];
   expect(await runKvctlHere({ args: [...tls, ...status] }, `https://${store.secure}`)).toMatchObject({
     code: 2,
     stderr: expect.stringContaining('the certificate expired at '),
@@ -167,7 +167,7 @@ const stores = [
   { server: 'etcd', start: startEtcd, isThere: installedEtcds().length > 0 },
 ];
 
-afterAll(() => authority.close());
+afterAll(() => ca.close());
 
 describe.concurrent('the status reports which logins are rejected, and why', () => {
   for (const { server, start, isThere } of stores) {

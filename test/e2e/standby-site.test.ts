@@ -66,7 +66,7 @@ async function play(site: StandbySite, isWatched: boolean): Promise<void> {
     await Promise.all(struck.map(({ fault, at }) => siteFaults[fault]!(site, at, failoverDelay)));
     await site.settled();
     if (isLong) console.log(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${story}`);
-    const isFrozen = struck.some(({ fault }) => fault.startsWith('freezeMachine'));
+    const isFrozen = struck.some(({ fault }) => fault.startsWith('freezeHost'));
     if (isWatched && isFrozen) expect(site.resetCount, story).toBeGreaterThan(resetsBefore);
     const overlaps = site.starts.slice(before).filter(({ alone }) => !alone);
     const doubles = site.doubles.slice(doublesBefore);

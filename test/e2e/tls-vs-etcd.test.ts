@@ -10,16 +10,16 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { needs } from '@quorate/base/testing';
 import { PutRequest, services } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type CertificatePaths, TestAuthority } from '../support/certificates.ts';
+import { type CertificatePaths, TestCa } from '../support/certificates.ts';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { jdkHttpStory } from '../support/java-story.ts';
+import { jdkHttpScenario } from '../support/java-scenario.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
 // The TLS version flags were added in 3.5.
 const installation = installedEtcds().find(({ minor }) => minor !== '3.4');
-const authority = new TestAuthority();
-const stranger = new TestAuthority();
+const authority = new TestCa();
+const stranger = new TestCa();
 const server = authority.issue('server');
 const ca = readFileSync(authority.cert);
 afterAll(() => {
@@ -97,11 +97,11 @@ function given(endpoint: string, options: ConnectionOptions | 'none', says: keyo
   const [host, port] = endpoint.split(':') as [string, string];
   const address = { host, port: Number(port) };
   return new Promise((resolve, reject) => {
-    let answer: Buffer = Buffer.alloc(0);
+    let response: Buffer = Buffer.alloc(0);
     const socket: Socket =
       options === 'none' ? connectTcp(address) : connectTls({ ca, servername: 'localhost', ...address, ...options });
     const limit = setTimeout(
-      () => done(new Error(`neither answered nor closed: ${answer.toString('latin1')}`)),
+      () => done(new Error(`neither answered nor closed: ${response.toString('latin1')}`)),
       60_000,
     );
     const done = (outcome: string | Error): void => {
@@ -112,9 +112,9 @@ function given(endpoint: string, options: ConnectionOptions | 'none', says: keyo
     };
     socket.once(options === 'none' ? 'connect' : 'secureConnect', () => socket.write(words[says]));
     socket.on('data', (chunk: Buffer) => {
-      answer = Buffer.concat([answer, chunk]);
-      if (isHttp2(answer)) done('HTTP/2');
-      const status = /^HTTP\/1\.[01] (\d+)/.exec(answer.toString('latin1'))?.[1];
+      response = Buffer.concat([response, chunk]);
+      if (isHttp2(response)) done('HTTP/2');
+      const status = /^HTTP\/1\.[01] (\d+)/.exec(response.toString('latin1'))?.[1];
       if (status !== undefined) done(`HTTP/1.1 ${status}`);
     });
     socket.on('error', () => done('nothing'));
@@ -126,9 +126,9 @@ function given(endpoint: string, options: ConnectionOptions | 'none', says: keyo
  * Checks for a SETTINGS acknowledgment, because a server may send its own SETTINGS before verifying
  * the client.
  */
-function isHttp2(answer: Buffer): boolean {
-  for (let at = 0; at + 9 <= answer.length; at += 9 + answer.readUIntBE(at, 3)) {
-    if (answer[at + 3] === 4 && answer[at + 4] === 1) return true;
+function isHttp2(response: Buffer): boolean {
+  for (let at = 0; at + 9 <= response.length; at += 9 + response.readUIntBE(at, 3)) {
+    if (response[at + 3] === 4 && response[at + 4] === 1) return true;
   }
   return false;
 }
@@ -237,7 +237,7 @@ describe('a server that requires client certificates', needs('etcd 3.5', install
   });
 
   test('the JDK HTTP/2 client puts and reads over TLS on both servers', needs('javac'), async () => {
-    const hear = (endpoint: string) => jdkHttpStory(endpoint, [authority.cert, alice.cert, alice.key]);
+    const hear = (endpoint: string) => jdkHttpScenario(endpoint, [authority.cert, alice.cert, alice.key]);
     const byEtcd = await hear(pair.etcd.secure);
     expect(byEtcd).toContainEqual(['get', '2']);
     expect(await hear(pair.kvd.secure)).toEqual(byEtcd);

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { TestAuthority } from '../support/certificates.ts';
+import { TestCa } from '../support/certificates.ts';
 import { etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { runCommand, runKvctl, runKvctlHere } from '../support/kvctl.ts';
 import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
@@ -14,17 +14,17 @@ import { freePorts } from '../support/ports.ts';
 import { pythonWith } from '../support/python.ts';
 
 const python = pythonWith('etcd3');
-const authority = new TestAuthority();
-const stranger = new TestAuthority();
-const server = authority.issue('server');
-const alice = authority.issue('alice');
+const ca = new TestCa();
+const stranger = new TestCa();
+const server = ca.issue('server');
+const alice = ca.issue('alice');
 const mallory = stranger.issue('mallory');
 const serverFlags = ['--cert-file', server.cert, '--key-file', server.key];
-const mutualFlags = [...serverFlags, '--client-cert-auth', '--trusted-ca-file', authority.cert];
-const aliceFlags = ['--cacert', authority.cert, '--cert', alice.cert, '--key', alice.key];
+const mutualFlags = [...serverFlags, '--client-cert-auth', '--trusted-ca-file', ca.cert];
+const aliceFlags = ['--cacert', ca.cert, '--cert', alice.cert, '--key', alice.key];
 
 afterAll(() => {
-  authority.close();
+  ca.close();
   stranger.close();
 });
 
@@ -32,7 +32,7 @@ afterAll(() => {
 function httpsGet(url: string, own: { cert: string; key: string } | 'none' = alice): Promise<string> {
   const files = own === 'none' ? {} : { cert: readFileSync(own.cert), key: readFileSync(own.key) };
   return new Promise((resolve, reject) => {
-    const request = get(url, { ca: readFileSync(authority.cert), ...files, agent: false }, (response) => {
+    const request = get(url, { ca: readFileSync(ca.cert), ...files, agent: false }, (response) => {
       const chunks: Buffer[] = [];
       response.on('data', (chunk: Buffer) => chunks.push(chunk));
       response.on('end', () => resolve(`${response.statusCode} ${Buffer.concat(chunks)}`));
@@ -50,8 +50,8 @@ async function secureMember(flags: readonly string[]) {
   member.start({ flags: ['--listen-client-urls', url, '--advertise-client-urls', url, ...flags] });
   await waitFor('a secure member', 30_000, async () => {
     if (!member.running) throw new Error(member.log());
-    const answer = await httpsGet(`${url}/health`).catch(() => '');
-    return answer.startsWith('200') ? true : undefined;
+    const response = await httpsGet(`${url}/health`).catch(() => '');
+    return response.startsWith('200') ? true : undefined;
   });
   return { cluster, member, url };
 }
@@ -72,8 +72,8 @@ describe('a member that requires client certificates', () => {
     expect(await run(...aliceFlags, 'get', 'k')).toMatchObject({ code: 0, stdout: 'k\nv\n' });
     const other = ['--cert', mallory.cert, '--key', mallory.key];
     const refused = await Promise.all([
-      run('--cacert', authority.cert, 'get', 'k'),
-      run('--cacert', authority.cert, ...other, 'get', 'k'),
+      run('--cacert', ca.cert, 'get', 'k'),
+      run('--cacert', ca.cert, ...other, 'get', 'k'),
       run('--cacert', stranger.cert, ...aliceFlags.slice(2), 'get', 'k'),
     ]);
     for (const result of refused) expect(result).toMatchObject({ code: 1, stdout: '' });
@@ -83,7 +83,7 @@ describe('a member that requires client certificates', () => {
     const run = (args: readonly string[], env: Readonly<Record<string, string>> = {}) =>
       runKvctlHere({ args, env }, url);
     expect(await run([...aliceFlags, 'put', 'a', 'b'])).toMatchObject({ code: 0, stdout: 'OK\n' });
-    const [CACERT, CERT, KEY] = [authority.cert, alice.cert, alice.key];
+    const [CACERT, CERT, KEY] = [ca.cert, alice.cert, alice.key];
     expect(await run(['get', 'a'], { CACERT, CERT, KEY })).toMatchObject({ stdout: 'a\nb\n' });
     const skipping = ['--insecure-skip-tls-verify', ...aliceFlags.slice(2)];
     expect(await run([...skipping, 'get', 'a'])).toMatchObject({ code: 0 });
@@ -98,7 +98,7 @@ describe('a member that requires client certificates', () => {
       'c.put("p", "q")',
       'print(c.get("p")[0].decode())',
     ].join('\n');
-    const args = ['-c', script, port, authority.cert, alice.cert, alice.key];
+    const args = ['-c', script, port, ca.cert, alice.cert, alice.key];
     const { code, stdout, stderr } = await runCommand(python!, args, { limitMs: 60_000 });
     expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: 'q\n' });
   });
@@ -114,17 +114,17 @@ describe('a member that requires client certificates', () => {
 });
 
 test('certificates are renewed without a restart, and revoked ones are rejected', async () => {
-  const renewed = authority.issue('renewed');
-  const bob = authority.issue('bob');
-  const crl = authority.revoke('crl.pem', []);
-  const files = ['--cert-file', renewed.cert, '--key-file', renewed.key, '--trusted-ca-file', authority.cert];
+  const renewed = ca.issue('renewed');
+  const bob = ca.issue('bob');
+  const crl = ca.revoke('crl.pem', []);
+  const files = ['--cert-file', renewed.cert, '--key-file', renewed.key, '--trusted-ca-file', ca.cert];
   const { cluster, url } = await secureMember([...files, '--client-crl-file', crl]);
   try {
     expect(await httpsGet(`${url}/health`, bob)).toContain('200');
-    authority.issue('renewed', { hosts: ['elsewhere.example'] });
+    ca.issue('renewed', { hosts: ['elsewhere.example'] });
     await expect(httpsGet(`${url}/health`, bob)).rejects.toThrow("IP: 127.0.0.1 is not in the cert's list");
-    authority.issue('renewed');
-    authority.revoke('crl.pem', [readFileSync(bob.cert)]);
+    ca.issue('renewed');
+    ca.revoke('crl.pem', [readFileSync(bob.cert)]);
     await expect(httpsGet(`${url}/health`, bob)).rejects.toThrow();
     expect(await httpsGet(`${url}/health`, alice)).toContain('200');
   } finally {
@@ -143,8 +143,8 @@ test('--auto-tls creates a certificate in the data directory, and metrics can us
     member.start({ flags: [...urls, '--auto-tls'] });
     await waitFor('health on the port for metrics', 30_000, async () => {
       if (!member.running) throw new Error(member.log());
-      const answer = await fetch(`${metricsUrl}/health`).catch(() => undefined);
-      return answer?.ok === true ? true : undefined;
+      const response = await fetch(`${metricsUrl}/health`).catch(() => undefined);
+      return response?.ok === true ? true : undefined;
     });
     const run = (...args: string[]) => runKvctlHere({ args: [...args, 'put', 'a', 'b'] }, url);
     expect(await run('--insecure-skip-tls-verify')).toMatchObject({ code: 0, stdout: 'OK\n' });
@@ -160,10 +160,10 @@ test('kvctl exits with both transports when a server ignores its handshake', asy
   const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
   const { port } = silent.address() as AddressInfo;
-  const args = ['--endpoints', `https://127.0.0.1:${port}`, '--cacert', authority.cert, '--command-timeout', '1s'];
+  const args = ['--endpoints', `https://127.0.0.1:${port}`, '--cacert', ca.cert, '--command-timeout', '1s'];
   try {
     // Setting a grpc-js environment variable selects that transport.
-    for (const env of [{}, { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: authority.cert }]) {
+    for (const env of [{}, { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: ca.cert }]) {
       const { code, stderr } = await runKvctl([...args, 'get', 'a'], { env });
       expect(code, stderr).toBe(1);
     }

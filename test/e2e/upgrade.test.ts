@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Logger, silentLogger } from '@quorate/base';
 import { open, type Quorate } from 'quorate';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { ask } from '../support/http-ask.ts';
+import { httpRequest } from '../support/http-request.ts';
 import { type CommandResult, runKvctlHere } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { capable, first, MixedCluster, second, soon } from '../support/mixed-cluster.ts';
@@ -109,7 +109,10 @@ test('an old learner or a stopped member blocks users, also through the gateway 
   const { endpoint, options: voter } = cluster.members[0]!;
   const kvctl = (line: string): Promise<CommandResult> => runKvctlHere({ args: line.split(' ') }, endpoint);
   const addUser = async (): Promise<string> => {
-    const { status, text } = await ask(endpoint, { path: '/v3/auth/user/add', body: '{"name":"root","password":"p"}' });
+    const { status, text } = await httpRequest(endpoint, {
+      path: '/v3/auth/user/add',
+      body: '{"name":"root","password":"p"}',
+    });
     const { code = 0, message = '' } = JSON.parse(text) as { code?: number; message?: string };
     return `${status} ${code} ${message}`;
   };
@@ -140,12 +143,12 @@ test('an old learner or a stopped member blocks users, also through the gateway 
   const needed = 'the cluster needs kvd 0.3.0 or later: upgrade this member';
   await expect(second.open!(learner)).rejects.toThrow('the cluster needs kvd 0.3.0; install a version that knows it');
   // Starts from data that predates the change.
-  const told = new AbortController();
-  const warn: Logger['warn'] = (_message, facts) => {
-    if (String(facts?.['reason']).startsWith(needed)) told.abort(new Error(needed));
+  const reported = new AbortController();
+  const warn: Logger['warn'] = (_message, fields) => {
+    if (String(fields?.['reason']).startsWith(needed)) reported.abort(new Error(needed));
   };
   const logger: Logger = { ...silentLogger, warn, with: () => logger };
-  const unaware = second.open!({ ...learner, dataDir: before, logger, signal: told.signal });
+  const unaware = second.open!({ ...learner, dataDir: before, logger, signal: reported.signal });
   await expect(unaware).rejects.toThrow(needed);
   const again = await open(learner);
   running.push(again);

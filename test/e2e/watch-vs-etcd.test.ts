@@ -83,7 +83,7 @@ interface Side {
 
 const b = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-function leveled(responses: readonly WatchResponse[]): unknown[] {
+function normalize(responses: readonly WatchResponse[]): unknown[] {
   return responses.map((response) => ({
     ...WatchResponse.create(response),
     header: { revision: response.header?.revision },
@@ -132,21 +132,21 @@ describe('watches respond as in etcd', needsEtcd, () => {
     etcd?.stop();
   });
 
-  /** Runs `story` on both servers, compares the normalized responses, and returns those of kvd. */
-  async function same(story: (watch: RawWatch, raw: RawClient) => Promise<void>): Promise<WatchResponse[]> {
-    const told = await Promise.all(
+  /** Runs `scenario` on both servers, compares the normalized responses, and returns those of kvd. */
+  async function same(scenario: (watch: RawWatch, raw: RawClient) => Promise<void>): Promise<WatchResponse[]> {
+    const reported = await Promise.all(
       sides.map(async ({ endpoint, raw }) => {
         const watch = new RawWatch(endpoint);
         try {
-          await story(watch, raw);
+          await scenario(watch, raw);
           return watch.responses;
         } finally {
           watch.close();
         }
       }),
     );
-    expect(leveled(told[0]!)).toEqual(leveled(told[1]!));
-    return told[0]!;
+    expect(normalize(reported[0]!)).toEqual(normalize(reported[1]!));
+    return reported[0]!;
   }
 
   test('single keys, ranges, prefixes and all keys, from the current revision', () =>
@@ -248,10 +248,10 @@ describe('watches respond as in etcd', needsEtcd, () => {
         watch.create({ key: b('idle') });
         const { revision } = (await raw.put('busy', '1')).header!;
         // On a busy host, a notification may also arrive before the put.
-        const told = (): WatchResponse[] =>
+        const observed = (): WatchResponse[] =>
           watch.responses.slice(2).filter(({ header }) => header!.revision >= revision);
-        await waitFor('two that know of the put', 30_000, async () => (told().length >= 2 ? true : undefined));
-        watch.responses.splice(2, Number.POSITIVE_INFINITY, ...told().slice(0, 2));
+        await waitFor('two that know of the put', 30_000, async () => (observed().length >= 2 ? true : undefined));
+        watch.responses.splice(2, Number.POSITIVE_INFINITY, ...observed().slice(0, 2));
         // The put may commit before or after the responses.
         for (const { header } of watch.responses.slice(0, 2)) header!.revision = 0;
       });

@@ -17,7 +17,7 @@ import {
 } from '@quorate/proto';
 import { open } from 'quorate';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type AnyCall, callsOverGateway, callsOverGrpc, grpcClient, refusalText } from '../support/any-call.ts';
+import { type AnyCall, callsOverGateway, callsOverGrpc, errorText, grpcClient } from '../support/any-call.ts';
 import { EtcdProcess, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { addUsers, type TestUser } from '../support/users.ts';
@@ -141,47 +141,47 @@ const methods: ReadonlyMap<string, { readonly service: string; readonly name: st
   );
 
 function textOf(code: Row['allowed']): string {
-  return code === 'ok' ? code : refusalText(kvErrors[code].status, kvErrors[code].message);
+  return code === 'ok' ? code : errorText(kvErrors[code].status, kvErrors[code].message);
 }
 
 /** Runs each row for every caller. Authentication is disabled before and after. */
-async function answers(endpoint: string, call: AnyCall, asked: readonly Row[]): Promise<Told> {
-  const ask = (method: string, request: object, token?: string): Promise<string> =>
+async function collectResponses(endpoint: string, call: AnyCall, asked: readonly Row[]): Promise<Outcome> {
+  const send = (method: string, request: object, token?: string): Promise<string> =>
     call(methods.get(method)!.info, request, token);
   const lease = async (token?: string): Promise<void> => {
-    await ask('Lease/LeaseGrant', { id: 7n, ttl: 600 }, token);
-    await ask('KV/Put', { key: bytes('/a/leased'), lease: 7n }, token);
+    await send('Lease/LeaseGrant', { id: 7n, ttl: 600 }, token);
+    await send('KV/Put', { key: bytes('/a/leased'), lease: 7n }, token);
   };
   await lease();
-  await ask('Auth/AuthEnable', {});
+  await send('Auth/AuthEnable', {});
   const tokens = [undefined, 'wrong.1', ...(await tokensOf(endpoint, callers.slice(2)))];
-  const told: Record<string, string[]> = {};
+  const reported: Record<string, string[]> = {};
   for (const [i, { method, request }] of asked.entries()) {
     const heard: string[] = [];
     for (const token of tokens) {
       // The previous call may have revoked it.
       if (method === 'Lease/LeaseRevoke') await lease(tokens.at(-1));
-      heard.push(await ask(method, request, token));
+      heard.push(await send(method, request, token));
     }
-    told[`${i} ${method}`] = heard;
+    reported[`${i} ${method}`] = heard;
   }
-  return told;
+  return reported;
 }
 
 /** Returns each caller's response for each row. */
-type Told = Readonly<Record<string, readonly string[]>>;
+type Outcome = Readonly<Record<string, readonly string[]>>;
 
-function expectedOf(asked: readonly Row[]): Told {
+function expectedOf(asked: readonly Row[]): Outcome {
   return Object.fromEntries(asked.map((one, i) => [`${i} ${one.method}`, verdictsOf(one)]));
 }
 
 function verdictsOf({ method, verdicts, allowed }: Row): string[] {
   return [...verdicts].map((letter) => {
-    const refusal = letters[letter];
-    if (refusal === undefined) return textOf(allowed);
+    const rejection = letters[letter];
+    if (rejection === undefined) return textOf(allowed);
     // As in etcd, these services forward the text of a permission error but not its status.
     const isRecipe = /^(?:Lock|Election)/.test(method);
-    return isRecipe ? refusalText(Status.UNKNOWN, kvErrors[refusal].message) : textOf(refusal);
+    return isRecipe ? errorText(Status.UNKNOWN, kvErrors[rejection].message) : textOf(rejection);
   });
 }
 
@@ -199,10 +199,10 @@ test('every API method has a row with its permissions', () => {
   expect(new Set(rows.map(({ method }) => method))).toEqual(new Set(methods.keys()));
 });
 
-async function overGrpc(endpoint: string, asked: readonly Row[]): Promise<Told> {
+async function overGrpc(endpoint: string, asked: readonly Row[]): Promise<Outcome> {
   const client = grpcClient(endpoint);
   try {
-    return await answers(endpoint, callsOverGrpc(client), asked);
+    return await collectResponses(endpoint, callsOverGrpc(client), asked);
   } finally {
     client.close();
   }
@@ -223,7 +223,7 @@ describe('kvd', () => {
   test('enforces permissions through the JSON gateway', async () => {
     const endpoint = kvd.endpoints[0]!;
     const asked = rows.filter(({ method }) => methods.get(method)!.info.httpPaths !== undefined);
-    expect(await answers(endpoint, callsOverGateway(endpoint), asked)).toEqual(expectedOf(asked));
+    expect(await collectResponses(endpoint, callsOverGateway(endpoint), asked)).toEqual(expectedOf(asked));
   });
 });
 
@@ -240,11 +240,11 @@ test('an embedded member enforces permissions for its clients, but not for the e
       const { service, name } = methods.get(method)!;
       const call = stubs[service]?.[name];
       if (call === undefined) continue;
-      const told = await call(request).then(
+      const reported = await call(request).then(
         () => 'ok',
-        ({ status, message }) => refusalText(status, message),
+        ({ status, message }) => errorText(status, message),
       );
-      expect(`${method} ${told}`).toBe(`${method} ${textOf(allowed)}`);
+      expect(`${method} ${reported}`).toBe(`${method} ${textOf(allowed)}`);
     }
   } finally {
     await db.close();
@@ -255,25 +255,25 @@ test('an embedded member enforces permissions for its clients, but not for the e
 type Stubs = Readonly<Record<string, Readonly<Record<string, (request: object) => Promise<unknown>>>>>;
 
 /** Methods for which etcd returns a different error. */
-type Rule = readonly [methods: RegExp, (told: string, caller: string) => string];
+type Rule = readonly [methods: RegExp, (reported: string, caller: string) => string];
 
 const ofEtcd: readonly Rule[] = [
   // etcd validates the URLs before the caller.
   [/MemberAdd/, () => textOf('memberBadUrls')],
   // The stream ends without a reason.
-  [/Observe/, (told) => (told === 'ok' ? told : 'nothing')],
+  [/Observe/, (reported) => (reported === 'ok' ? reported : 'nothing')],
 ];
 
 /** In these versions, Status required root and the Maintenance service had its own error texts. */
 const of35: readonly Rule[] = [
   [
     /Status$/,
-    (told, caller) => {
-      if (told !== 'ok' || caller === 'root') return told;
+    (reported, caller) => {
+      if (reported !== 'ok' || caller === 'root') return reported;
       return textOf(caller === 'nobody' ? 'userEmpty' : 'permissionDenied');
     },
   ],
-  [/Defragment|Hash|Snapshot/, (told) => told.replace(/^\d+ etcdserver/, '2 auth')],
+  [/Defragment|Hash|Snapshot/, (reported) => reported.replace(/^\d+ etcdserver/, '2 auth')],
   ...ofEtcd,
 ];
 
@@ -288,9 +288,9 @@ describe.each(newestEtcds())('etcd $version', needsEtcd, (installation) => {
 
   test('enforces the same permissions as kvd', async () => {
     const asked = rows.filter(({ since }) => since === undefined || since === installation.minor);
-    const expected = Object.entries(expectedOf(asked)).map(([method, told]) => {
+    const expected = Object.entries(expectedOf(asked)).map(([method, reported]) => {
       const rule = rules.find(([methods]) => methods.test(method));
-      return [method, rule === undefined ? told : told.map((one, i) => rule[1](one, callers[i]!))];
+      return [method, rule === undefined ? reported : reported.map((one, i) => rule[1](one, callers[i]!))];
     });
     expect(await overGrpc(etcd.endpoint, asked)).toEqual(Object.fromEntries(expected));
   });

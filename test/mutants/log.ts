@@ -2,7 +2,7 @@
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const ownTest = 'packages/wal/src/wal.test.ts';
-const damage = 'packages/wal/src/corruption.test.ts';
+const corruptionTest = 'packages/wal/src/corruption.test.ts';
 const powerFailure = 'packages/wal/src/power-failure.test.ts';
 const groupCommit = 'packages/server/src/consensus/group-commit.test.ts';
 
@@ -71,7 +71,7 @@ export const log: readonly Mutant[] = [
       to: '',
     },
   ]),
-  ...faultsIn('packages/wal/src/log-reader.ts', damage, [
+  ...faultsIn('packages/wal/src/log-reader.ts', corruptionTest, [
     {
       id: 'torn-tail-taken-for-damage',
       fault: 'A member fails to start after a power failure tore its last write.',
@@ -92,7 +92,7 @@ export const log: readonly Mutant[] = [
       to: 'if (end.stop === undefined) return;',
     },
   ]),
-  ...faultsIn('packages/wal/src/segment-reader.ts', damage, [
+  ...faultsIn('packages/wal/src/segment-reader.ts', corruptionTest, [
     {
       id: 'zeros-end-the-log',
       fault: 'A zero length is treated as the end of the log even if data follows it.',
@@ -126,14 +126,14 @@ export const log: readonly Mutant[] = [
       fault: 'A log that lost committed entries is opened without an error.',
       from: 'if (last < commit) throw',
       to: 'if (last < 0) throw',
-      test: damage,
+      test: corruptionTest,
     },
     {
       id: 'log-behind-the-store',
       fault: 'A log that ends before the applied index is accepted, and indexes are reused.',
       from: 'if (last < committed) {',
       to: 'if (last < 0) {',
-      test: damage,
+      test: corruptionTest,
     },
     {
       id: 'overwritten-entries-return',

@@ -11,8 +11,8 @@ import type { Verdict } from './trial.ts';
 
 const trial = fileURLToPath(new URL('trial.js', import.meta.url));
 /** A mutant counts as detected if its test hangs for this multiple of the normal duration. */
-const patience = 10;
-const patienceMsMin = 60_000;
+const timeoutFactor = 10;
+const timeoutMsMin = 60_000;
 /** Timeout for the first run, when the normal duration is not yet known. */
 const firstMsMax = 30 * 60_000;
 
@@ -57,7 +57,7 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
     process.exit(1);
   };
   for (const signal of signals) process.on(signal, interrupt);
-  let judged = 0;
+  let finishedCount = 0;
   let sinceMs = Date.now();
   let limitMs = firstMsMax;
   let isSound = false;
@@ -67,9 +67,9 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
     if (id === undefined) {
       if (failure !== undefined) throw new Error(`${test} fails without any mutant: ${failure}`);
       isSound = true;
-      limitMs = Math.max(patience * (Date.now() - sinceMs), patienceMsMin);
+      limitMs = Math.max(timeoutFactor * (Date.now() - sinceMs), timeoutMsMin);
     } else {
-      report(group[judged++]!, failure);
+      report(group[finishedCount++]!, failure);
     }
     sinceMs = Date.now();
     timer = setTimeout(kill, limitMs);
@@ -78,8 +78,9 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
     child.on('exit', (code, signal) => {
       clearTimeout(timer);
       for (const one of signals) process.off(one, interrupt);
-      if (signal === 'SIGKILL' && isSound && judged < group.length) report(group[judged++]!, 'the test hangs');
-      if (isSound && (code === 0 || signal === 'SIGKILL')) resolve(judged);
+      if (signal === 'SIGKILL' && isSound && finishedCount < group.length)
+        report(group[finishedCount++]!, 'the test hangs');
+      if (isSound && (code === 0 || signal === 'SIGKILL')) resolve(finishedCount);
       else reject(new Error(`the runner for ${test} exited with ${signal ?? code}`));
     });
   });

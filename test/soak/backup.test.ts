@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
 import { afterEach, expect, test } from 'vitest';
-import { expectState, History, kvctl, restoreCluster, revisionOf, Writers } from '../support/backup-story.ts';
+import { expectState, History, kvctl, restoreCluster, revisionOf, Writers } from '../support/backup-scenario.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { RawClient } from '../support/raw-client.ts';
@@ -51,8 +51,8 @@ test(`${rounds} backups under load (seed ${seed})`, async () => {
     const revision = await revisionOf(file);
     const { hash } = await first.hashKv(revision);
     const size = round % 2 === 0 ? 1 : 3;
-    await judge(file, size, { history, revision, hash });
-    await refuseDamage(file, random);
+    await verify(file, size, { history, revision, hash });
+    await expectCorruptionRejected(file, random);
     const bytes = readFileSync(file).length;
     console.log(JSON.stringify({ round, bytes, tookMs, writesMeanwhile: during, revision, restoredTo: size }));
     expect(during).toBeGreaterThan(0);
@@ -81,7 +81,7 @@ async function busy(load: Writers): Promise<void> {
   await waitFor('writes', 120_000, async () => (load.calls >= goal ? true : undefined));
 }
 
-async function judge(file: string, size: number, state: Parameters<typeof expectState>[1]): Promise<void> {
+async function verify(file: string, size: number, state: Parameters<typeof expectState>[1]): Promise<void> {
   const restored = await KvdCluster.create(size);
   const clients = restored.endpoints.map((endpoint) => new RawClient(endpoint));
   try {
@@ -96,18 +96,18 @@ async function judge(file: string, size: number, state: Parameters<typeof expect
 }
 
 /** Flips a bit, truncates, or inserts bytes at a random position. */
-async function refuseDamage(file: string, random: SeededRandom): Promise<void> {
+async function expectCorruptionRejected(file: string, random: SeededRandom): Promise<void> {
   const whole = readFileSync(file);
   const at = random.below(whole.length);
   const flipped = Buffer.from(whole);
   flipped[at]! ^= 1 << random.below(8);
   const inserted = Buffer.concat([whole.subarray(0, at), Buffer.alloc(512), whole.subarray(at)]);
   for (const bytes of [flipped, whole.subarray(0, at), inserted]) {
-    const damaged = `${file}.damaged`;
-    writeFileSync(damaged, bytes);
-    const args = ['snapshot', 'restore', damaged, '--data-dir', `${file}.dir`];
+    const corrupted = `${file}.damaged`;
+    writeFileSync(corrupted, bytes);
+    const args = ['snapshot', 'restore', corrupted, '--data-dir', `${file}.dir`];
     expect({ at, ...(await runKvctlHere({ args }, '127.0.0.1:1')) }).toMatchObject({ at, code: 1, stdout: '' });
-    rmSync(damaged);
+    rmSync(corrupted);
   }
   expect(readdirSync(join(file, '..')).filter((name) => name.includes('.dir'))).toEqual([]);
 }

@@ -4,21 +4,21 @@
  * `QUORATE_POWER_SEED` the timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
-import { DiskLife, type DiskLifeOptions } from '../support/disk-life.ts';
+import { type DiskFaultOptions, DiskFaultScenario } from '../support/disk-fault-scenario.ts';
 import { type FileSystem, needsMounts } from '../support/mounted-disk.ts';
 
 const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 200);
 const seed = Number(process.env['QUORATE_POWER_SEED'] ?? Date.now() % 1_000_000);
 
-let life: DiskLife | undefined;
-afterEach(() => life?.close());
+let scenario: DiskFaultScenario | undefined;
+afterEach(() => scenario?.close());
 
-async function problemsOf(options: DiskLifeOptions, count: number): Promise<readonly string[]> {
-  life = await DiskLife.begin(options);
-  for (let n = 0; n < count && life.problems.length === 0; n++) await life.failPower();
-  await life.judge();
-  console.log(`${life.ledger.acknowledgedCount} acknowledged writes`);
-  return life.problems;
+async function problemsOf(options: DiskFaultOptions, count: number): Promise<readonly string[]> {
+  scenario = await DiskFaultScenario.begin(options);
+  for (let n = 0; n < count && scenario.problems.length === 0; n++) await scenario.failPower();
+  await scenario.verify();
+  console.log(`${scenario.ledger.acknowledgedCount} acknowledged writes`);
+  return scenario.problems;
 }
 
 const fileSystems: readonly FileSystem[] = ['ext4', 'xfs'];

@@ -3,7 +3,7 @@
  * `QUORATE_LIFE_UPDATES` overrides the number.
  */
 import { expect, test } from 'vitest';
-import { live } from '../support/embedded-life.ts';
+import { live } from '../support/embedded-long-run.ts';
 
 const updates = Number(process.env['QUORATE_LIFE_UPDATES'] ?? 50_000_000);
 const minutesPerWeek = 10_080;
@@ -13,13 +13,13 @@ const timeout = 3 * 3_600_000;
 test(
   'a week of updates causes no rejection and no growth, and the next startup is fast',
   async () => {
-    const life = await live(updates, minutesPerWeek);
-    console.log(JSON.stringify(life));
-    expect(life).toMatchObject({ updates, refused: 0, next: { keys: 1_000, updates } });
-    expect(life.residentBytes).toBeLessThanOrEqual(300_000_000);
-    expect(life.fileBytes).toBeLessThanOrEqual(1_000_000_000);
+    const report = await live(updates, minutesPerWeek);
+    console.log(JSON.stringify(report));
+    expect(report).toMatchObject({ updates, refused: 0, next: { keys: 1_000, updates } });
+    expect(report.residentBytes).toBeLessThanOrEqual(300_000_000);
+    expect(report.fileBytes).toBeLessThanOrEqual(1_000_000_000);
     // Measures CPU time, because wall-clock time includes other processes.
-    expect(life.next.processorMs).toBeLessThanOrEqual(1_000);
+    expect(report.next.processorMs).toBeLessThanOrEqual(1_000);
   },
   timeout,
 );

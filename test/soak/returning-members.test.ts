@@ -20,7 +20,7 @@ import {
 } from '../support/returning-member.ts';
 
 const [restarts, pauses] = (process.env['QUORATE_RETURNS'] ?? '50,20').split(',').map(Number);
-const busyProcessors = 2;
+const busyCpus = 2;
 /** Writes made while a member is down, about four seconds' worth. */
 const missedWrites = 1_200;
 /** Warm-up writes, about two minutes' worth, after which memory is stable. */
@@ -40,7 +40,7 @@ test(`${restarts} follower restarts and ${pauses} leader pauses`, {
   ...needsEtcd,
   timeout: 7_200_000,
 }, async () => {
-  for (let i = 0; i < busyProcessors; i++) keepBusy();
+  for (let i = 0; i < busyCpus; i++) keepBusy();
   // This variable makes Node.js parse all root certificates at startup, which costs 40 ms that etcd
   // does not pay.
   delete process.env['NODE_EXTRA_CA_CERTS'];

@@ -4,7 +4,7 @@
  */
 import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { type AnyMethod, formatRpcError, kvErrors, messageText, type WatchResponse } from '@quorate/proto';
-import { ask } from './http-ask.ts';
+import { httpRequest } from './http-request.ts';
 
 /** Makes a call, which is unauthenticated if no token is given. */
 export type AnyCall = (method: AnyMethod, request: object, token?: string) => Promise<string>;
@@ -18,10 +18,10 @@ export function callsOverGrpc(client: Client): AnyCall {
     if (token !== undefined) metadata.set('token', token);
     const options = { deadline: Date.now() + limitMs };
     return new Promise((resolve) => {
-      const fail = ({ code, details }: ServiceError): void => resolve(refusalText(code, details));
+      const fail = ({ code, details }: ServiceError): void => resolve(errorText(code, details));
       if (!responseStream) {
-        client.makeUnaryRequest(path, encode, response.decode, request, metadata, options, (error, answer) =>
-          error === null ? resolve(verdictOf(answer)) : fail(error),
+        client.makeUnaryRequest(path, encode, response.decode, request, metadata, options, (error, response) =>
+          error === null ? resolve(verdictOf(response)) : fail(error),
         );
         return;
       }
@@ -30,8 +30,8 @@ export function callsOverGrpc(client: Client): AnyCall {
         : client.makeServerStreamRequest(path, encode, response.decode, request, metadata, options);
       call.on('error', fail);
       call.on('end', () => resolve('nothing'));
-      call.on('data', (answer) => {
-        resolve(verdictOf(answer));
+      call.on('data', (response) => {
+        resolve(verdictOf(response));
         call.cancel();
       });
       if (requestStream) (call as ClientDuplexStream<object, unknown>).write(request);
@@ -46,16 +46,16 @@ export function grpcClient(endpoint: string): Client {
 /** Makes calls through the JSON gateway, for methods that have an HTTP route. */
 export function callsOverGateway(endpoint: string): AnyCall {
   return async ({ httpPaths, request: codec, responseStream }, request, token) => {
-    const { text } = await ask(endpoint, {
+    const { text } = await httpRequest(endpoint, {
       path: httpPaths![0]!,
       body: messageText(codec, codec.create(request)),
       headers: token === undefined ? {} : { authorization: token },
       ...(responseStream ? { lines: 1 } : {}),
     });
-    const answer = JSON.parse(text.split('\n')[0]!) as JsonAnswer;
-    const { code, message } = typeof answer.error === 'object' ? answer.error : answer;
-    if (code !== undefined) return refusalText(code, message!);
-    return verdictOf({ cancelReason: answer.result?.cancel_reason });
+    const response = JSON.parse(text.split('\n')[0]!) as JsonResponse;
+    const { code, message } = typeof response.error === 'object' ? response.error : response;
+    if (code !== undefined) return errorText(code, message!);
+    return verdictOf({ cancelReason: response.result?.cancel_reason });
   };
 }
 
@@ -64,20 +64,20 @@ interface JsonError {
   readonly message?: string;
 }
 
-interface JsonAnswer extends JsonError {
+interface JsonResponse extends JsonError {
   /** In a stream, this field holds the error object. */
   readonly error?: string | JsonError;
   readonly result?: { readonly cancel_reason?: string };
 }
 
-export function refusalText(status: number, message: string): string {
+export function errorText(status: number, message: string): string {
   return `${status} ${message}`;
 }
 
 /** Summarizes a response. A rejected watch reports its error in `cancelReason`, not as a status. */
-function verdictOf(answer: unknown): string {
-  const { cancelReason = '' } = answer as Partial<WatchResponse>;
+function verdictOf(response: unknown): string {
+  const { cancelReason = '' } = response as Partial<WatchResponse>;
   if (cancelReason === '') return 'ok';
   const error = Object.values(kvErrors).find((one) => formatRpcError(one.status, one.message) === cancelReason);
-  return error === undefined ? cancelReason : refusalText(error.status, error.message);
+  return error === undefined ? cancelReason : errorText(error.status, error.message);
 }

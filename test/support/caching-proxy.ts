@@ -69,8 +69,8 @@ export class CachingProxy {
     const call = this.#member.request(headers);
     call.end(request);
     const parts = [once(call, 'response'), call.toArray(), once(call, 'trailers')] as const;
-    const [[answered], body, [trailers]] = await Promise.all(parts);
-    return { headers: answered, body: Buffer.concat(body), trailers };
+    const [[responded], body, [trailers]] = await Promise.all(parts);
+    return { headers: responded, body: Buffer.concat(body), trailers };
   }
 
   #pass(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {

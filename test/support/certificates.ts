@@ -17,7 +17,7 @@ export interface CertificatePaths {
 const dayMs = 86_400_000;
 
 /** A CA that writes its certificates to a temporary directory, which close() removes. */
-export class TestAuthority {
+export class TestCa {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'tls-test-'));
   /** Path of the CA certificate. */
   readonly cert: string = join(this.directory, 'ca.pem');
@@ -27,7 +27,7 @@ export class TestAuthority {
   constructor() {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     this.#key = privateKey;
-    writeFileSync(this.cert, writeCertificate({ ...this.#request(publicKey), subject: this.#name, isAuthority: true }));
+    writeFileSync(this.cert, writeCertificate({ ...this.#request(publicKey), subject: this.#name, isCa: true }));
   }
 
   /**

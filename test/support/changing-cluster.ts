@@ -23,7 +23,7 @@ import { leaderOf } from './storm.ts';
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = services.cluster.methods;
 
 /** Time limit for retrying a membership change that is rejected or lost, in milliseconds. */
-const patienceMs = 40_000;
+const timeoutMs = 40_000;
 
 export class ChangingCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'kvd-changing-'));
@@ -138,7 +138,7 @@ export class ChangingCluster {
    */
   async knowsAll(member: KvdProcess): Promise<void> {
     const request = MemberListRequest.create({ linearizable: false });
-    await waitFor(`${member.options.name} to know all members`, patienceMs, async () => {
+    await waitFor(`${member.options.name} to know all members`, timeoutMs, async () => {
       const { members } = await this.with(member, (client) => client.call(memberList, request, 5_000));
       return members.length === this.members.size && members.every(({ name }) => name !== '') ? true : undefined;
     });
@@ -152,7 +152,7 @@ export class ChangingCluster {
   async tryAll<T>(what: string, run: (client: RawClient) => Promise<T>): Promise<T> {
     let last: unknown;
     try {
-      return await waitFor(what, patienceMs, async () => {
+      return await waitFor(what, timeoutMs, async () => {
         for (const member of this.members.values()) {
           if (!member.running) continue;
           try {

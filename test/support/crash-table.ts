@@ -14,17 +14,17 @@ import type { CrashPointName } from '@quorate/base';
  * - `leader`: the leader of three members, under load or with a lagging follower.
  * - `receiver`: a lagging follower that receives a snapshot.
  */
-export type CrashPlace =
+export type CrashSite =
   | { readonly at: 'alone'; readonly passes: number }
   | { readonly at: 'recovery'; readonly torn: boolean }
   | { readonly at: 'leader'; readonly passes: number }
   | { readonly at: 'receiver' };
 
-const alone = (passes: number): CrashPlace => ({ at: 'alone', passes });
-const recovery = (torn: boolean): CrashPlace => ({ at: 'recovery', torn });
-const receiver: CrashPlace = { at: 'receiver' };
+const alone = (passes: number): CrashSite => ({ at: 'alone', passes });
+const recovery = (torn: boolean): CrashSite => ({ at: 'recovery', torn });
+const receiver: CrashSite = { at: 'receiver' };
 
-export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
+export const crashSites: Readonly<Record<CrashPointName, CrashSite>> = {
   walBeforeAppend: alone(60),
   walAfterAppendBeforeSync: alone(60),
   walAfterSyncBeforeAck: alone(60),
@@ -78,6 +78,6 @@ export const crashPlaces: Readonly<Record<CrashPointName, CrashPlace>> = {
 };
 
 /** Returns the names of the crash points that a scenario reaches. */
-export function crashPointsAt(at: CrashPlace['at']): CrashPointName[] {
-  return (Object.keys(crashPlaces) as CrashPointName[]).filter((name) => crashPlaces[name].at === at);
+export function crashPointsAt(at: CrashSite['at']): CrashPointName[] {
+  return (Object.keys(crashSites) as CrashPointName[]).filter((name) => crashSites[name].at === at);
 }

@@ -41,10 +41,10 @@ export class Side {
       const session = this.start(line, more.env);
       session.type(more.stdin ?? '');
       session.closeInput();
-      return told(await session.ended());
+      return normalizeSession(await session.ended());
     }
     const { code, stdout, stderr } = await runKvctlHere({ args: wordsOf(line), ...more }, this.#etcd.endpoint);
-    return told({ end: code!, stdout, stderr });
+    return normalizeSession({ end: code!, stdout, stderr });
   }
 
   /** Starts the other side's program against this side's etcd. */
@@ -99,7 +99,7 @@ function wordsOf(line: string): string[] {
 }
 
 /** Runs a scenario on both sides and asserts that the results are equal. */
-export type Compare = (story: (side: Side) => Promise<unknown>) => Promise<unknown>;
+export type Compare = (scenario: (side: Side) => Promise<unknown>) => Promise<unknown>;
 
 export function sides(installation: EtcdInstallation): {
   same: Compare;
@@ -118,8 +118,8 @@ export function sides(installation: EtcdInstallation): {
     for (const side of both) await side.close();
   });
   return {
-    same: async (story) => {
-      const [theirs, ours] = await Promise.all(both.map(story));
+    same: async (scenario) => {
+      const [theirs, ours] = await Promise.all(both.map(scenario));
       expect(ours).toEqual(theirs);
       return ours;
     },
@@ -133,7 +133,7 @@ export function sides(installation: EtcdInstallation): {
  * Normalizes a result by removing the Go client's log lines and unifying the environment variable
  * prefix.
  */
-export function told({ end, stdout, stderr }: SessionResult): SessionResult {
+export function normalizeSession({ end, stdout, stderr }: SessionResult): SessionResult {
   const said = stderr
     .replace(/^(?:\{"level":.*|Warning: endpoint .*)\n/gm, '')
     .replace(/^\d{4}-\d\d-\d\d .*\n/gm, '')

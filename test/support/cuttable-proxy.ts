@@ -38,14 +38,14 @@ export class CuttableProxy {
   }
 
   /** Heals the partition. Existing connections are destroyed, and their buffered data is lost. */
-  mend(): void {
+  reconnect(): void {
     this.#isCut = false;
     for (const socket of this.#sockets) socket.destroy();
   }
 
   close(): void {
     this.#server.close();
-    this.mend();
+    this.reconnect();
   }
 
   #pass(from: Socket, to: Socket): void {

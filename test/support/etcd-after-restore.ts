@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import type { SeededRandom } from '@quorate/base';
 import { Client, op } from '@quorate/client';
 import { expect } from 'vitest';
-import { kvctl } from './backup-story.ts';
+import { kvctl } from './backup-scenario.ts';
 import { type EtcdInstallation, EtcdProcess } from './etcd-process.ts';
 import { runCommand } from './kvctl.ts';
 
@@ -20,7 +20,7 @@ const pageOwnedBytes = 2_100;
 const nameBytesMax = 1_024;
 const rolesMax = 120;
 const opsPerTxn = 100;
-const patient = { timeoutMs: 60_000 };
+const longTimeout = { timeoutMs: 60_000 };
 /** A single member is its own quorum, so short timeouts are safe. */
 const quick = ['--heartbeat-interval', '1', '--election-timeout', '10'];
 
@@ -33,8 +33,8 @@ interface Content {
 }
 
 async function contentOf(client: Client): Promise<Content> {
-  const { header, hash } = await client.maintenance.hashKv(undefined, 0, patient);
-  const { roles } = await client.auth.roleList(patient);
+  const { header, hash } = await client.maintenance.hashKv(undefined, 0, longTimeout);
+  const { roles } = await client.auth.roleList(longTimeout);
   return { revision: header!.revision, hash, roles };
 }
 
@@ -42,8 +42,8 @@ const keyAt = (i: number): string => `k${String(i).padStart(4, '0')}`;
 
 /** Replaces all keys and roles with new random ones. */
 async function fillAnew(client: Client, random: SeededRandom): Promise<void> {
-  const { header } = await client.kv.delete('', { prefix: true }, patient);
-  await client.kv.compact(header!.revision, { physical: true }, patient);
+  const { header } = await client.kv.delete('', { prefix: true }, longTimeout);
+  await client.kv.compact(header!.revision, { physical: true }, longTimeout);
   // Half of the trees end just after a full branch page. There is always at least one key, because
   // old etcd versions hash compaction leftovers in an empty store.
   const count = 1 + childrenMax * random.below(4) + random.below(random.below(2) === 0 ? 3 : childrenMax);
@@ -51,27 +51,27 @@ async function fillAnew(client: Client, random: SeededRandom): Promise<void> {
   const valueBytes = (): number =>
     hasOnePageEach ? pageOwnedBytes + random.below(1_500) : random.below(2 * pageOwnedBytes);
   const puts = Array.from({ length: count }, (_, i) => op.put(keyAt(i), Buffer.alloc(valueBytes(), i)));
-  while (puts.length > 0) await client.kv.txn({ success: puts.splice(0, opsPerTxn) }, patient);
-  const { roles } = await client.auth.roleList(patient);
-  await Promise.all(roles.map((role) => client.auth.roleDelete(role, patient)));
+  while (puts.length > 0) await client.kv.txn({ success: puts.splice(0, opsPerTxn) }, longTimeout);
+  const { roles } = await client.auth.roleList(longTimeout);
+  await Promise.all(roles.map((role) => client.auth.roleDelete(role, longTimeout)));
   const nameBytes = 10 + random.below(nameBytesMax - 9);
   const names = Array.from({ length: random.below(rolesMax) }, (_, i) => `${i} `.padEnd(nameBytes, 'r'));
-  await Promise.all(names.map((name) => client.auth.roleAdd(name, patient)));
+  await Promise.all(names.map((name) => client.auth.roleAdd(name, longTimeout)));
 }
 
 /** Deletes and compacts keys, and deletes roles, until few are left. */
 async function wearDown(client: Client, random: SeededRandom): Promise<void> {
   for (let round = 0; round < 4; round++) {
-    const { kvs } = await client.kv.get('', { prefix: true, keysOnly: true }, patient);
+    const { kvs } = await client.kv.get('', { prefix: true, keysOnly: true }, longTimeout);
     const from = random.below(3) === 0 ? random.below(kvs.length + 1) : 0;
     const end = from + random.below(kvs.length - from + 1);
     const keys = kvs.slice(from, end).map(({ key }) => key);
-    if (keys.length > 0) await client.kv.delete(keys[0]!, { end: `${keys.at(-1)}\0` }, patient);
-    const { header } = await client.kv.put('last', Buffer.alloc(random.below(pageOwnedBytes)), {}, patient);
-    await client.kv.compact(header!.revision, { physical: true }, patient);
-    const { roles } = await client.auth.roleList(patient);
+    if (keys.length > 0) await client.kv.delete(keys[0]!, { end: `${keys.at(-1)}\0` }, longTimeout);
+    const { header } = await client.kv.put('last', Buffer.alloc(random.below(pageOwnedBytes)), {}, longTimeout);
+    await client.kv.compact(header!.revision, { physical: true }, longTimeout);
+    const { roles } = await client.auth.roleList(longTimeout);
     const gone = roles.filter(() => random.below(2) === 0);
-    await Promise.all(gone.map((role) => client.auth.roleDelete(role, patient)));
+    await Promise.all(gone.map((role) => client.auth.roleDelete(role, longTimeout)));
   }
 }
 
@@ -122,13 +122,13 @@ export async function tryBackup(
     expect(await contentOf(itsClient)).toEqual(await contentOf(client));
     await wearDown(itsClient, random);
     const worn = await contentOf(itsClient);
-    await itsClient.maintenance.defragment(undefined, patient);
+    await itsClient.maintenance.defragment(undefined, longTimeout);
     expect(await contentOf(itsClient)).toEqual(worn);
     await etcd.kill();
     await etcd.up();
     expect(await contentOf(itsClient)).toEqual(worn);
   } catch (cause) {
-    throw new Error(`etcd ${installation.version} after a restore: ${etcd.lastWords()}`, { cause });
+    throw new Error(`etcd ${installation.version} after a restore: ${etcd.logTail()}`, { cause });
   } finally {
     itsClient.close();
     etcd.stop();

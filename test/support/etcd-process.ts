@@ -82,7 +82,7 @@ export interface EtcdOptions {
 }
 
 /** A member's name and addresses. */
-interface Place {
+interface Location {
   readonly name: string;
   readonly clientPort: number;
   readonly securePort?: number;
@@ -98,13 +98,13 @@ export class EtcdProcess {
   /** The TLS client address, as `127.0.0.1:<port>`, if `secure` is set. */
   readonly secureEndpoint: string;
   readonly #options: EtcdOptions;
-  readonly #place: Place;
+  readonly #location: Location;
   readonly #directory: string = mkdtempSync(join(tmpdir(), 'etcd-oracle-'));
   #child: ChildProcess | undefined;
 
-  private constructor(options: EtcdOptions, place: Place) {
+  private constructor(options: EtcdOptions, place: Location) {
     this.#options = options;
-    this.#place = place;
+    this.#location = place;
     this.endpoint = `127.0.0.1:${place.clientPort}`;
     this.secureEndpoint = `127.0.0.1:${place.securePort}`;
   }
@@ -151,13 +151,13 @@ export class EtcdProcess {
 
   /** The peer URL, as `http://127.0.0.1:<port>`. */
   get peerUrl(): string {
-    return this.#place.peerUrl;
+    return this.#location.peerUrl;
   }
 
   /** Starts or restarts the process and waits until it has a leader. */
   async up(): Promise<void> {
     const { installation, flags = [] } = this.#options;
-    const { name, clientPort, securePort, peerPort, peerUrl, initialCluster } = this.#place;
+    const { name, clientPort, securePort, peerPort, peerUrl, initialCluster } = this.#location;
     const secureUrl = securePort === undefined ? '' : `,https://127.0.0.1:${securePort}`;
     this.#child = spawnEtcd(installation.etcd, this.#directory, [
       ...['--name', name, '--data-dir', this.dataDir, '--log-level', 'error'],
@@ -169,14 +169,14 @@ export class EtcdProcess {
     try {
       await this.#ready(clientPort);
     } catch (error) {
-      const log = this.lastWords();
+      const log = this.logTail();
       this.stop();
       throw new Error(`etcd did not start: ${log}`, { cause: error });
     }
   }
 
   /** Returns the tail of the log. */
-  lastWords(): string {
+  logTail(): string {
     return readFileSync(join(this.#directory, 'log'), 'utf8').slice(-2_000);
   }
 

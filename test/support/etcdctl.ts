@@ -31,7 +31,7 @@ class Starter {
   readonly #shell: ChildProcess;
   readonly #waiting = new Map<string, (code: number) => void>();
   #count = 0;
-  #told = '';
+  #output = '';
 
   constructor() {
     const env = { ...neutralEnvironment(), ETCDCTL_API: '3' };
@@ -68,8 +68,8 @@ class Starter {
   }
 
   #take(text: string): void {
-    const lines = (this.#told + text).split('\n');
-    this.#told = lines.pop()!;
+    const lines = (this.#output + text).split('\n');
+    this.#output = lines.pop()!;
     for (const line of lines) {
       const [id, code] = line.split(' ') as [string, string];
       this.#waiting.get(id)?.(Number(code));

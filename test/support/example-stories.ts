@@ -51,11 +51,11 @@ export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Pr
   'config-service.mjs': async (stage) => {
     const service = new Running(stage, 'config-service.mjs');
     const [, port] = await service.prints(/serving on port (\d+)/);
-    const answer = async (): Promise<string> => (await fetch(`http://127.0.0.1:${port}`)).text();
-    expect(await answer()).toBe('Hello\n');
+    const respond = async (): Promise<string> => (await fetch(`http://127.0.0.1:${port}`)).text();
+    expect(await respond()).toBe('Hello\n');
     await stage.kvctl('put', 'config/greeting', '"Good morning"');
     await service.prints(/config\/greeting is "Good morning"/);
-    expect(await answer()).toBe('Good morning\n');
+    expect(await respond()).toBe('Good morning\n');
     expect(await service.end()).toBe(0);
   },
   'embedded-service.mjs': async (stage) => {
@@ -66,8 +66,8 @@ export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Pr
     const ports = await Promise.all(copies.map(async (copy) => (await copy.prints(/serving on port (\d+)/))[1]));
     await fetch(`http://127.0.0.1:${ports[0]}`, { method: 'PUT', body: '"Good morning"' });
     await waitFor('the greeting on the third replica', 60_000, async () => {
-      const answer = await (await fetch(`http://127.0.0.1:${ports[2]}`)).text();
-      return answer === 'Good morning from c\n' ? true : undefined;
+      const response = await (await fetch(`http://127.0.0.1:${ports[2]}`)).text();
+      return response === 'Good morning from c\n' ? true : undefined;
     });
     const isActive = ({ output }: Running): boolean => output.includes('writes the reports');
     const first = await waitFor('a replica that writes the reports', 60_000, async () => copies.find(isActive));
@@ -101,8 +101,8 @@ export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Pr
   'rate-limiter.mjs': async (stage) => {
     const minute = (): number => Math.floor(Date.now() / 60_000);
     const first = minute();
-    const answers = await Promise.all(Array.from({ length: 7 }, () => printed(stage, 'rate-limiter.mjs', 'ada')));
-    const allowed = answers.filter((answer) => answer === 'allowed\n').length;
+    const responses = await Promise.all(Array.from({ length: 7 }, () => printed(stage, 'rate-limiter.mjs', 'ada')));
+    const allowed = responses.filter((response) => response === 'allowed\n').length;
     // If a new minute starts, five more requests are allowed.
     expect(allowed).toBeGreaterThanOrEqual(5);
     if (minute() === first) expect(allowed).toBe(5);

@@ -28,7 +28,7 @@ export class FaultyCluster {
   readonly #members: KvdProcess[] = [];
   /** Proxies in front of the members' peer ports. */
   readonly #cables: CuttableProxy[] = [];
-  readonly #machines = new Map<KvdProcess, PoweredMember>();
+  readonly #hosts = new Map<KvdProcess, PoweredMember>();
 
   private constructor(random: Random) {
     this.#random = random;
@@ -77,7 +77,7 @@ export class FaultyCluster {
   }
 
   async close(): Promise<void> {
-    for (const member of this.#members) await (this.#machines.get(member)?.close() ?? member.kill('SIGKILL'));
+    for (const member of this.#members) await (this.#hosts.get(member)?.close() ?? member.kill('SIGKILL'));
     for (const cable of this.#cables) cable.close();
     rmSync(this.directory, { recursive: true });
   }
@@ -97,9 +97,9 @@ export class FaultyCluster {
         flags: [...flags, '--initial-advertise-peer-urls', urls[i]!],
       });
       this.#members.push(member);
-      if (hasPower) this.#machines.set(member, new PoweredMember(member, this.#random));
+      if (hasPower) this.#hosts.set(member, new PoweredMember(member, this.#random));
     }
-    await Promise.all(this.#members.map((member) => this.#machines.get(member)?.start() ?? member.start()));
+    await Promise.all(this.#members.map((member) => this.#hosts.get(member)?.start() ?? member.start()));
     await Promise.all(this.#members.map((member) => member.healthy()));
   }
 
@@ -124,20 +124,20 @@ export class FaultyCluster {
         const cables = this.#cables.filter((_, k) => (k === i) === isAlone);
         for (const cable of cables) cable.cut();
         await lasts();
-        for (const cable of cables) cable.mend();
+        for (const cable of cables) cable.reconnect();
         return;
       }
       case 'hang': {
         const ms = this.#random.below(faultMaxMs);
-        this.#machines.get(member)!.disk.stall(ms);
+        this.#hosts.get(member)!.disk.stall(ms);
         await pause(ms);
         return;
       }
       case 'power': {
-        const machine = this.#machines.get(member)!;
+        const machine = this.#hosts.get(member)!;
         // The timeout covers an idle member, which does not touch its disk.
         await Promise.race([machine.disk.failAfter(1 + this.#random.below(requestsMax)), pause(faultMaxMs)]);
-        const others = [...this.#machines.values()].filter((other) => other !== machine);
+        const others = [...this.#hosts.values()].filter((other) => other !== machine);
         // Half of the power failures hit all members.
         const dark = this.#random.below(2) === 0 ? others : [];
         await Promise.all([machine, ...dark].map((one) => one.fail()));

@@ -51,7 +51,7 @@ export async function serveFuseFile(device: number, content: FuseContent): Promi
     try {
       const { bytesRead } = await readDevice(device, buffer, 0, buffer.length, null);
       await content.ready();
-      answer(device, buffer.subarray(0, bytesRead), content);
+      respond(device, buffer.subarray(0, bytesRead), content);
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === 'ENODEV') return;
@@ -61,7 +61,7 @@ export async function serveFuseFile(device: number, content: FuseContent): Promi
   }
 }
 
-function answer(device: number, request: Buffer, content: FuseContent): void {
+function respond(device: number, request: Buffer, content: FuseContent): void {
   const opcode = request.readUInt32LE(4);
   if (opcode === opcodes.forget || opcode === opcodes.batchForget || opcode === opcodes.interrupt) return;
   let body: Buffer = Buffer.alloc(0);

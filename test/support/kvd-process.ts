@@ -150,8 +150,8 @@ export class KvdProcess {
 /** Returns true if /health returns 200, and otherwise undefined, as `waitFor` expects. */
 export async function isHealthy(endpoint: string): Promise<true | undefined> {
   try {
-    const answer = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
-    return answer.ok ? true : undefined;
+    const response = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
+    return response.ok ? true : undefined;
   } catch {
     return undefined;
   }

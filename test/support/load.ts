@@ -60,11 +60,11 @@ async function call({ client, ledger, maintains = true }: LoadOptions, caller: s
     else ledger.acknowledge([attempt], header!.revision);
   } else if (i % 7 === 6) {
     const pair = [ledger.put(`${caller}/left`), ledger.put(`${caller}/right`)];
-    const answer = await client.putAll(
+    const response = await client.putAll(
       pair.map((attempt) => [attempt.key, attempt.value] as const),
       callLimitMs,
     );
-    ledger.acknowledge(pair, answer.header!.revision);
+    ledger.acknowledge(pair, response.header!.revision);
   } else {
     const attempt = ledger.put(key);
     const { header } = await client.put(key, attempt.value, callLimitMs);

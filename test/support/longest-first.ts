@@ -7,7 +7,13 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 const longest: readonly string[] = [
   'sim/seeds-1',
   ...['e2e/etcdctl-vs-etcd', 'e2e/kvctl-sessions-vs-etcd', 'e2e/install', 'e2e/kvctl-vs-etcd'],
-  ...['crash/crash-points', 'crash/kill-cluster', 'e2e/damaged-store', 'e2e/member-vs-etcd', 'e2e/member-changes'],
+  ...[
+    'crash/crash-points',
+    'crash/kill-cluster',
+    'e2e/corrupt-store-recovery',
+    'e2e/member-vs-etcd',
+    'e2e/member-changes',
+  ],
   ...['crash/membership', 'crash/crash-points-cluster', 'e2e/kvctl-survives', 'e2e/lease', 'e2e/other-clients'],
   ...['e2e/standby-faults', 'e2e/standby-frozen-leader', 'e2e/quota', 'e2e/cluster', 'e2e/space'],
   ...['crash/lease-chaos', 'differential/sequences', 'sim/seeds-2', 'crash/watch-chaos'],

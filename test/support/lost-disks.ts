@@ -65,16 +65,18 @@ export async function underWrites(
  * Waits until all members are healthy voters and agree on the member list, and returns that list.
  */
 export async function whole(members: readonly MemberWithDisk[]): Promise<MemberListResponse> {
-  const said = (answer: MemberListResponse): string =>
-    [answer.header!.clusterId, ...answer.members.map(({ id }) => id)].join();
+  const said = (response: MemberListResponse): string =>
+    [response.header!.clusterId, ...response.members.map(({ id }) => id)].join();
   const isVoter = ({ name, isLearner }: Member): boolean => name !== '' && !isLearner;
   const list = await waitFor(`${members.length} voters`, healLimitMs, async () => {
-    const answers = await Promise.all(members.map((member) => listOf(member).catch(() => undefined)));
-    const [one] = answers;
+    const responses = await Promise.all(members.map((member) => listOf(member).catch(() => undefined)));
+    const [one] = responses;
     // A starting member responds late, so the other responses may predate its joining.
     const isWhole =
       one?.members.length === members.length &&
-      answers.every((answer) => answer !== undefined && said(answer) === said(one) && answer.members.every(isVoter));
+      responses.every(
+        (response) => response !== undefined && said(response) === said(one) && response.members.every(isVoter),
+      );
     return isWhole ? one : undefined;
   }).catch(async (error: unknown) => {
     const logs = await Promise.all(

@@ -135,9 +135,9 @@ export class MixedCluster {
   async #expectNoUsers(running: readonly number[]): Promise<void> {
     if (this.#earlier.hasUsers === true || !this.#versions.includes('old')) return;
     const missing = `m\\d (has ${this.#earlier.version}|is not connected)`;
-    const refusal = new RegExp(`^${capable} ${missing}(, ${missing})*$`);
+    const rejection = new RegExp(`^${capable} ${missing}(, ${missing})*$`);
     for (const at of running.filter((one) => this.#versions[one] === 'new')) {
-      await expect.poll(() => refusalOf(this.#addUser(at)), soon).toMatch(refusal);
+      await expect.poll(() => rejectionOf(this.#addUser(at)), soon).toMatch(rejection);
     }
   }
 
@@ -150,7 +150,7 @@ export class MixedCluster {
     // The first member may not have connected to the last one started yet, and responses may be
     // slow.
     for (const at of [0, 1, 2]) {
-      await expect.poll(() => refusalOf(this.#addUser(at)), soon).toMatch(/^none$|user name already exists/);
+      await expect.poll(() => rejectionOf(this.#addUser(at)), soon).toMatch(/^none$|user name already exists/);
     }
     return Promise.all(this.#members.map(async (member) => (await member.auth.userList()).users));
   }
@@ -248,8 +248,8 @@ export class MixedCluster {
     expect(new Set(states.map(({ hash }) => hash)).size).toBe(1);
     // Each member removes compacted rows at its own pace.
     const stored = async (): Promise<number> => {
-      const answers = await Promise.all(this.#members.map((member) => member.rpc.maintenance.hash({})));
-      return new Set(answers.map(({ hash }) => hash)).size;
+      const responses = await Promise.all(this.#members.map((member) => member.rpc.maintenance.hash({})));
+      return new Set(responses.map(({ hash }) => hash)).size;
     };
     await expect.poll(stored, { timeout: 60_000 }).toBe(1);
   }
@@ -259,9 +259,9 @@ export class MixedCluster {
   }
 
   #loggerOf(at: number): Logger {
-    const info: Logger['info'] = (message, facts) => {
+    const info: Logger['info'] = (message, fields) => {
       if (message !== 'received a snapshot') return;
-      const from = this.#members.findIndex(({ memberId }) => memberId === BigInt(`0x${facts?.['from']}`));
+      const from = this.#members.findIndex(({ memberId }) => memberId === BigInt(`0x${fields?.['from']}`));
       this.statesSent.add(`${this.#versions[from]} to ${this.#versions[at]}`);
     };
     const logger: Logger = { ...silentLogger, info, with: () => logger };
@@ -296,7 +296,7 @@ function keysOf(kvs: readonly KeyValue[]): Map<string, number> {
 }
 
 /** Returns the error message of a call, or `none` if it succeeds. */
-function refusalOf(call: Promise<unknown>): Promise<string> {
+function rejectionOf(call: Promise<unknown>): Promise<string> {
   return call.then(
     () => 'none',
     (error: unknown) => (error as Error).message,

@@ -65,8 +65,8 @@ export class PatroniNode {
       await waitFor(`${this.#options.name} to be ${role}`, limitMs, async () => {
         if (this.#child.exitCode !== null) throw new Error(`Patroni exited with ${this.#child.exitCode}`);
         const url = `http://127.0.0.1:${this.#options.ports[1]}/${role}`;
-        const answer = await fetch(url, { signal: AbortSignal.timeout(2_000) }).catch(() => undefined);
-        return answer?.ok === true ? true : undefined;
+        const response = await fetch(url, { signal: AbortSignal.timeout(2_000) }).catch(() => undefined);
+        return response?.ok === true ? true : undefined;
       });
     } catch (error) {
       throw new Error(`${String(error)}\n${readFileSync(this.#logPath, 'utf8').slice(-4_000)}`);

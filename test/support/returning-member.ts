@@ -118,7 +118,7 @@ export async function awayAndBack(
     await lone.up();
   }
   const healthyS = (performance.now() - backMs) / 1_000;
-  await isLevel(lone, await leaderOf({ members: others }));
+  await waitUntilCaughtUp(lone, await leaderOf({ members: others }));
   // Keep going briefly to include delayed effects of the return.
   await load.more(150);
   const after = await countsOf(others, ids);
@@ -162,23 +162,23 @@ async function countsOf(members: readonly AnyMember[], ids: readonly string[]): 
 
 /** Fetches a member's metrics, retrying in case it has just closed the pooled connection. */
 function metricsOf({ endpoint }: AnyMember): Promise<string> {
-  const ask = async (): Promise<string> => (await fetch(`http://${endpoint}/metrics`)).text();
-  return waitFor('the metrics of a member', 30_000, () => ask().catch(() => undefined));
+  const send = async (): Promise<string> => (await fetch(`http://${endpoint}/metrics`)).text();
+  return waitFor('the metrics of a member', 30_000, () => send().catch(() => undefined));
 }
 
 async function isHealthy({ endpoint }: AnyMember): Promise<true | undefined> {
   try {
-    const answer = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
-    return answer.ok && (await answer.text()).includes('true') ? true : undefined;
+    const response = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
+    return response.ok && (await response.text()).includes('true') ? true : undefined;
   } catch {
     return undefined;
   }
 }
 
-async function asked<T>({ endpoint }: AnyMember, ask: (client: RawClient) => Promise<T>): Promise<T | undefined> {
+async function asked<T>({ endpoint }: AnyMember, send: (client: RawClient) => Promise<T>): Promise<T | undefined> {
   const client = new RawClient(endpoint);
   try {
-    return await ask(client);
+    return await send(client);
   } catch {
     return undefined;
   } finally {
@@ -192,7 +192,7 @@ async function idOf(member: AnyMember): Promise<string> {
 }
 
 /** Waits until `member` reaches the current applied index of `leader`. */
-async function isLevel(member: AnyMember, leader: AnyMember): Promise<void> {
+async function waitUntilCaughtUp(member: AnyMember, leader: AnyMember): Promise<void> {
   const applied = (one: AnyMember): Promise<number | undefined> =>
     asked(one, async (client) => (await client.status(1_000)).raftAppliedIndex);
   const goal = await waitFor('the status of the leader', 60_000, () => applied(leader));

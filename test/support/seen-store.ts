@@ -44,13 +44,13 @@ export class SeenStore {
   /** Runs `count` random, overlapping calls. */
   live(count: number): void {
     for (let i = 0; i < count; i++) {
-      const hasAnswer = this.#random.below(20) > 0;
-      const isLost = !hasAnswer && this.#random.below(2) === 0;
+      const hasResponse = this.#random.below(20) > 0;
+      const isLost = !hasResponse && this.#random.below(2) === 0;
       const [call, invokeMs] = [this.#draw(), this.#nowMs - this.#random.below(spreadMs)];
       const operation = this.#calls.begin(call, invokeMs);
-      const answer = isLost ? undefined : this.#carryOut(call);
+      const response = isLost ? undefined : this.#carryOut(call);
       const returnMs = this.#nowMs + this.#random.below(spreadMs);
-      if (hasAnswer) this.#calls.end(operation, { at: 'ok', result: answer! }, returnMs);
+      if (hasResponse) this.#calls.end(operation, { at: 'ok', result: response! }, returnMs);
       this.#nowMs++;
     }
   }

@@ -3,13 +3,13 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { type StandbySite, send } from './standby-site.ts';
 
 /** The active program that a fault targets. */
-interface Place {
+interface FaultTarget {
   readonly host: string;
   readonly group: string;
 }
 
 /** Injects the fault at `at` or into the cluster, and resolves once it has been removed. */
-export type Fault = (site: StandbySite, at: Place, delaySeconds: number) => Promise<unknown>;
+export type Fault = (site: StandbySite, at: FaultTarget, delaySeconds: number) => Promise<unknown>;
 
 const pause = (seconds: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, seconds * 1_000));
 
@@ -23,8 +23,8 @@ export const siteFaults: Readonly<Record<string, Fault>> = {
   killEverything: async (site, { host }) => site.hosts.signalAll(host, 'SIGKILL'),
   freezeRunner: (site, { host, group }, delay) => freeze([site.runner(host, group)], 2 * delay),
   freezeGuard: (site, { group }, delay) => freeze([site.last(group)!.guard], 2 * delay),
-  freezeMachine: (site, { host }, delay) => freezeMachine(site, host, 2 * delay),
-  freezeMachineNearDelay: (site, { host }, delay) => freezeMachine(site, host, delay),
+  freezeHost: (site, { host }, delay) => freezeHost(site, host, 2 * delay),
+  freezeHostNearDelay: (site, { host }, delay) => freezeHost(site, host, delay),
   healthHangs: async (site, { host, group }, delay) => {
     writeFileSync(site.hangFile(host, group), '');
     await pause(2 * delay);
@@ -53,7 +53,7 @@ export const siteFaults: Readonly<Record<string, Fault>> = {
     await pause(delay);
     store.signal(memberFor(at), 'SIGCONT');
   },
-  loseMajority: async ({ store }, _at, delay) => {
+  loseQuorum: async ({ store }, _at, delay) => {
     for (const member of [0, 1]) store.signal(member, 'SIGSTOP');
     await pause(2 * delay);
     for (const member of [0, 1]) store.signal(member, 'SIGCONT');
@@ -63,7 +63,7 @@ export const siteFaults: Readonly<Record<string, Fault>> = {
 };
 
 /** Picks one of the three members, which may be the leader. */
-function memberFor({ host, group }: Place): number {
+function memberFor({ host, group }: FaultTarget): number {
   return (host.charCodeAt(0) + group.length) % 3;
 }
 
@@ -73,7 +73,7 @@ async function freeze(pids: readonly number[], seconds: number): Promise<void> {
   for (const pid of pids) send(pid, 'SIGCONT');
 }
 
-async function freezeMachine({ hosts, frozen }: StandbySite, host: string, seconds: number): Promise<void> {
+async function freezeHost({ hosts, frozen }: StandbySite, host: string, seconds: number): Promise<void> {
   frozen.add(host);
   hosts.signalAll(host, 'SIGSTOP');
   await pause(seconds);

@@ -105,7 +105,7 @@ async function stateOf(endpoint: string): Promise<State> {
  * Normalizes the output of the command `args` by masking everything that can differ between the
  * clusters.
  */
-export function leveled(result: ByteResult, twin: Twin, args: readonly string[]): ByteResult {
+export function normalize(result: ByteResult, twin: Twin, args: readonly string[]): ByteResult {
   const decoded = args.includes('protobuf') ? protobufText(result.stdout, args) : result.stdout;
   const inOrder = isAbout('health', args) ? sortedLines : (text: string): string => text;
   return {
@@ -219,7 +219,7 @@ function sortedLines(text: string): string {
     .join('\n');
 }
 
-const answers: Readonly<Record<string, Codec<unknown>>> = {
+const responses: Readonly<Record<string, Codec<unknown>>> = {
   get: RangeResponse,
   put: PutResponse,
   del: DeleteRangeResponse,
@@ -229,7 +229,7 @@ const answers: Readonly<Record<string, Codec<unknown>>> = {
 
 /** Decodes a protobuf message to text so that its ids can be masked. */
 function protobufText(bytes: string, args: readonly string[]): string {
-  const codec = args.map((word) => answers[word]).find((found) => found !== undefined);
+  const codec = args.map((word) => responses[word]).find((found) => found !== undefined);
   if (codec === undefined || bytes === '') return bytes;
   const text = JSON.stringify(codec.decode(Buffer.from(bytes, 'latin1')), undefined, 1);
   return text.replace(/("raftTerm": )\d+/, '$1<term>');

@@ -39,7 +39,7 @@ export const scenarios: readonly Scenario[] = [
     detects: 'the same violations while members join, leave and lose their disks',
     command: tests(
       'sim',
-      ...['churn', 'lagging', 'full-store', 'forming', 'returning'].map((name) => `test/sim/${name}.test.ts`),
+      ...['churn', 'lagging', 'full-store', 'bootstrap', 'returning'].map((name) => `test/sim/${name}.test.ts`),
     ),
     settings: (seed) => ({
       SIM_FIRST: seed,
@@ -59,7 +59,7 @@ export const scenarios: readonly Scenario[] = [
   {
     name: 'real clusters under faults, verified by two checkers',
     detects: 'linearizability violations; checker bugs',
-    command: tests('crash', 'test/crash/two-judges.test.ts'),
+    command: tests('crash', 'test/crash/linearizability.test.ts'),
     settings: () => ({ QUORATE_JUDGED_MS: 60_000 }),
   },
   {

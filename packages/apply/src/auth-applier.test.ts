@@ -31,7 +31,7 @@ const login = (name: string): Partial<InternalRaftRequest> => ({
 });
 
 /** Returns the result of a request from `username`, by default at the current auth revision. */
-function ask(username: string, fields: Partial<InternalRaftRequest>, authRevision = machine.auth.revision): string {
+function send(username: string, fields: Partial<InternalRaftRequest>, authRevision = machine.auth.revision): string {
   const result = machine.propose(fields, { username, authRevision: username === '' ? 0 : authRevision });
   return result instanceof KvError ? result.code : 'ok';
 }
@@ -59,20 +59,20 @@ test('with auth enabled, checks the caller’s permissions at apply time', () =>
     { leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) },
     user('other'),
   ];
-  const told = (username: string): string[] => requests.map((request) => ask(username, request));
-  expect(told('')).toEqual(requests.map(() => 'userEmpty'));
-  expect(told('u')).toEqual(['ok', 'ok', 'ok', 'permissionDenied', 'permissionDenied', 'permissionDenied']);
-  expect(told('root')).toEqual(requests.map(() => 'ok'));
+  const observed = (username: string): string[] => requests.map((request) => send(username, request));
+  expect(observed('')).toEqual(requests.map(() => 'userEmpty'));
+  expect(observed('u')).toEqual(['ok', 'ok', 'ok', 'permissionDenied', 'permissionDenied', 'permissionDenied']);
+  expect(observed('root')).toEqual(requests.map(() => 'ok'));
 });
 
 test('rejects an entry authorized at an older auth revision', () => {
   enable();
   const { revision } = machine.auth;
-  expect(ask('u', { put }, revision)).toBe('ok');
-  expect(ask('root', { authRoleAdd: { name: 'other' } })).toBe('ok');
-  expect(ask('u', { put }, revision)).toBe('authOldRevision');
-  expect(ask('root', { authDisable: {} })).toBe('ok');
-  expect(ask('', { put })).toBe('ok');
+  expect(send('u', { put }, revision)).toBe('ok');
+  expect(send('root', { authRoleAdd: { name: 'other' } })).toBe('ok');
+  expect(send('u', { put }, revision)).toBe('authOldRevision');
+  expect(send('root', { authDisable: {} })).toBe('ok');
+  expect(send('', { put })).toBe('ok');
 });
 
 test('authentication returns a token that contains the entry index', () => {
@@ -81,7 +81,7 @@ test('authentication returns a token that contains the entry index', () => {
   machine.do({ authUserDelete: { name: 'u' } });
   enable();
   machine.logins.length = 0;
-  expect(ask('', login('nobody'))).toBe('authFailed');
+  expect(send('', login('nobody'))).toBe('authFailed');
   const { token } = AuthenticateResponse.decode(machine.do(login('u')).response);
   expect(token).toBe(`letters.${machine.loop.appliedIndex}`);
   expect(machine.logins).toEqual([`u ${token}`]);
@@ -90,10 +90,10 @@ test('authentication returns a token that contains the entry index', () => {
 test('notifies the listener when tokens are invalidated or permissions are reduced', () => {
   enable();
   machine.logins.length = 0;
-  ask('root', { authUserChangePassword: { name: 'u', password: '', hashedPassword: '' } });
-  ask('root', { authRoleAdd: { name: 'more' } });
-  ask('root', { authUserRevokeRole: { name: 'u', role: 'r' } });
-  ask('root', { authUserDelete: { name: 'u' } });
-  ask('root', { authDisable: {} });
+  send('root', { authUserChangePassword: { name: 'u', password: '', hashedPassword: '' } });
+  send('root', { authRoleAdd: { name: 'more' } });
+  send('root', { authUserRevokeRole: { name: 'u', role: 'r' } });
+  send('root', { authUserDelete: { name: 'u' } });
+  send('root', { authDisable: {} });
   expect(machine.logins).toEqual(['-u', 'narrowed', '-u', 'narrowed', '-all']);
 });

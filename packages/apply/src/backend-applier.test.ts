@@ -29,10 +29,10 @@ const header = (revision: number): unknown => ({ clusterId: 1n, memberId: 2n, ra
 
 /** AuthApplier handles the user and role requests. */
 type Kind = Exclude<keyof InternalRaftRequest, 'header' | 'authenticate' | keyof AuthRequests>;
-type Refusal = 'noSpace' | 'corrupt';
+type Rejection = 'noSpace' | 'corrupt';
 
 /** A valid request of each kind, and its expected errors while alarms are active. */
-const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftRequest[K]>, ...Refusal[]] } = {
+const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftRequest[K]>, ...Rejection[]] } = {
   put: [put('a'), 'noSpace', 'corrupt'],
   txn: [txn(op.put('a')), 'noSpace', 'corrupt'],
   deleteRange: [del('a'), 'corrupt'],
@@ -131,29 +131,29 @@ test('a compaction responds immediately and signals physical removal separately'
 describe('alarms', () => {
   const { GET, ACTIVATE, DEACTIVATE } = AlarmRequestAlarmAction;
   const { NONE, NOSPACE, CORRUPT } = AlarmType;
-  const ask = (action: number, memberID: bigint, alarm: number): AlarmMember[] =>
+  const send = (action: number, memberID: bigint, alarm: number): AlarmMember[] =>
     AlarmResponse.decode(machine.do({ alarm: AlarmRequest.create({ action, memberID, alarm }) }).response).alarms;
   const alarm = (memberID: bigint, type: number): AlarmMember => AlarmMember.create({ memberID, alarm: type });
 
   test('alarms are a set of pairs, and raising or disarming is idempotent', () => {
-    expect(ask(GET, 0n, NONE)).toEqual([]);
-    expect(ask(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
-    expect(ask(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
-    expect(ask(ACTIVATE, 0n, NOSPACE)).toEqual([alarm(0n, NOSPACE)]);
-    expect(ask(ACTIVATE, 5n, CORRUPT)).toEqual([alarm(5n, CORRUPT)]);
-    expect(ask(GET, 0n, NOSPACE)).toEqual([alarm(0n, NOSPACE), alarm(5n, NOSPACE)]);
-    expect(ask(GET, 9n, NONE)).toEqual([alarm(0n, NOSPACE), alarm(5n, NOSPACE), alarm(5n, CORRUPT)]);
-    expect(ask(DEACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
-    expect(ask(DEACTIVATE, 5n, NOSPACE)).toEqual([]);
-    expect(ask(GET, 0n, NONE)).toEqual([alarm(0n, NOSPACE), alarm(5n, CORRUPT)]);
+    expect(send(GET, 0n, NONE)).toEqual([]);
+    expect(send(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
+    expect(send(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
+    expect(send(ACTIVATE, 0n, NOSPACE)).toEqual([alarm(0n, NOSPACE)]);
+    expect(send(ACTIVATE, 5n, CORRUPT)).toEqual([alarm(5n, CORRUPT)]);
+    expect(send(GET, 0n, NOSPACE)).toEqual([alarm(0n, NOSPACE), alarm(5n, NOSPACE)]);
+    expect(send(GET, 9n, NONE)).toEqual([alarm(0n, NOSPACE), alarm(5n, NOSPACE), alarm(5n, CORRUPT)]);
+    expect(send(DEACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
+    expect(send(DEACTIVATE, 5n, NOSPACE)).toEqual([]);
+    expect(send(GET, 0n, NONE)).toEqual([alarm(0n, NOSPACE), alarm(5n, CORRUPT)]);
   });
 
   test('NONE is neither an alarm nor a wildcard', () => {
-    ask(ACTIVATE, 5n, NOSPACE);
-    expect(ask(ACTIVATE, 5n, NONE)).toEqual([]);
-    expect(ask(DEACTIVATE, 5n, NONE)).toEqual([]);
-    expect(ask(7, 5n, NOSPACE)).toEqual([]);
-    expect(ask(GET, 0n, NONE)).toEqual([alarm(5n, NOSPACE)]);
+    send(ACTIVATE, 5n, NOSPACE);
+    expect(send(ACTIVATE, 5n, NONE)).toEqual([]);
+    expect(send(DEACTIVATE, 5n, NONE)).toEqual([]);
+    expect(send(7, 5n, NOSPACE)).toEqual([]);
+    expect(send(GET, 0n, NONE)).toEqual([alarm(5n, NOSPACE)]);
   });
 
   test('the response has the local member’s header', () => {

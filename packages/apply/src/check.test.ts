@@ -170,12 +170,12 @@ test('checks throw only KvError for any decoded input', () => {
     { decode: TxnRequest.decode, check: (request: TxnRequest) => checkTxnRequest(request, 128) },
   ] as const;
   // Mutate a valid transaction so that it usually still decodes, and read it as each message type.
-  const damaged = fc.tuple(
+  const corrupted = fc.tuple(
     txnRequests,
     fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { maxLength: 3 }),
   );
   fc.assert(
-    fc.property(damaged, ([request, changes]) => {
+    fc.property(corrupted, ([request, changes]) => {
       const encoded = TxnRequest.encode(request);
       for (const [at, byte] of changes) if (encoded.length > 0) encoded[at % encoded.length] = byte;
       for (const { decode, check } of codecs) {

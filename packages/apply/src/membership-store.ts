@@ -19,7 +19,7 @@
  * A cluster upgraded from a release before 0.5.0 has `-history` after its version: `3.7.0-history`.
  * Every release parses and replicates that as a semver prerelease tag, so it needs no feature gate.
  */
-import { type Backend, type Bucket, buckets, type Row, refuseOldMembers } from '@quorate/backend';
+import { type Backend, type Bucket, buckets, type Row, requireMinimumVersion } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
 import { DowngradeInfo, KvError, Member, MemberAttributesSet, MemberRecord } from '@quorate/proto';
 import { firstVersion, isAtLeast, release } from './features.ts';
@@ -62,16 +62,16 @@ export class MembershipStore {
     this.#clusterVersion = clusterVersion;
     this.#neededVersion = backend.get(buckets.cluster, neededVersionKey)?.toString() ?? firstVersion;
     if (decided !== this.#neededVersion) {
-      const facts = { decided, kept: this.#neededVersion };
+      const fields = { decided, kept: this.#neededVersion };
       throw new CorruptionError(
         'backend',
         `kvd ${firstVersion} ran on this store and skipped entries that it does not support`,
-        facts,
+        fields,
       );
     }
     this.#requireVersion(this.#neededVersion);
     // A store received as a snapshot or restored from a backup may not have this marker yet.
-    if (decided !== firstVersion) refuseOldMembers(backend, decided);
+    if (decided !== firstVersion) requireMinimumVersion(backend, decided);
     this.#downgrade = downgradeOf(backend.get(buckets.cluster, downgradeKey));
   }
 
@@ -226,7 +226,7 @@ export class MembershipStore {
       this.#requireVersion(needed);
       this.#neededVersion = needed;
       this.#backend.put(buckets.cluster, neededVersionKey, Buffer.from(needed));
-      refuseOldMembers(this.#backend, needed);
+      requireMinimumVersion(this.#backend, needed);
     }
     this.#clusterVersion = version;
     this.#backend.put(buckets.cluster, clusterVersionKey, Buffer.from(withNeeded(version!, this.#neededVersion)));

@@ -9,7 +9,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import type { Backend, BackendFactory } from './backend.ts';
 import { buckets } from './buckets.ts';
 import { DefragmentError } from './defragmenter.ts';
-import { formatBucket, formatKey, refuseOldMembers } from './format.ts';
+import { formatBucket, formatKey, requireMinimumVersion } from './format.ts';
 import { lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 import { MemoryBackendFactory } from './memory/memory-backend.ts';
 import { batchIn, faultIn, stageBatch } from './testing/batches.ts';
@@ -72,11 +72,11 @@ describe.each([
 
   test('keeps its minimum version marker after defragmentation', async () => {
     const backend = await (await makeFactory()).open('db');
-    refuseOldMembers(backend, '9.9.9');
+    requireMinimumVersion(backend, '9.9.9');
     await backend.commit().durable;
     expect(await backend.defragment(new HurriedClock())).toMatchObject({ rows: 1 });
     const defragmentation = backend.defragment(new HurriedClock());
-    refuseOldMembers(backend, '10.0.0');
+    requireMinimumVersion(backend, '10.0.0');
     await backend.commit().durable;
     expect(await defragmentation).toMatchObject({ rows: 1 });
     expect(String(backend.get(formatBucket, formatKey))).toContain('10.0.0');

@@ -31,7 +31,7 @@ export function isReadableFormat(found: string | undefined): boolean {
  * Prevents kvd 0.1.0 from opening the store, with a message that tells the operator to install
  * `version`.
  */
-export function refuseOldMembers(store: Pick<Backend, 'get' | 'put'>, version: string): void {
+export function requireMinimumVersion(store: Pick<Backend, 'get' | 'put'>, version: string): void {
   const text = `${format}, in use by kvd ${version}: nothing is damaged, install that version or a later one`;
   if (store.get(formatBucket, formatKey)?.toString('latin1') === text) return;
   store.put(formatBucket, formatKey, Buffer.from(text, 'latin1'));

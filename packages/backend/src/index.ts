@@ -20,7 +20,7 @@ export { allBuckets, type Bucket, type BucketName, buckets } from './buckets.ts'
 export { isBulkBatchFull, isOfflineBatchFull } from './bulk-batch.ts';
 export { CommitSchedule, type CommitScheduleOptions } from './commit-schedule.ts';
 export { DefragmentError } from './defragmenter.ts';
-export { isReadableFormat, refuseOldMembers } from './format.ts';
+export { isReadableFormat, requireMinimumVersion } from './format.ts';
 export { type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
 export { mustBeOfKnownFormat } from './lmdb/pages/stored-format.ts';

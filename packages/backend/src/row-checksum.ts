@@ -27,8 +27,8 @@ export function sealValue(bucketId: number, key: Key, value: Buffer): Buffer {
 export function openValue(bucketId: number, key: Key, stored: Buffer): Buffer {
   const value = valueIn(bucketId, key, stored);
   if (value !== undefined) return value;
-  const facts = { bucketId, key: Buffer.from(key, 'latin1').toString('hex') };
-  throw new CorruptionError('backend', 'row does not match its checksum', facts);
+  const fields = { bucketId, key: Buffer.from(key, 'latin1').toString('hex') };
+  throw new CorruptionError('backend', 'row does not match its checksum', fields);
 }
 
 /** Like {@link openValue}, but returns undefined on a checksum mismatch. */

@@ -2,14 +2,14 @@
  * Assertions for programmer errors. After a violated invariant the state cannot be trusted, so they
  * throw FatalError, which terminates the process.
  */
-import { type Facts, FatalError } from './errors.ts';
+import { FatalError, type LogFields } from './errors.ts';
 
 /**
  * Throws FatalError if `condition` is false. `message` is a constant lower-case phrase, and
- * variable data goes in `facts`.
+ * variable data goes in `fields`.
  */
-export function invariant(condition: boolean, message: string, facts?: Facts): asserts condition {
-  if (!condition) throw new FatalError(message, facts);
+export function invariant(condition: boolean, message: string, fields?: LogFields): asserts condition {
+  if (!condition) throw new FatalError(message, fields);
 }
 
 /**

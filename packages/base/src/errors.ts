@@ -8,20 +8,20 @@
  * Structured fields that accompany a constant message. Values are primitives so that loggers can
  * print them.
  */
-export type Facts = Readonly<Record<string, string | number | bigint | boolean | undefined>>;
+export type LogFields = Readonly<Record<string, string | number | bigint | boolean | undefined>>;
 
 /** An error after which the process must not continue, such as a violated invariant. */
 export class FatalError extends Error {
   /** @deprecated Use {@link context}. */
-  readonly facts: Facts;
-  constructor(message: string, facts: Facts = {}, options?: ErrorOptions) {
-    super(`${message}${formatFacts(facts)}`, options);
+  readonly facts: LogFields;
+  constructor(message: string, facts: LogFields = {}, options?: ErrorOptions) {
+    super(`${message}${formatFields(facts)}`, options);
     this.name = 'FatalError';
     this.facts = facts;
   }
 
   /** Structured details of the error, such as the file and offset. */
-  get context(): Facts {
+  get context(): LogFields {
     return this.facts;
   }
 }
@@ -40,7 +40,7 @@ export class StorageError extends FatalError {
   readonly verb: StorageVerb;
   /** The system error code, such as `ENOSPC`, if there is one. */
   readonly code?: string;
-  constructor(subject: StorageSubject, verb: StorageVerb, reason: string, facts: Facts = {}, cause?: unknown) {
+  constructor(subject: StorageSubject, verb: StorageVerb, reason: string, facts: LogFields = {}, cause?: unknown) {
     super(`cannot ${verb} ${subject}: ${reason}`, facts, cause === undefined ? undefined : { cause });
     this.name = 'StorageError';
     this.subject = subject;
@@ -54,7 +54,7 @@ export class StorageError extends FatalError {
  * A member's files are corrupt in a way that a crash cannot explain. Nothing on disk was modified.
  */
 export class CorruptionError extends StorageError {
-  constructor(subject: StorageSubject, reason: string, facts: Facts) {
+  constructor(subject: StorageSubject, reason: string, facts: LogFields) {
     super(subject, 'verify', reason, facts);
     this.name = 'CorruptionError';
   }
@@ -66,13 +66,13 @@ export class CorruptionError extends StorageError {
  * field put.9".
  */
 export class UnsupportedError extends FatalError {
-  constructor(what: string, facts: Facts = {}) {
+  constructor(what: string, facts: LogFields = {}) {
     super(`written by a later version: ${what}; install a version that knows it`, facts);
     this.name = 'UnsupportedError';
   }
 }
 
-function formatFacts(facts: Facts): string {
+function formatFields(facts: LogFields): string {
   const parts: string[] = [];
   for (const [name, value] of Object.entries(facts)) {
     if (value !== undefined) parts.push(`${name}=${value}`);

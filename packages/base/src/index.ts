@@ -16,8 +16,8 @@ export { type Disk, type DiskFile, isSyncUnsupported, joinPath } from './disk.ts
 export { editDistance } from './edit-distance.ts';
 export {
   CorruptionError,
-  type Facts,
   FatalError,
+  type LogFields,
   StorageError,
   type StorageSubject,
   type StorageVerb,

@@ -9,8 +9,8 @@ const minuteMs = 60_000;
 function setup() {
   const clock = new ManualClock();
   const lines: string[] = [];
-  const write = (level: string) => (message: string, facts?: object) =>
-    void lines.push(`${level} ${message} ${JSON.stringify(facts)}`);
+  const write = (level: string) => (message: string, fields?: object) =>
+    void lines.push(`${level} ${message} ${JSON.stringify(fields)}`);
   const logger: Logger = { ...silentLogger, info: write('info'), warn: write('warn'), error: write('error') };
   const problems = new Problems({ clock, logger });
   const report = (problem?: Problem): string[] => {

@@ -4,7 +4,7 @@
  * when it is resolved, so recent log lines always show the cause.
  */
 import type { Clock } from './clock.ts';
-import type { Facts } from './errors.ts';
+import type { LogFields } from './errors.ts';
 import type { Logger } from './telemetry.ts';
 
 export interface Problem {
@@ -12,7 +12,7 @@ export interface Problem {
   readonly level: 'warn' | 'error';
   /** A constant message that describes the problem to an operator. */
   readonly message: string;
-  readonly facts?: Facts;
+  readonly facts?: LogFields;
   /** The message logged on resolution. Defaults to `message` prefixed with `solved: `. */
   readonly solution?: string;
   /** Interval between repeated log lines. Defaults to one hour, or ten minutes for an error. */

@@ -2,20 +2,20 @@
  * The logger and metrics interfaces. Log messages are constant lower-case phrases with variable
  * data in fields. Metric handles are created once and reused on the hot path.
  */
-import type { Facts } from './errors.ts';
+import type { LogFields } from './errors.ts';
 
 /** A structured logger. Each method takes a message and an object of fields. */
 export interface Logger {
   /** Logs details that are only useful for troubleshooting. */
-  debug(message: string, fields?: Facts): void;
+  debug(message: string, fields?: LogFields): void;
   /** Logs a normal event. */
-  info(message: string, fields?: Facts): void;
+  info(message: string, fields?: LogFields): void;
   /** Logs a condition that may need an operator's attention. */
-  warn(message: string, fields?: Facts): void;
+  warn(message: string, fields?: LogFields): void;
   /** Logs a failure. */
-  error(message: string, fields?: Facts): void;
+  error(message: string, fields?: LogFields): void;
   /** Returns a child logger that adds `fields` to every line. */
-  with(fields: Facts): Logger;
+  with(fields: LogFields): Logger;
 }
 
 export interface Counter {

@@ -34,9 +34,9 @@ const kvs = [
   { key: 'c', createRevision: 6, modRevision: 6, version: 1 },
 ].map(({ key, ...rest }) => KeyValue.create({ key: Buffer.from(key), ...rest }));
 
-function verdict(tell: (log: WatchLog) => void, { history = sampleHistory(), shape = everything, held = kvs } = {}) {
+function verdict(report: (log: WatchLog) => void, { history = sampleHistory(), shape = everything, held = kvs } = {}) {
   const log = new WatchLog('w', shape, 1);
-  tell(log);
+  report(log);
   return checkWatches(history, [log], { lastRevision: 6, kvs: held });
 }
 
@@ -155,8 +155,8 @@ describe('checkWatches reports a violation', () => {
     ['a key was never written', (log) => log.given([at2, at3a, at3b, at4, [5, { ...at5[1], value: 'x' }], at6], 6)],
   ];
 
-  test.each(wrong)('when %s', (_, tell) => {
-    expect(verdict(tell).problems).not.toEqual([]);
+  test.each(wrong)('when %s', (_, report) => {
+    expect(verdict(report).problems).not.toEqual([]);
   });
 
   test('when an unacknowledged write was applied twice', () => {

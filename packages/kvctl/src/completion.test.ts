@@ -7,7 +7,7 @@ import { afterAll, describe, expect, test } from 'vitest';
 import { FakeCluster } from './testing/fake-io.ts';
 
 /** For each shell, a script that prints the completions of the last word. */
-const questions: Readonly<Record<string, (words: readonly string[]) => string>> = {
+const requests: Readonly<Record<string, (words: readonly string[]) => string>> = {
   bash: (words) =>
     `COMP_WORDS=(${quoted(words)}); COMP_CWORD=${words.length - 1}; _kvctl; printf '%s\\n' "\${COMPREPLY[@]}"`,
   // The zsh completion functions need a terminal, so stubs print their arguments and the test
@@ -26,7 +26,7 @@ function quoted(words: readonly string[]): string {
   return words.map((word) => `'${word}'`).join(' ');
 }
 
-describe.each(Object.keys(questions))('%s', (shell) => {
+describe.each(Object.keys(requests))('%s', (shell) => {
   test.each([
     [['wa'], ['watch']],
     [
@@ -43,7 +43,7 @@ describe.each(Object.keys(questions))('%s', (shell) => {
     [['lock', 'get', '--t'], ['--ttl']],
   ])('completes %j', needs(shell), async (words, expected) => {
     const { stdout: script } = await new FakeCluster().run(`completion ${shell}`);
-    const program = `${shell === 'zsh' ? zshFunctions : ''}${script}\n${questions[shell]!(['kvctl', ...words])}`;
+    const program = `${shell === 'zsh' ? zshFunctions : ''}${script}\n${requests[shell]!(['kvctl', ...words])}`;
     const output = execFileSync(shell, ['-c', program], { encoding: 'utf8', cwd: empty });
     const found = output.split('\n').filter((word) => word !== '' && word.startsWith(words.at(-1)!));
     const offered =

@@ -181,15 +181,15 @@ describe('lock', () => {
   });
 
   test('warns when the lock is lost, and lets the running command finish', async () => {
-    let tell = (): void => {};
+    let report = (): void => {};
     const lost = new Promise<void>((resolve) => {
-      tell = resolve;
+      report = resolve;
     });
     let renewals = 0;
     const ending: Renew = (_, serverStream) => {
       renewals += 1;
       serverStream.send({ id, ttl: renewals < 3 ? 10 : 0 });
-      if (renewals === 3) setImmediate(() => setImmediate(tell));
+      if (renewals === 3) setImmediate(() => setImmediate(report));
     };
     const outcome = cluster(ending).run('lock name prog', {
       child: async () => {

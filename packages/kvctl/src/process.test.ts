@@ -38,19 +38,19 @@ describe('programs', () => {
 });
 
 test('calls the signal handler until it is removed', () => {
-  const told: string[] = [];
+  const reported: string[] = [];
   const others = process.listenerCount('SIGTERM');
-  const forget = onInterrupt((name) => told.push(name));
+  const forget = onInterrupt((name) => reported.push(name));
   process.emit('SIGTERM', 'SIGTERM');
   process.emit('SIGINT', 'SIGINT');
   forget();
-  expect(told).toEqual(['SIGTERM', 'SIGINT']);
+  expect(reported).toEqual(['SIGTERM', 'SIGINT']);
   expect(process.listenerCount('SIGTERM')).toBe(others);
 });
 
 describe('HTTP', () => {
-  async function serving<T>(answer: RequestListener, body: (url: string) => Promise<T>): Promise<T> {
-    const server = createServer(answer).listen(0, '127.0.0.1');
+  async function serving<T>(response: RequestListener, body: (url: string) => Promise<T>): Promise<T> {
+    const server = createServer(response).listen(0, '127.0.0.1');
     await once(server, 'listening');
     try {
       return await body(`http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`);

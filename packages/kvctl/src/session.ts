@@ -2,7 +2,7 @@
  * Connects a command to the cluster using the global flags, selects the output format, and reports
  * errors.
  */
-import type { Facts, Logger } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 import { type CallOptions, Client, RpcError, type TlsOptions } from '@quorate/client';
 import { errorText } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
@@ -128,15 +128,15 @@ function connect(options: ConstructorParameters<typeof Client>[0]): Client {
 /** Creates a logger that prints only warnings. The client warns when no endpoint responds. */
 function outageLogger(terminal: Terminal): Logger {
   const silent = (): void => {};
-  const warn = (message: string, { endpoint, error }: Facts = {}): void =>
+  const warn = (message: string, { endpoint, error }: LogFields = {}): void =>
     terminal.err(fromText(`Warning: ${message} (${String(endpoint)}: ${String(error)}); still trying\n`));
   const logger: Logger = { debug: silent, info: silent, warn, error: warn, with: () => logger };
   return logger;
 }
 
-function debugLogger(terminal: Terminal, fixed: Facts = {}): Logger {
-  const log = (message: string, facts: Facts = {}): void => {
-    const parts = Object.entries({ ...fixed, ...facts }).map(([name, value]) => ` ${name}=${String(value)}`);
+function debugLogger(terminal: Terminal, fixed: LogFields = {}): Logger {
+  const log = (message: string, fields: LogFields = {}): void => {
+    const parts = Object.entries({ ...fixed, ...fields }).map(([name, value]) => ` ${name}=${String(value)}`);
     terminal.err(fromText(`debug: ${message}${parts.join('')}\n`));
   };
   return {
@@ -144,7 +144,7 @@ function debugLogger(terminal: Terminal, fixed: Facts = {}): Logger {
     info: log,
     warn: log,
     error: log,
-    with: (facts) => debugLogger(terminal, { ...fixed, ...facts }),
+    with: (fields) => debugLogger(terminal, { ...fixed, ...fields }),
   };
 }
 

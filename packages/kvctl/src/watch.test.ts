@@ -44,8 +44,8 @@ async function requested(line: string, runOptions?: RunOptions): Promise<readonl
     (request, serverStream) => {
       requests.push(request);
       if (request.createRequest === undefined) return;
-      const refusal = 'etcdserver: mvcc: required revision has been compacted';
-      serverStream.send({ header, watchId: -1n, created: true, canceled: true, cancelReason: refusal });
+      const rejection = 'etcdserver: mvcc: required revision has been compacted';
+      serverStream.send({ header, watchId: -1n, created: true, canceled: true, cancelReason: rejection });
     },
     runOptions,
   );

@@ -112,7 +112,7 @@ test.each<[string, (path: string) => void]>([
 test.skipIf(!existsSync('/dev/full'))('reports a full disk from the first lost line until writes succeed', () => {
   symlinkSync('/dev/full', join(directory, 'audit.log'));
   const errors: unknown[] = [];
-  const file = open({ sizeMax: 0, filesMax: 0 }, { ...silentLogger, error: (_, facts) => void errors.push(facts) });
+  const file = open({ sizeMax: 0, filesMax: 0 }, { ...silentLogger, error: (_, fields) => void errors.push(fields) });
   writeNow(file, 'one\ntwo\n');
   expect(lostLines).toBe(2);
   expect(problems.current).toMatchObject([{ level: 'error', facts: { error: expect.stringContaining('ENOSPC') } }]);

@@ -36,7 +36,7 @@ export class AuditFile {
       output: path === '-' ? 'stdout' : path,
       rotation: { sizeBytesMax: sizeMax, filesMax, ageMsMax: 0, isLocalTime: false, isCompressed: false },
       clock,
-      warn: (message, facts) => logger.warn(message, facts),
+      warn: (message, fields) => logger.warn(message, fields),
       onDropped: (unwritten, error) => this.#onDropped(unwritten, error),
     });
     this.#lostTotal = meter.counter({

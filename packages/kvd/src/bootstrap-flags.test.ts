@@ -18,7 +18,7 @@ test('derives the name and advertised URLs from the host, so all members can sha
       name: 'box1',
       initialCluster: [{ name: 'box1', peerUrls: ['http://box1:2380'] }],
       advertiseClientUrls: ['http://box1:2379'],
-      forming: { expected: 3, rejoins: false },
+      discovery: { expected: 3, rejoins: false },
     },
   });
 });
@@ -28,20 +28,20 @@ test('keeps an explicit name and explicit URLs during automatic bootstrap', () =
   expect(config('--join=m1:1,m2:1', '--auto-promote', ...flags)).toMatchObject({
     dataDir: 'm1.kvd',
     advertisePeerUrls: ['http://m1:1'],
-    member: { name: 'm1', advertiseClientUrls: ['http://m1:2'], forming: { expected: 0 }, autoPromote: true },
+    member: { name: 'm1', advertiseClientUrls: ['http://m1:2'], discovery: { expected: 0 }, autoPromote: true },
   });
 });
 
 test('accepts --rejoin-after-data-loss with a static initial cluster', () => {
   const list = ['--name=a', '--initial-advertise-peer-urls=http://a:1', '--initial-cluster=a=http://a:1,b=http://b:1'];
-  expect(config(...list).member.forming).toBeUndefined();
-  expect(config(...list, '--rejoin-after-data-loss').member.forming).toEqual({
+  expect(config(...list).member.discovery).toBeUndefined();
+  expect(config(...list, '--rejoin-after-data-loss').member.discovery).toEqual({
     expected: 2,
     rejoins: true,
     isStatic: true,
   });
   const joining = config(...list, '--rejoin-after-data-loss', '--initial-cluster-state=existing');
-  expect(joining.member.forming).toEqual({ expected: 0, rejoins: true });
+  expect(joining.member.discovery).toEqual({ expected: 0, rejoins: true });
 });
 
 test.each([

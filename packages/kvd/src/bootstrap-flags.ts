@@ -4,7 +4,7 @@
  * URLs are derived from the host.
  */
 import { reachableUrls } from '@quorate/runtime';
-import type { FormingSettings } from '@quorate/server';
+import type { DiscoverySettings } from '@quorate/server';
 import { ConfigError } from './config-error.ts';
 import type { FlagValues } from './flags/flag-table.ts';
 import type { ParsedFlags } from './flags/parse.ts';
@@ -38,7 +38,7 @@ export function withHostDefaults(flags: ParsedFlags, hostName: string): ParsedFl
 }
 
 /** Returns the automatic bootstrap settings, or undefined if only `--initial-cluster` applies. */
-export function bootstrapSettingsOf(values: FlagValues): FormingSettings | undefined {
+export function bootstrapSettingsOf(values: FlagValues): DiscoverySettings | undefined {
   if (!isAutoBootstrap(values)) return undefined;
   const { bootstrapExpect, initialCluster, initialClusterState, rejoinAfterDataLoss: rejoins } = values;
   const listed = initialCluster === '' ? 0 : parseInitialCluster(initialCluster).length;

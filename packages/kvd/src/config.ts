@@ -168,7 +168,7 @@ function memberConfigOf(values: FlagValues): MemberConfig {
       values.initialCluster === ''
         ? [{ name: values.name, peerUrls: values.initialAdvertisePeerUrls.map((url) => url.text) }]
         : parseInitialCluster(values.initialCluster),
-    forming: bootstrapSettingsOf(values),
+    discovery: bootstrapSettingsOf(values),
     advertiseClientUrls: values.advertiseClientUrls.map((url) => url.text),
     autoCompaction: autoCompactionOf(values),
     disarmNoSpace: values.autoCompactionOnNospace,

@@ -23,10 +23,10 @@ import {
 } from '@quorate/runtime';
 import { MemberServer } from '@quorate/runtime/serving';
 import {
-  damageNote,
+  corruptionMarkerName,
   etcdVersion,
   GrpcPeerTransport,
-  isStoreDamage,
+  isStoreCorruption,
   Member,
   type MemberConfig,
   type Runtime,
@@ -52,7 +52,7 @@ export interface DaemonOptions {
   readonly resolveHost: ResolveHost;
   readonly resolveSrv: ResolveSrv;
   /** Called when the member has been removed from the cluster. Must stop it and exit. */
-  readonly onExpelled: (error: StartError) => void;
+  readonly onRejected: (error: StartError) => void;
   /** Called on a fatal error. Must exit the process. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -119,15 +119,15 @@ export class Daemon {
    */
   recordCorruption(error: unknown): void {
     const [dataDir] = this.#directories;
-    if (!isStoreDamage(error) || dataDir === undefined) return;
-    const path = join(dataDir.path, damageNote);
+    if (!isStoreCorruption(error) || dataDir === undefined) return;
+    const path = join(dataDir.path, corruptionMarkerName);
     this.#options.logger.error('the store is corrupt; this member stops serving', {
       note: path,
       advice: rebuildAdvice,
     });
     writeCorruptionMarker(
       dataDir.pinned,
-      damageNote,
+      corruptionMarkerName,
       `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`,
     );
   }
@@ -158,11 +158,11 @@ export class Daemon {
     const tokenSigner = await tokenSignerOf(this.#config.jwt, this.#clock);
     this.#audit = this.#openAudit();
     const writeAudit = this.#audit?.write.bind(this.#audit);
-    const forming = {
+    const discovery = {
       findPeers: findPeersOf(this.#config, this.#options.resolveSrv),
       startSignal: this.#stopped.signal,
     };
-    const runtime = { ...this.#runtime(dataDir, walDir, peers), ...forming, tokenSigner, writeAudit };
+    const runtime = { ...this.#runtime(dataDir, walDir, peers), ...discovery, tokenSigner, writeAudit };
     const isNew = (await runtime.disk.list(walDirectory)).length === 0;
     const config = await this.#memberConfig(isNew);
     if (isNew) await checkInitialCluster({ ...this.#config, member: config }, this.#options.resolveHost);
@@ -183,7 +183,7 @@ export class Daemon {
   /** Returns the member config, querying DNS for the initial cluster only if it is needed. */
   async #memberConfig(isNew: boolean): Promise<MemberConfig> {
     const { discovery, member, advertisePeerUrls } = this.#config;
-    if (discovery === undefined || member.forming !== undefined || (!isNew && member.rebuildStore === 'no'))
+    if (discovery === undefined || member.discovery !== undefined || (!isNew && member.rebuildStore === 'no'))
       return member;
     const own = { name: member.name, advertisePeerUrls };
     const initialCluster = await discoverMembers(discovery, own, this.#options);
@@ -266,9 +266,9 @@ export class Daemon {
   }
 
   #runtime(dataDir: DataDir, walDir: DataDir | undefined, peers: GrpcPeerTransport): Runtime {
-    const { logger, crash, onExpelled, onFatal } = this.#options;
+    const { logger, crash, onRejected, onFatal } = this.#options;
     const telemetry = { logger, meter: this.#meter, problems: this.#problems };
-    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, onExpelled, onFatal });
+    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, onRejected, onFatal });
   }
 
   /** Waits until the member is published to the cluster, and logs what it is waiting for. */
@@ -285,7 +285,7 @@ export class Daemon {
 /** Returns the lookup for peer URLs, or undefined if automatic bootstrap is off. */
 function findPeersOf(config: DaemonConfig, resolveSrv: ResolveSrv): Runtime['findPeers'] {
   const { member, join, discovery, listenPeerUrls } = config;
-  if (member.forming === undefined) return undefined;
+  if (member.discovery === undefined) return undefined;
   if (discovery !== undefined) return () => discoverUrls(discovery, resolveSrv);
   if (join.length > 0) return peerFinder(join, listenPeerUrls[0]?.scheme ?? 'http');
   const urls = member.initialCluster.flatMap(({ peerUrls }) => peerUrls);

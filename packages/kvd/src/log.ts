@@ -2,7 +2,7 @@
  * Formats log lines as JSON objects with etcd's keys, or as human-readable columns. Writes are
  * synchronous, so that the last lines before a crash are not lost.
  */
-import { type Facts, formatId, type Logger } from '@quorate/base';
+import { formatId, type LogFields, type Logger } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
 import type { LogConfig } from './config.ts';
 import { type LogLevel, logLevels } from './flags/flag-table.ts';
@@ -23,7 +23,7 @@ export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger
       output,
       rotation: config.rotation,
       clock: nodeClock,
-      warn: (message, facts) => logger.warn(message, facts),
+      warn: (message, fields) => logger.warn(message, fields),
       onResumed,
       ...(output === 'stderr' && isStderrTorn ? { mayBeTorn: isStderrTorn } : {}),
     });
@@ -60,23 +60,23 @@ class JsonLogger implements Logger {
     this.#context = context;
   }
 
-  debug(message: string, facts?: Facts): void {
-    this.#write('debug', message, facts);
+  debug(message: string, fields?: LogFields): void {
+    this.#write('debug', message, fields);
   }
-  info(message: string, facts?: Facts): void {
-    this.#write('info', message, facts);
+  info(message: string, fields?: LogFields): void {
+    this.#write('info', message, fields);
   }
-  warn(message: string, facts?: Facts): void {
-    this.#write('warn', message, facts);
+  warn(message: string, fields?: LogFields): void {
+    this.#write('warn', message, fields);
   }
-  error(message: string, facts?: Facts): void {
-    this.#write('error', message, facts);
+  error(message: string, fields?: LogFields): void {
+    this.#write('error', message, fields);
   }
-  with(facts: Facts): Logger {
-    return new JsonLogger(this.#sink, this.#levelMin, this.#context + fieldsOf(facts));
+  with(fields: LogFields): Logger {
+    return new JsonLogger(this.#sink, this.#levelMin, this.#context + fieldsOf(fields));
   }
 
-  #write(level: LogLevel, message: string, facts: Facts = {}): void {
+  #write(level: LogLevel, message: string, facts: LogFields = {}): void {
     if (logLevels.indexOf(level) < this.#levelMin) return;
     const [time, fields] = [new Date().toISOString(), this.#context + fieldsOf(facts)];
     this.#sink.write(`{"level":"${level}","ts":"${time}"${fields},"msg":${toJson(message)}}\n`);
@@ -87,9 +87,9 @@ class JsonLogger implements Logger {
  * Serializes fields as `,"leader":"ff","term":7`. Every bigint is an ID, and is printed in hex as
  * in etcd.
  */
-function fieldsOf(facts: Facts): string {
+function fieldsOf(fields: LogFields): string {
   let text = '';
-  for (const [name, value] of Object.entries(facts)) {
+  for (const [name, value] of Object.entries(fields)) {
     if (value === undefined) continue;
     text += `,${toJson(name)}:${toJson(typeof value === 'bigint' ? formatId(value) : value)}`;
   }
@@ -118,7 +118,7 @@ function openSink(options: LogFileOptions): LogFile {
  * {"durationMs":812}`.
  */
 function columns(line: string): string {
-  const { level, ts, msg, ...facts } = JSON.parse(line) as Record<string, unknown>;
-  const rest = Object.keys(facts).length === 0 ? '' : `\t${toJson(facts)}`;
+  const { level, ts, msg, ...fields } = JSON.parse(line) as Record<string, unknown>;
+  const rest = Object.keys(fields).length === 0 ? '' : `\t${toJson(fields)}`;
   return `${ts}\t${level}\t${msg}${rest}\n`;
 }

@@ -69,9 +69,9 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
     logger.error(message, { error: error.message, dataDir: daemon?.dataDir });
     process.exit(1);
   };
-  const onExpelled = (error: Error): void => void exitWithError('member cannot continue', error);
+  const onRejected = (error: Error): void => void exitWithError('member cannot continue', error);
   try {
-    daemon = makeDaemon(flags, environment, { logger, onExpelled, onFatal });
+    daemon = makeDaemon(flags, environment, { logger, onRejected, onFatal });
     stopOnSignals(daemon, logger);
     await daemon.start();
   } catch (error) {
@@ -83,7 +83,7 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
 function makeDaemon(
   flags: ParsedFlags,
   environment: NodeJS.ProcessEnv,
-  options: Pick<DaemonOptions, 'logger' | 'onExpelled' | 'onFatal'>,
+  options: Pick<DaemonOptions, 'logger' | 'onRejected' | 'onFatal'>,
 ): Daemon {
   const config = daemonConfigOf(flags);
   const crash = armCrashPoints(environment['KVD_CRASH_AT']);

@@ -224,23 +224,23 @@ describe('renewals', () => {
     promote(lessor, 0);
     clock.ms += 2_000;
     expect(lessor.renew(1n)).toEqual({ is: 'expired' });
-    let told = 0;
-    lessor.whenSettled(1n, () => told++);
-    lessor.whenSettled(1n, () => told++)();
+    let reported = 0;
+    lessor.whenSettled(1n, () => reported++);
+    lessor.whenSettled(1n, () => reported++)();
     lessor.revoke(1n);
-    expect(told).toBe(1);
+    expect(reported).toBe(1);
     expect(lessor.renew(1n)).toEqual({ is: 'unknown' });
-    lessor.whenSettled(1n, () => told++);
-    expect(told).toBe(2);
+    lessor.whenSettled(1n, () => reported++);
+    expect(reported).toBe(2);
   });
 
   test('notifies waiters on demotion', () => {
     lessor.grant(1n, 2);
     promote(lessor, 0);
-    let told = 0;
-    lessor.whenSettled(1n, () => told++);
+    let reported = 0;
+    lessor.whenSettled(1n, () => reported++);
     lessor.demote();
-    expect(told).toBe(1);
+    expect(reported).toBe(1);
     expect(lessor.renew(1n)).toEqual({ is: 'notPrimary' });
   });
 

@@ -17,7 +17,7 @@ import {
 } from '@quorate/base';
 import { Reader } from '@quorate/proto';
 import { IndexImage } from './index/index-image.ts';
-import { IndexLoader, type LoadedIndex, type RowFacts } from './index/index-loader.ts';
+import { IndexLoader, type LoadedIndex, type RowMetadata } from './index/index-loader.ts';
 import { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import { rowKey } from './revision.ts';
@@ -260,7 +260,7 @@ function addLater(index: TreeIndex, row: VerifiedRow, leaseOf: KeyMap<LeaseId>):
 }
 
 /** Extracts the fields that the index needs, and the key's offsets in the record. */
-function readRow(row: VerifiedRow): { readonly from: number; readonly to: number; readonly facts: RowFacts } {
+function readRow(row: VerifiedRow): { readonly from: number; readonly to: number; readonly facts: RowMetadata } {
   const { main, sub, record } = row;
   const reader = new Reader(record);
   let from = 0;
@@ -282,7 +282,7 @@ function readRow(row: VerifiedRow): { readonly from: number; readonly to: number
     else reader.skip(tag);
   }
   const sizeBytes = checksumBytes + record.length;
-  const facts: RowFacts = row.tombstone
+  const facts: RowMetadata = row.tombstone
     ? { main, sub, generation: undefined, lease: noLease, sizeBytes }
     : { main, sub, generation: { created, version }, lease, sizeBytes };
   return { from, to, facts };

@@ -5,8 +5,8 @@ import {
   emptyBytes,
   encodeKeyValue,
   type KeyValueFields,
+  longLivedSlab,
   sizeKeyValue,
-  slabForKept,
   Writer,
   writeKeyValue,
 } from '@quorate/proto';
@@ -35,7 +35,7 @@ export class RowStore {
   readonly #backend: Backend;
   readonly #checksum: Checksum;
   readonly #reader: RowReader;
-  readonly #slab = slabForKept();
+  readonly #slab = longLivedSlab();
   /** Scratch buffer for the key of the row being built, and views that omit its last four bytes. */
   readonly #keyBytes = Buffer.alloc(revisionKeyLength + 1);
   readonly #keyStart = this.#keyBytes.subarray(0, revisionKeyLength - checksumBytes);

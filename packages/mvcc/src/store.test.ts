@@ -352,9 +352,9 @@ describe('leases', () => {
 });
 
 describe('damage', () => {
-  async function damaged(damage: (rows: { key: Key; value: Buffer }[], f: Fixture) => void): Promise<Fixture> {
+  async function corrupted(corrupt: (rows: { key: Key; value: Buffer }[], f: Fixture) => void): Promise<Fixture> {
     const f = await fiveKeys();
-    damage(f.backend.range(buckets.key, { from: '' }), f);
+    corrupt(f.backend.range(buckets.key, { from: '' }), f);
     return f;
   }
 
@@ -376,7 +376,7 @@ describe('damage', () => {
   });
 
   test('detects swapped rows on reads and at startup', async () => {
-    const f = await damaged(([a, b], { backend }) => {
+    const f = await corrupted(([a, b], { backend }) => {
       backend.put(buckets.key, a!.key, b!.value);
       backend.put(buckets.key, b!.key, a!.value);
     });
@@ -386,7 +386,7 @@ describe('damage', () => {
   });
 
   test('detects a missing or truncated row', async () => {
-    const f = await damaged(([a, b], { backend }) => {
+    const f = await corrupted(([a, b], { backend }) => {
       backend.remove(buckets.key, a!.key);
       backend.put(buckets.key, b!.key, b!.value.subarray(0, 3));
     });
@@ -395,7 +395,7 @@ describe('damage', () => {
   });
 
   test('a malformed row key fails startup', async () => {
-    const f = await damaged((_, { backend }) => backend.put(buckets.key, 'junk', Buffer.alloc(9)));
+    const f = await corrupted((_, { backend }) => backend.put(buckets.key, 'junk', Buffer.alloc(9)));
     await expect(f.reopen()).rejects.toThrow('invalid revision key');
     await expect(startAgain(f)).rejects.toThrow('invalid revision key');
   });
@@ -476,19 +476,19 @@ describe('damage', () => {
     const f = await Fixture.open();
     for (let i = 0; i < 400; i++) f.put(`key ${(i * 7) % 150}`, 'x'.repeat(i % 10 === 0 ? 20_000 : 10));
     const all = f.backend.range(buckets.key, { from: '' }).map(({ key }) => key);
-    const told: string[] = [];
+    const reported: string[] = [];
     for (const { next } of f.store.scrub()) {
       for (const { from, rowsMax, sizeBytes } of next?.() ?? []) {
         const run = f.backend.range(buckets.key, { from, limit: rowsMax });
         for (let i = 0, bytes = 0; i < run.length && bytes < sizeBytes; bytes += run[i++]!.value.length) {
-          told.push(run[i]!.key);
+          reported.push(run[i]!.key);
         }
       }
     }
     // All but the first slice of each pass.
     const [inOrder, byIndex] = [
-      told.slice(0, told.indexOf(all.at(-1)!) + 1),
-      told.slice(told.indexOf(all.at(-1)!) + 1),
+      reported.slice(0, reported.indexOf(all.at(-1)!) + 1),
+      reported.slice(reported.indexOf(all.at(-1)!) + 1),
     ];
     expect(inOrder).toEqual(all.slice(-inOrder.length));
     expect(new Set(byIndex).size).toBe(byIndex.length);
@@ -496,7 +496,7 @@ describe('damage', () => {
   });
 
   test('corruption found while hashing is returned to the caller and reported as fatal', async () => {
-    const f = await damaged(([a], { backend }) => backend.put(buckets.key, a!.key, Buffer.alloc(20)));
+    const f = await corrupted(([a], { backend }) => backend.put(buckets.key, a!.key, Buffer.alloc(20)));
     await expect(f.clock.settle(f.store.hashKv(0))).rejects.toThrow(CorruptionError);
     expect(f.fatals).toEqual([expect.any(CorruptionError)]);
   });

@@ -61,4 +61,4 @@ export { encodeHeaderPrefix, type HeaderPrefix } from './splice-pieces.ts';
 export { formatRpcError, goStatusName, Status, type StatusCode, type StatusName } from './status.ts';
 export { decodeWhole, UnknownFieldError } from './unknown-field.ts';
 export { emptyBytes, sizeBigint, sizeDelimited, sizeInt32, sizeInt64, sizeString, sizeUint32 } from './wire.ts';
-export { type Slab, slabForKept, Writer } from './writer.ts';
+export { longLivedSlab, type Slab, Writer } from './writer.ts';

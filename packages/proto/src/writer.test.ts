@@ -2,6 +2,7 @@ import { FatalError } from '@quorate/base';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
+  longLivedSlab,
   RangeRequest,
   Reader,
   sizeBigint,
@@ -9,7 +10,6 @@ import {
   sizeInt64,
   sizeString,
   sizeUint32,
-  slabForKept,
   Writer,
 } from './index.ts';
 
@@ -111,7 +111,7 @@ test('writes a lone surrogate as U+FFFD, so that the output is valid UTF-8', () 
 
 test('messages allocated from the same slab do not overlap', () => {
   const length = fc.oneof(fc.nat({ max: 300 }), fc.integer({ min: 2_000, max: 2_100 }), fc.nat({ max: 40_000 }));
-  const kept = slabForKept();
+  const kept = longLivedSlab();
   fc.assert(
     fc.property(fc.array(length, { minLength: 1, maxLength: 400 }), (lengths) => {
       const writers = lengths.map((sizeBytes, i) =>

@@ -51,7 +51,7 @@ const defaultSlab = new Slab(64 * 1024, 2_048);
  * and uncommitted rows. Up to about 16 KiB, allocating a separate buffer costs more than filling
  * it.
  */
-export function slabForKept(): Slab {
+export function longLivedSlab(): Slab {
   return new Slab(256 * 1024, 32 * 1024);
 }
 

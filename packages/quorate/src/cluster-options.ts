@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import type { OptionTable } from '@quorate/client/internal';
 import { peerFinder, reachableUrls } from '@quorate/runtime';
-import type { FormingSettings, Runtime } from '@quorate/server';
+import type { DiscoverySettings, Runtime } from '@quorate/server';
 import { type PeerTlsOptions, peerTlsNames } from './ports.ts';
 
 /** Options for discovering, bootstrapping and rejoining a cluster. */
@@ -121,7 +121,7 @@ export function withOwnMember<Options extends { readonly name?: string; readonly
 }
 
 /** Returns the discovery settings, or undefined if the member starts from `members` only. */
-export function discoverySettingsOf(cluster: ClusterOptions | undefined): FormingSettings | undefined {
+export function discoverySettingsOf(cluster: ClusterOptions | undefined): DiscoverySettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;

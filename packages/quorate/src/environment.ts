@@ -14,7 +14,7 @@ import { peerTlsOf } from './ports.ts';
 export interface EnvironmentOptions {
   readonly logs: MemberLogs;
   readonly meter: Meter;
-  readonly onExpelled: (error: StartError) => void;
+  readonly onRejected: (error: StartError) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -145,9 +145,9 @@ function standaloneTransport(): PeerTransport {
     send: () => {},
     takesRequests: () => false,
     sendSnapshot: unavailable,
-    askLease: unavailable,
-    askPromote: unavailable,
-    askHash: unavailable,
+    forwardLease: unavailable,
+    forwardPromote: unavailable,
+    fetchHash: unavailable,
     connectedSinceMs: () => undefined,
     versionOf: () => undefined,
     programOf: () => undefined,

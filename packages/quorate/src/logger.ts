@@ -2,7 +2,7 @@
  * Forwards a member's log to the application's logger, such as `console`. Without one, only errors
  * and problems that need action are reported, as process warnings.
  */
-import type { Facts, Logger } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 import { warningLogger } from '@quorate/runtime';
 
 /** A logger with one method per level. Each takes a constant message and structured fields. */
@@ -50,12 +50,12 @@ function quietLogs(): MemberLogs {
   };
 }
 
-function loggerWith(target: LogTarget, always: Facts): Logger {
-  const to = (level: keyof LogTarget) => (message: string, fields?: Facts) => {
+function loggerWith(target: LogTarget, always: LogFields): Logger {
+  const to = (level: keyof LogTarget) => (message: string, fields?: LogFields) => {
     const all = { ...always, ...fields };
     if (Object.keys(all).length === 0) target[level](message);
     else target[level](message, all);
   };
-  const more = (fields: Facts): Logger => loggerWith(target, { ...always, ...fields });
+  const more = (fields: LogFields): Logger => loggerWith(target, { ...always, ...fields });
   return { debug: to('debug'), info: to('info'), warn: to('warn'), error: to('error'), with: more };
 }

@@ -277,7 +277,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     name,
     initialCluster: initialMembersOf(name, cluster),
     initialClusterState: cluster?.state ?? memberDefaults.initialClusterState,
-    forming: discoverySettingsOf(cluster),
+    discovery: discoverySettingsOf(cluster),
     autoPromote: cluster?.autoPromote ?? false,
     initialClusterToken: cluster?.token ?? memberDefaults.initialClusterToken,
     advertiseClientUrls,

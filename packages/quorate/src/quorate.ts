@@ -78,16 +78,16 @@ export async function openUntil(
     if (options.onFatal === undefined) throwUncaught(error);
     else options.onFatal(error);
   };
-  const usual = await createEnvironment(options, { logs, meter, onFatal, onExpelled: onFatal });
+  const usual = await createEnvironment(options, { logs, meter, onFatal, onRejected: onFatal });
   const changed = runtime(usual.runtime);
   const problems = new Problems(changed);
-  const forming = {
+  const discovery = {
     findPeers: findPeersOf(options.cluster),
     startSignal: stop,
     startNotices: logs.notices,
     settingNames,
   };
-  const environment = { ...usual, runtime: { ...changed, ...forming, problems } };
+  const environment = { ...usual, runtime: { ...changed, ...discovery, problems } };
   let server: MemberServer | undefined;
   let opened: Quorate | undefined;
   try {

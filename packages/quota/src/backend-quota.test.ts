@@ -1,4 +1,4 @@
-import { type Facts, type Logger, type Meter, silentLogger, silentMeter } from '@quorate/base';
+import { type LogFields, type Logger, type Meter, silentLogger, silentMeter } from '@quorate/base';
 import { DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -121,7 +121,7 @@ describe('Quota', () => {
     const lines: string[] = [];
     const logger: Logger = {
       ...silentLogger,
-      info: (message: string, facts?: Facts) => lines.push(`info ${message} ${facts?.['limitBytes']}`),
+      info: (message: string, fields?: LogFields) => lines.push(`info ${message} ${fields?.['limitBytes']}`),
       warn: (message: string) => lines.push(`warn ${message}`),
     };
     const gauges: [string, number][] = [];

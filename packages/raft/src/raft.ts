@@ -287,8 +287,8 @@ export class Raft implements RaftState {
     // term.
     if (type === MessageType.MSG_PRE_VOTE) return true;
     if (type === MessageType.MSG_PRE_VOTE_RESP && !message.reject) return true;
-    const facts = { type: messageTypeName(type), from: formatId(message.from), term };
-    this.logger.info('received a message with a higher term', facts);
+    const fields = { type: messageTypeName(type), from: formatId(message.from), term };
+    this.logger.info('received a message with a higher term', fields);
     const fromLeader =
       type === MessageType.MSG_APP || type === MessageType.MSG_HEARTBEAT || type === MessageType.MSG_SNAP;
     this.becomeFollower(term, fromLeader ? message.from : noMember);

@@ -609,11 +609,11 @@ describe('restart', () => {
     const storage = storageWith(three);
     storage.setHardState({ term: 5, vote: 2n, commit: 10 });
     const node = nodeWith({ storage });
-    const ask = (from: bigint): boolean | undefined => {
+    const send = (from: bigint): boolean | undefined => {
       node.step(message(MessageType.MSG_VOTE, 1n, { from, term: 5, index: 99, logTerm: 5 }));
       return settle(node, storage)[0]?.reject;
     };
-    expect([ask(3n), ask(2n)]).toEqual([true, false]);
+    expect([send(3n), send(2n)]).toEqual([true, false]);
   });
 });
 
@@ -693,10 +693,10 @@ describe('terms', () => {
       node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 4 }));
       return settle(node, storage);
     };
-    const told = [{ type: MessageType.MSG_APP_RESP, to: 2n, term: 5 }];
-    expect(localResponses({ preVote: true, checkQuorum: false, learner: false })).toMatchObject(told);
-    expect(localResponses({ preVote: false, checkQuorum: true, learner: false })).toMatchObject(told);
-    expect(localResponses({ preVote: false, checkQuorum: false, learner: true })).toMatchObject(told);
+    const reported = [{ type: MessageType.MSG_APP_RESP, to: 2n, term: 5 }];
+    expect(localResponses({ preVote: true, checkQuorum: false, learner: false })).toMatchObject(reported);
+    expect(localResponses({ preVote: false, checkQuorum: true, learner: false })).toMatchObject(reported);
+    expect(localResponses({ preVote: false, checkQuorum: false, learner: true })).toMatchObject(reported);
     // This member can campaign, and its peers will respond to its vote requests.
     expect(localResponses({ preVote: false, checkQuorum: false, learner: false })).toEqual([]);
   });

@@ -11,12 +11,12 @@ function socketWith(fd: number): Socket {
 test('refuses connections that would use reserved descriptors, counts each, and logs once per burst', () => {
   const clock = new ManualClock();
   const logger = new MemoryLogger();
-  let refusals = 0;
-  const refused = { add: () => void refusals++ };
+  let rejections = 0;
+  const refused = { add: () => void rejections++ };
   const guard = new DescriptorGuard({ clock, logger, refused, reserve: 150, limit: 512 });
   expect(guard.admits(socketWith(361))).toBe(true);
   for (let i = 0; i < 5; i++) expect(guard.admits(socketWith(362 + i))).toBe(false);
-  expect(refusals).toBe(5);
+  expect(rejections).toBe(5);
   expect(logger.lines).toEqual([
     {
       level: 'warn',

@@ -18,7 +18,7 @@ export const clientReserve = 150;
  * File descriptors that peers and monitoring cannot use. It is lower than the client reserve, so
  * they can still connect when clients are refused.
  */
-export const innerReserve = 75;
+export const internalReserve = 75;
 
 /** The warning is logged again only after this long without a refused connection. */
 const quietMs = 60_000;
@@ -55,8 +55,8 @@ export class DescriptorGuard {
     refused?.add();
     const now = clock.nowMs();
     if (now - this.#refusedAtMs > quietMs) {
-      const facts = { fileLimit: this.#limit, usable: this.#end, remote: plainAddress(socket.remoteAddress) };
-      logger.warn('refusing connections: too many open files', facts);
+      const fields = { fileLimit: this.#limit, usable: this.#end, remote: plainAddress(socket.remoteAddress) };
+      logger.warn('refusing connections: too many open files', fields);
     }
     this.#refusedAtMs = now;
     return false;

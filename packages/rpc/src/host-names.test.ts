@@ -90,9 +90,11 @@ describe('hostname resolution', () => {
 
   test('returns results in the format that net.connect requests', async () => {
     const { found } = names({ 'a.b.c': ['10.0.0.1'] });
-    const one = await new Promise((resolve) => found.lookup('a.b.c', {}, (...answer) => resolve(answer)));
+    const one = await new Promise((resolve) => found.lookup('a.b.c', {}, (...response) => resolve(response)));
     expect(one).toEqual([null, '10.0.0.1', 4]);
-    const all = await new Promise((resolve) => found.lookup('a.b.c', { all: true }, (...answer) => resolve(answer)));
+    const all = await new Promise((resolve) =>
+      found.lookup('a.b.c', { all: true }, (...response) => resolve(response)),
+    );
     expect(all).toEqual([null, [{ address: '10.0.0.1', family: 4 }]]);
   });
 });

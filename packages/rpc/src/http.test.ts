@@ -45,28 +45,28 @@ const http: HttpListener = async (request, response) => {
   response.end(url === '/large' ? large : `${method} ${url} ${headers['x-test']} ${body.length}`);
 };
 
-interface Answer {
+interface Result {
   readonly status: unknown;
   readonly type: unknown;
   readonly body: string;
 }
 
-const noAnswer: Answer = { status: undefined, type: undefined, body: '' };
+const noResult: Result = { status: undefined, type: undefined, body: '' };
 
-function ask(session: ClientHttp2Session, headers: Record<string, string>, body = ''): Promise<Answer> {
+function send(session: ClientHttp2Session, headers: Record<string, string>, body = ''): Promise<Result> {
   return new Promise((resolve) => {
     const stream = session.request(headers, { endStream: body === '' });
-    let answer = noAnswer;
+    let response = noResult;
     stream.on('response', (got) => {
-      answer = { ...answer, status: got[':status'], type: got['content-type'] };
+      response = { ...response, status: got[':status'], type: got['content-type'] };
     });
     stream.on('data', (data) => {
-      answer = { ...answer, body: answer.body + data };
+      response = { ...response, body: response.body + data };
     });
     stream.on('error', () => {
       // The server reset the stream. The 'close' event follows.
     });
-    stream.on('close', () => resolve({ ...answer, body: shortened(answer.body) }));
+    stream.on('close', () => resolve({ ...response, body: shortened(response.body) }));
     if (body !== '') stream.end(body);
   });
 }
@@ -91,21 +91,21 @@ describe.each([true, false])('on a port that serves gRPC: %s', (isGrpc) => {
   test('serves concurrent plain HTTP requests with empty, small and large bodies', async () => {
     const on = await session();
     const type = 'text/plain';
-    const answers = await Promise.all([
-      ask(on, { ':path': '/health?a=b', 'x-test': '1' }),
-      ask(on, { ':path': '/v3/kv/put', ':method': 'POST' }, large),
-      ask(on, { ':path': '/none' }),
-      ask(on, { ':path': '/health', ':method': 'HEAD' }),
-      ask(on, { ':path': '/large' }),
-      ask(on, { ':path': '/broken' }),
+    const responses = await Promise.all([
+      send(on, { ':path': '/health?a=b', 'x-test': '1' }),
+      send(on, { ':path': '/v3/kv/put', ':method': 'POST' }, large),
+      send(on, { ':path': '/none' }),
+      send(on, { ':path': '/health', ':method': 'HEAD' }),
+      send(on, { ':path': '/large' }),
+      send(on, { ':path': '/broken' }),
     ]);
-    expect(answers).toEqual([
+    expect(responses).toEqual([
       { status: 200, type, body: 'GET /health?a=b 1 0' },
       { status: 200, type, body: `POST /v3/kv/put undefined ${large.length}` },
       { status: 404, type, body: 'GET /none undefined 0' },
       { status: 200, type, body: '' },
       { status: 200, type, body: shortened(large) },
-      noAnswer,
+      noResult,
     ]);
   });
 
@@ -124,9 +124,9 @@ describe.each([true, false])('on a port that serves gRPC: %s', (isGrpc) => {
     });
     const stream = on.request({ ':path': '/late' });
     // The response to the second request shows that the first one was read too.
-    await ask(on, { ':path': '/health' });
+    await send(on, { ':path': '/health' });
     stream.close();
     await lost;
-    expect((await ask(on, { ':path': '/health' })).status).toBe(200);
+    expect((await send(on, { ':path': '/health' })).status).toBe(200);
   });
 });

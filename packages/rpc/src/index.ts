@@ -1,6 +1,6 @@
 export { cancelCall, listenForCancel } from './cancellation.ts';
 export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
-export { clientReserve, fileDescriptorLimit, innerReserve } from './descriptor-guard.ts';
+export { clientReserve, fileDescriptorLimit, internalReserve } from './descriptor-guard.ts';
 export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';
 export { clientVersionGuard, LeaderMonitor, learnerGuard } from './guards.ts';
 export { connectH2 } from './h2/client/client-connection.ts';

@@ -75,8 +75,8 @@ function metadataOf(values: Record<string, string>): Metadata {
   return metadata;
 }
 
-async function failureOf(answer: Promise<unknown>): Promise<ServiceError> {
-  return answer.then(
+async function failureOf(response: Promise<unknown>): Promise<ServiceError> {
+  return response.then(
     () => {
       throw new Error('the call succeeded');
     },
@@ -99,13 +99,13 @@ function drainStream(call: ClientReadableStream<Buffer>): Promise<{ messages: nu
 describe('counters', () => {
   test('counts started, received, sent and handled for unary calls', async () => {
     const meter = new MemoryMeter();
-    const answers = [
+    const responses = [
       (reply: { ok(m: PutResponse): void }) => reply.ok(PutResponse.create()),
       () => {
         throw new KvError('noSpace');
       },
     ];
-    const client = await open(serviceHandlers(services.kv, { put: (_q, _c, reply) => answers.shift()?.(reply) }), {
+    const client = await open(serviceHandlers(services.kv, { put: (_q, _c, reply) => responses.shift()?.(reply) }), {
       meter,
     });
     await callUnary(client, putPath, emptyPut);

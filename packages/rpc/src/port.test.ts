@@ -69,12 +69,12 @@ describe('Port', () => {
   test('serves gRPC and HTTP/1.1 at the same time', async () => {
     const on = await open();
     const client = on.client();
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: 20 }, (_, i) =>
         i % 2 === 0 ? callUnary(client, putPath, emptyPut).then((bytes) => bytes.length) : httpGet(on.port, `/${i}`),
       ),
     );
-    expect(answers).toEqual(Array.from({ length: 20 }, (_, i) => (i % 2 === 0 ? 0 : `plain /${i}`)));
+    expect(responses).toEqual(Array.from({ length: 20 }, (_, i) => (i % 2 === 0 ? 0 : `plain /${i}`)));
   });
 
   test('applies the same header size limit to HTTP/1.1 and HTTP/2, and responds with 431 above it', async () => {
@@ -93,11 +93,11 @@ describe('Port', () => {
     const request = 'POST /echo HTTP/1.1\r\nHost: kvd\r\nContent-Length: 3\r\nConnection: close\r\n\r\nabc';
     for (const cut of [1, 2, 3, 4, 10, 20]) {
       const socket = tcp(on.port);
-      const answer = untilClosed(socket);
+      const response = untilClosed(socket);
       socket.write(request.slice(0, cut));
       await new Promise((resolve) => setImmediate(resolve));
       socket.write(request.slice(cut));
-      expect(await answer).toContain('plain /echo');
+      expect(await response).toContain('plain /echo');
     }
   });
 
@@ -198,13 +198,13 @@ describe('Port', () => {
       port.serve({ http: (_request, response) => resolve(response) });
     });
     const socket = tcp(port.number);
-    const answer = untilClosed(socket);
+    const result = untilClosed(socket);
     socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     const response = await asked;
     // Longer than the test timeout.
     const closed = port.close(600_000);
     response.end('the last');
-    expect(await answer).toMatch(/the last$/);
+    expect(await result).toMatch(/the last$/);
     await closed;
   });
 
@@ -236,12 +236,12 @@ describe('Port', () => {
     left.close();
     const port = await listen();
     port.serve({ http: (_request, response) => response.end('by socket') });
-    const answer = await new Promise<string>((resolve) => {
+    const result = await new Promise<string>((resolve) => {
       httpRequest({ socketPath: path, agent: false }, (response) =>
         response.on('data', (data) => resolve(`${data}`)),
       ).end();
     });
-    expect(answer).toBe('by socket');
+    expect(result).toBe('by socket');
     await expect(listen()).rejects.toThrow(`listen unix ${path}: bind: address already in use`);
     await expect(listen(`${path}/a`)).rejects.toThrow('bind: ');
     await expect(listen(join(directory, 'none', 'a'))).rejects.toThrow('bind: no such file or directory');
@@ -270,18 +270,18 @@ describe('Port', () => {
 
   test('queues connections until serve() is called', async () => {
     const port = await Port.listen({ host: '127.0.0.1', port: 0, clock: realClock, logger: silentLogger });
-    let answered = false;
-    const answer = httpGet(port.number, '/early').then((text) => {
-      answered = true;
+    let responded = false;
+    const result = httpGet(port.number, '/early').then((text) => {
+      responded = true;
       return text;
     });
     const gone = tcp(port.number);
     await new Promise((resolve) => gone.once('connect', resolve));
     gone.destroy();
     await new Promise((resolve) => setImmediate(resolve));
-    expect(answered).toBe(false);
+    expect(responded).toBe(false);
     port.serve({ http: (request, response) => response.end(`served ${request.url}`) });
-    expect(await answer).toBe('served /early');
+    expect(await result).toBe('served /early');
     await port.close(100);
   });
 

@@ -11,27 +11,27 @@ let served: Served;
 afterEach(() => served.close());
 
 /** Sends requests sequentially on one stream, as reflection clients do. */
-async function ask(
+async function send(
   version: string,
-  questions: readonly Partial<ServerReflectionRequest>[],
+  requests: readonly Partial<ServerReflectionRequest>[],
 ): Promise<ServerReflectionResponse[]> {
   const methods = serviceHandlers(services.kv, { put: () => {} });
   served = await Served.open([...methods, ...reflectionMethods(methods)]);
   const { encode, create } = ServerReflectionRequest;
   const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
   const stream = served.client().makeBidiStreamRequest(path, encode, ServerReflectionResponse.decode);
-  const answers: ServerReflectionResponse[] = [];
-  for (const question of questions) {
-    stream.write(create(question));
-    answers.push((await once(stream, 'data'))[0]);
+  const responses: ServerReflectionResponse[] = [];
+  for (const request of requests) {
+    stream.write(create(request));
+    responses.push((await once(stream, 'data'))[0]);
   }
   stream.end();
   await once(stream, 'end');
-  return answers;
+  return responses;
 }
 
 test.each(['v1', 'v1alpha'])('%s lists the services and describes them well enough to call them', async (version) => {
-  const [list, kv, member, file, none] = await ask(version, [
+  const [list, kv, member, file, none] = await send(version, [
     { host: 'a', listServices: '' },
     { fileContainingSymbol: 'etcdserverpb.KV.Put' },
     { fileContainingSymbol: 'grpc.reflection.v1.ServerReflection' },

@@ -48,9 +48,9 @@ test('explains when the file system cannot sync directories', async () => {
 test('quickly rejects a second lock from the same process, even through another path', async () => {
   await acquire(join(base, 'm'));
   await symlink(join(base, 'm'), join(base, 'link'));
-  const refusal = acquire(join(base, 'link'));
-  await expect(refusal).rejects.toThrow(StorageError);
-  await expect(refusal).rejects.toThrow('in use by this process');
+  const rejection = acquire(join(base, 'link'));
+  await expect(rejection).rejects.toThrow(StorageError);
+  await expect(rejection).rejects.toThrow('in use by this process');
 });
 
 test('waiting reports the owner once, acquires the lock when it is released, and can be aborted', async () => {
@@ -58,15 +58,15 @@ test('waiting reports the owner once, acquires the lock when it is released, and
   // Behaves like another process.
   const first = await acquireDataDir(path, nodeClock);
   await writeFile(join(path, lockFileName), JSON.stringify({ pid: 1, bootId: 'b', startTicks: '1', host: 'web-1' }));
-  const told: string[] = [];
+  const reported: string[] = [];
   const onWait = (owner: string): void => {
-    told.push(owner);
-    if (told.length === 2) void first.release();
+    reported.push(owner);
+    if (reported.length === 2) void first.release();
   };
   const given = acquireDataDir(path, nodeClock, { signal: AbortSignal.timeout(250), onWait });
   await expect(given).rejects.toThrow('timeout');
   held.push(await acquireDataDir(path, nodeClock, { signal: new AbortController().signal, onWait }));
-  expect(told).toEqual(['process 1 on web-1', 'process 1 on web-1']);
+  expect(reported).toEqual(['process 1 on web-1', 'process 1 on web-1']);
 });
 
 test('releasing removes the lock file and lets the directory be locked again', async () => {

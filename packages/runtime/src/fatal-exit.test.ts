@@ -1,7 +1,7 @@
 import {
   CorruptionError,
-  type Facts,
   FatalError,
+  type LogFields,
   type Logger,
   StorageError,
   silentLogger,
@@ -10,9 +10,9 @@ import {
 import { expect, test } from 'vitest';
 import { die } from './fatal-exit.ts';
 
-function lastMoments(error: unknown): { end: string; facts: Facts | undefined } {
+function lastMoments(error: unknown): { end: string; facts: LogFields | undefined } {
   let end = 'alive';
-  let facts: Facts | undefined;
+  let facts: LogFields | undefined;
   const logger: Logger = {
     ...silentLogger,
     error: (_message, given) => {

@@ -9,7 +9,7 @@
  */
 import { closeSync, fsyncSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { CorruptionError, type Facts, FatalError, type Logger, UnsupportedError } from '@quorate/base';
+import { CorruptionError, FatalError, type LogFields, type Logger, UnsupportedError } from '@quorate/base';
 import type { PinnedDirectory } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
 import { killSelf } from './platform/kill-self.ts';
@@ -38,7 +38,7 @@ const realTerminator: ProcessTerminator = {
  */
 export function die(error: unknown, logger: Logger, terminator: ProcessTerminator = realTerminator): void {
   try {
-    logger.error('fatal error, exiting immediately', factsOf(error));
+    logger.error('fatal error, exiting immediately', fieldsOf(error));
   } catch {
     // The process must terminate even if the reason cannot be logged.
   }
@@ -64,11 +64,11 @@ export function writeCorruptionMarker(dataDir: PinnedDirectory, name: string, te
   }
 }
 
-function factsOf(error: unknown): Facts {
+function fieldsOf(error: unknown): LogFields {
   if (!(error instanceof Error)) return { error: String(error) };
-  const facts = { ...(error instanceof FatalError ? error.facts : {}), error: error.message };
+  const fields = { ...(error instanceof FatalError ? error.facts : {}), error: error.message };
   // A stack trace does not help an operator who has to free disk space.
-  if (hasCode(error.cause, 'ENOSPC')) return { ...facts, advice: fullDiskAdvice };
+  if (hasCode(error.cause, 'ENOSPC')) return { ...fields, advice: fullDiskAdvice };
   const cause = error.cause instanceof Error ? error.cause.message : undefined;
-  return { ...facts, cause: error.message.includes(cause ?? '') ? undefined : cause, stack: error.stack };
+  return { ...fields, cause: error.message.includes(cause ?? '') ? undefined : cause, stack: error.stack };
 }

@@ -33,7 +33,7 @@ async function runtimeIn({ hasWalDir }: { hasWalDir: boolean }) {
   const runtime = nodeRuntime({
     ...{ dataDir, walDir, logger: silentLogger, meter: silentMeter, crash: noCrashPoints },
     peers: {} as PeerTransport,
-    onExpelled: () => {},
+    onRejected: () => {},
     onFatal: (error) => fatal.resolve(error),
   });
   await runtime.disk.makeDirectory('wal');

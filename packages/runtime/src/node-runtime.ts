@@ -23,13 +23,13 @@ export interface NodeRuntimeOptions {
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
   /** Called when the cluster no longer recognizes this member. */
-  readonly onExpelled: (error: StartError) => void;
+  readonly onRejected: (error: StartError) => void;
   /** Must terminate the process. Also called when one of the directories is replaced. */
   readonly onFatal: (error: unknown) => void;
 }
 
 export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
-  const { dataDir, walDir, peers, logger, meter, problems, crash, onExpelled, onFatal } = options;
+  const { dataDir, walDir, peers, logger, meter, problems, crash, onRejected, onFatal } = options;
   if (walDir === undefined) dataDir.pinned.watchSubdirectory(walDirectory);
   for (const directory of [dataDir, walDir]) directory?.onReplaced(onFatal);
   return {
@@ -48,7 +48,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
     listThreads: new NodeListThreads(logger),
-    onExpelled,
+    onRejected,
     onFatal,
   };
 }

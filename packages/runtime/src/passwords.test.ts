@@ -26,7 +26,7 @@ describe.each<[string, (() => string) | undefined]>([
     const hash = await passwords.hash('secret', 4);
     const stored = ['$2x', '$2', '$2a'].map((version) => hash.replace('$2b', version));
     const wrong = ['', 'no hash', '$2b$04$', hash.replace('$04$', '$99$'), `$3${hash.slice(2)}`, '\u0000'.repeat(60)];
-    const answers = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
-    expect(answers).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
+    const responses = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
+    expect(responses).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
   });
 });

@@ -14,7 +14,7 @@ export interface InitialMember {
 }
 
 /** Controls how a member without data discovers and joins its cluster automatically. */
-export interface FormingSettings {
+export interface DiscoverySettings {
   /** `--bootstrap-expect`: number of initial members. With 0, this member never bootstraps. */
   readonly expected: number;
   /** `--rejoin-after-data-loss`: whether the member replaces its previous identity. */
@@ -55,7 +55,7 @@ export interface MemberConfig {
    * lists only this one, and Runtime.findPeers discovers the others. Ignored once the member has
    * data.
    */
-  readonly forming: FormingSettings | undefined;
+  readonly discovery: DiscoverySettings | undefined;
   /** `--auto-promote`: whether this learner is promoted to voter as soon as it has caught up. */
   readonly autoPromote: boolean;
   /** `--initial-cluster-token`: used to derive the member and cluster IDs. */
@@ -197,7 +197,7 @@ export interface MemberConfig {
 /** Default settings. The name, cluster and URLs differ per member and have no default. */
 export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'advertiseClientUrls'> = {
   initialClusterState: 'new',
-  forming: undefined,
+  discovery: undefined,
   autoPromote: false,
   initialClusterToken: 'etcd-cluster',
   heartbeatMs: 100,

@@ -1,11 +1,16 @@
 export { type Credentials, OwnMetadata } from './auth/access.ts';
-export { damageNote, hasCorruptionMarker, isStoreDamage, rebuildAdvice } from './common/corruption-marker.ts';
+export {
+  corruptionMarkerName,
+  hasCorruptionMarker,
+  isStoreCorruption,
+  rebuildAdvice,
+} from './common/corruption-marker.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
 export type { SettingNames } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {
   type AutoCompaction,
-  type FormingSettings,
+  type DiscoverySettings,
   type InitialMember,
   type MemberConfig,
   memberDefaults,
@@ -21,13 +26,13 @@ export type {
   DiscoveryHandler,
   DiscoveryPeers,
   DiscoveryResponse,
+  HashQuery,
   JoinRequest,
+  LeaseQuery,
   PeerAddress,
   PeerHandler,
-  PeerHashRequest,
   PeerIdentity,
   PeerInfo,
-  PeerLeaseRequest,
   PeerTransport,
   RemoteInfo,
   SnapshotChunks,

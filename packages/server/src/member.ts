@@ -197,8 +197,8 @@ export class Member implements MemberServices {
       rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
       },
-      onExpelled: (error) => {
-        if (!live.stopping) (host.onExpelled ?? host.onFatal)(error);
+      onRejected: (error) => {
+        if (!live.stopping) (host.onRejected ?? host.onFatal)(error);
       },
     });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });

@@ -28,7 +28,7 @@ const withToken = (token: string): ServerCall['metadata'] => ({
 });
 const none: ServerCall['metadata'] = { get: () => undefined };
 
-interface Answered {
+interface Outcome {
   readonly message: unknown;
   readonly error: Error | undefined;
 }
@@ -42,7 +42,7 @@ class Call implements ServerCall {
   readonly metadata: ServerCall['metadata'];
   readonly queuedBytes = 0;
   cancelled = false;
-  readonly answers: Answered[] = [];
+  readonly answers: Outcome[] = [];
   readonly #cancelListeners: (() => void)[] = [];
   readonly #method: ServiceMethod;
 
@@ -123,7 +123,7 @@ function begin(name: string, request: Record<string, unknown>, metadata = own, m
   return new Call(methodOf(name, member), metadata).begin(request);
 }
 
-async function ask(name: string, request: Record<string, unknown> = {}, metadata = own, member = 0): Promise<Answered> {
+async function send(name: string, request: Record<string, unknown> = {}, metadata = own, member = 0): Promise<Outcome> {
   const call = begin(name, request, metadata, member);
   await cluster.runUntil(`a response to ${name}`, () => call.answers.length > 0, 20_000);
   call.leave();
@@ -131,13 +131,13 @@ async function ask(name: string, request: Record<string, unknown> = {}, metadata
 }
 
 async function must(name: string, request: Record<string, unknown> = {}): Promise<unknown> {
-  const { message, error } = await ask(name, request);
+  const { message, error } = await send(name, request);
   if (error !== undefined) throw error;
   return message;
 }
 
 async function logIn(name: string, member = 0): Promise<ServerCall['metadata']> {
-  const { message, error } = await ask('Auth/Authenticate', { name, password: name }, none, member);
+  const { message, error } = await send('Auth/Authenticate', { name, password: name }, none, member);
   if (error !== undefined) throw error;
   return withToken((message as AuthenticateResponse).token);
 }
@@ -170,7 +170,7 @@ const letters: Readonly<Partial<Record<KvErrorCode, string>>> = {
   permissionDenied: 'd',
 };
 
-function letterOf({ message, error }: Answered): string {
+function letterOf({ message, error }: Outcome): string {
   const reason = (message as Partial<WatchResponse> | undefined)?.cancelReason?.replace(/^.* desc = /, '');
   return letters[kvErrorCodeOf(error?.message ?? reason ?? '')!] ?? '.';
 }
@@ -184,10 +184,10 @@ describe('auth on three members', () => {
   test('a token is immediately valid on every member until the password changes', async () => {
     const reader = await logIn('reader', 1);
     const range = { key: key('/a/1'), serializable: true };
-    for (const member of [0, 1, 2]) expect(letterOf(await ask('KV/Range', range, reader, member))).toBe('.');
+    for (const member of [0, 1, 2]) expect(letterOf(await send('KV/Range', range, reader, member))).toBe('.');
     await must('Auth/UserChangePassword', { name: 'reader', password: 'other' });
     for (const member of [0, 1, 2])
-      expect(letterOf(await ask('KV/Range', { ...range, serializable: false }, reader, member))).toBe('t');
+      expect(letterOf(await send('KV/Range', { ...range, serializable: false }, reader, member))).toBe('t');
   });
 
   test('a token expires after being unused for its TTL', async () => {
@@ -195,21 +195,21 @@ describe('auth on three members', () => {
     const range = { key: key('/a/1') };
     for (let i = 0; i < 4; i++) {
       await cluster.run(100_000);
-      expect(letterOf(await ask('KV/Range', range, used))).toBe('.');
+      expect(letterOf(await send('KV/Range', range, used))).toBe('.');
     }
-    expect(letterOf(await ask('KV/Range', range, idle))).toBe('t');
+    expect(letterOf(await send('KV/Range', range, idle))).toBe('t');
   });
 
   test('a new permission immediately applies on every member', async () => {
     const other = await logIn('other');
     for (const [i, member] of [0, 1, 2, 0, 1, 2].entries()) {
       const at = { key: key(`/c/${i}`) };
-      expect(letterOf(await ask('KV/Put', at, other, member))).toBe('d');
+      expect(letterOf(await send('KV/Put', at, other, member))).toBe('d');
       await must('Auth/RoleGrantPermission', {
         name: 'other',
         perm: Permission.create({ ...at, permType: READWRITE }),
       });
-      expect(letterOf(await ask('KV/Put', at, other, member))).toBe('.');
+      expect(letterOf(await send('KV/Put', at, other, member))).toBe('.');
     }
   });
 
@@ -230,7 +230,7 @@ describe('auth on three members', () => {
       for (const [i, verdict] of verdicts.entries()) if (verdict === '.') stored.push(`/a/${name} ${i}`);
       return [...new Set(verdicts)].sort().join('');
     };
-    const putAfterwards = async (): Promise<string> => letterOf(await ask('KV/Put', { key: key('/a/1') }, writer));
+    const putAfterwards = async (): Promise<string> => letterOf(await send('KV/Put', { key: key('/a/1') }, writer));
 
     expect(await putsDuring('Auth/RoleAdd', { name: 'new' })).toBe('.');
     expect(await putsDuring('Auth/UserRevokeRole', { name: 'writer', role: 'writer' })).toBe('.d');
@@ -239,7 +239,7 @@ describe('auth on three members', () => {
     expect(await putAfterwards()).toBe('.');
     await must('Auth/UserDelete', { name: 'writer' });
     expect(await putAfterwards()).toBe('t');
-    const { message } = await ask('KV/Range', { key: key('/a/A'), rangeEnd: key('/a/B') });
+    const { message } = await send('KV/Range', { key: key('/a/A'), rangeEnd: key('/a/B') });
     const rows = (message as RangeResponse).kvs.map(({ key: name, value }) => [String(name), String(value)]);
     expect(rows).toEqual(stored.sort().map((text) => [text, text]));
   });

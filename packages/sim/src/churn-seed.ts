@@ -135,8 +135,8 @@ async function removedStayOut(cluster: SimCluster, departed: readonly SimMember[
   await cluster.runUntil('the removed members to exit', () => departed.every(isOut), limitMs);
   await cluster.run(5_000);
   for (const member of departed) {
-    if (isLost(member) || /permanently removed/.test(member.refusal ?? '')) continue;
-    throw new Error(`${member.name} exited with ${member.refusal}`);
+    if (isLost(member) || /permanently removed/.test(member.startError ?? '')) continue;
+    throw new Error(`${member.name} exited with ${member.startError}`);
   }
   if (termOf() !== term) throw new Error(`removed members raised the term from ${term} to ${termOf()}`);
   if (cluster.leader() !== leader) throw new Error('removed members caused a leader change');

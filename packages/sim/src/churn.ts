@@ -151,7 +151,7 @@ export class Churn {
     members.splice(members.indexOf(victim), 1);
     this.departed.push(victim);
     // Keep it running: its vote may be needed until a peer confirms the removal.
-    while (!/permanently removed/.test(victim.refusal ?? '')) {
+    while (!/permanently removed/.test(victim.startError ?? '')) {
       victim.diskDelayMs = this.#cluster.normalDiskMs;
       victim.start();
       await this.#sleep(retryDelayMs);
@@ -172,31 +172,31 @@ export class Churn {
     impostor.start();
     this.counts.wiped++;
     while (impostor.alive) await this.#sleep(retryDelayMs);
-    if (!/already been bootstrapped|could not retrieve|unequal|no match/.test(impostor.refusal ?? '')) {
-      throw new Error(`${victim.name} without its data exited with ${impostor.refusal}`);
+    if (!/already been bootstrapped|could not retrieve|unequal|no match/.test(impostor.startError ?? '')) {
+      throw new Error(`${victim.name} without its data exited with ${impostor.startError}`);
     }
     members.push(victim);
     victim.start();
   }
 
   /** Retries a request on random members until one acknowledges it. */
-  async #until<T>(what: string, ask: (member: Member) => Promise<T | undefined>): Promise<T> {
+  async #until<T>(what: string, send: (member: Member) => Promise<T | undefined>): Promise<T> {
     const { trace } = this.#cluster;
     for (;;) {
       const running = this.#cluster.members.filter((member) => member.running?.isServing === true);
       const member = running[this.#random.below(Math.max(running.length, 1))]?.running;
-      const answer = member === undefined ? undefined : await this.#withTimeout(ask(member));
-      if (answer !== undefined) {
+      const response = member === undefined ? undefined : await this.#withTimeout(send(member));
+      if (response !== undefined) {
         trace.add(what);
-        return answer;
+        return response;
       }
       await this.#sleep(retryDelayMs);
     }
   }
 
   /** Resolves to the response, or to undefined if the request fails or times out. */
-  #withTimeout<T>(answer: Promise<T>): Promise<T | undefined> {
-    const failed = answer.catch(() => undefined);
+  #withTimeout<T>(response: Promise<T>): Promise<T | undefined> {
+    const failed = response.catch(() => undefined);
     return Promise.race([failed, this.#sleep(timeoutMs).then(() => undefined)]);
   }
 

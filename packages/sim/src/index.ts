@@ -1,6 +1,6 @@
+export { type BootstrapReport, runBootstrapSeed } from './bootstrap-seed.ts';
 export { type ChurnReport, runChurnSeed } from './churn-seed.ts';
 export { endFaults, type Fault, injectFault, keepAlive, type PlannedFault, planFaults } from './faults.ts';
-export { type FormingReport, runFormingSeed } from './forming-seed.ts';
 export { digestStore, type ReplayOptions, replayLog, type StateDigest } from './replay.ts';
 export { runSeed, SeedFailure, type SeedOptions, type SeedReport, shrinkSeed } from './run-seed.ts';
 export { eager, everything, full, lagging, returning, type Scenario } from './scenario.ts';

@@ -96,12 +96,12 @@ test('keeps the leader and completes every write when all disks hang for 1.2 s e
   const leader = cluster.leader()!;
   const term = termOf(leader);
   let longestMs = 0;
-  let answered = 0;
+  let responded = 0;
   let isOver = false;
   const write = (member: SimMember, left: number): void => {
     const startMs = cluster.scheduler.nowMs;
     put(member, `${member.name} ${left}`, () => {
-      answered++;
+      responded++;
       longestMs = Math.max(longestMs, cluster.scheduler.nowMs - startMs);
       if (!isOver) write(member, left + 1);
     });
@@ -112,7 +112,7 @@ test('keeps the leader and completes every write when all disks hang for 1.2 s e
     await cluster.run(1_300);
   }
   expect([cluster.leader(), termOf(leader)]).toEqual([leader, term]);
-  expect(answered).toBeGreaterThan(10);
+  expect(responded).toBeGreaterThan(10);
   expect(longestMs).toBeLessThan(3 * 1_300);
   isOver = true;
 });
@@ -160,14 +160,14 @@ test.each(['handed over', 'killed'])(
   'writes through every member are applied exactly once when the leader is %s',
   async (how) => {
     const cluster = await startedCluster(21);
-    let answered = 0;
+    let responded = 0;
     let longestMs = 0;
     const count = 40;
     const write = (member: SimMember, key: string, left: number): void => {
       const startMs = cluster.scheduler.nowMs;
       if (left === 0) return;
       put(member, `${key} ${left}`, () => {
-        answered++;
+        responded++;
         longestMs = Math.max(longestMs, cluster.scheduler.nowMs - startMs);
         write(member, key, left - 1);
       });
@@ -179,10 +179,10 @@ test.each(['handed over', 'killed'])(
     const heir = others[0]!.running!.identity.memberId;
     if (how === 'killed') old.crash('process');
     else void old.running!.maintenance.moveLeader(MoveLeaderRequest.create({ targetID: heir }));
-    await cluster.runUntil('all responses', () => answered === 2 * 6 * count, 60_000);
+    await cluster.runUntil('all responses', () => responded === 2 * 6 * count, 60_000);
     expect(longestMs).toBeLessThan(3 * electionMs);
     const { store } = others[0]!.running!.state;
-    expect(store.currentRevision).toBe(1 + answered);
+    expect(store.currentRevision).toBe(1 + responded);
   },
 );
 

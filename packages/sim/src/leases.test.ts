@@ -28,32 +28,32 @@ async function startedCluster(seed: number): Promise<SimCluster> {
 }
 
 /** Makes a call and advances virtual time until it completes. */
-async function answered<T>(cluster: SimCluster, call: (reply: Reply<unknown>) => void): Promise<T> {
-  let answer: { readonly value: unknown } | undefined;
+async function responseOf<T>(cluster: SimCluster, call: (reply: Reply<unknown>) => void): Promise<T> {
+  let response: { readonly value: unknown } | undefined;
   call({
-    ok: (value) => (answer = { value }),
-    encoded: (value) => (answer = { value }),
-    pieces: (value) => (answer = { value: Buffer.concat(value) }),
-    fail: (value) => (answer = { value }),
+    ok: (value) => (response = { value }),
+    encoded: (value) => (response = { value }),
+    pieces: (value) => (response = { value: Buffer.concat(value) }),
+    fail: (value) => (response = { value }),
   });
-  await cluster.runUntil('a response', () => answer !== undefined, 20_000);
-  return answer!.value as T;
+  await cluster.runUntil('a response', () => response !== undefined, 20_000);
+  return response!.value as T;
 }
 
 async function grant(cluster: SimCluster, member: Member, ttl: number, keys: readonly string[]): Promise<LeaseId> {
-  const bytes = await answered<Buffer>(cluster, (reply) =>
+  const bytes = await responseOf<Buffer>(cluster, (reply) =>
     member.leases.grant(LeaseGrantRequest.create({ ttl }), reply),
   );
   const { id } = LeaseGrantResponse.decode(bytes);
   for (const key of keys) {
     const put = PutRequest.create({ key: Buffer.from(key), value: Buffer.from(key), lease: id });
-    await answered(cluster, (reply) => member.kv.put(put, reply));
+    await responseOf(cluster, (reply) => member.kv.put(put, reply));
   }
   return id;
 }
 
 function timeToLive(cluster: SimCluster, member: Member, id: LeaseId): Promise<LeaseTimeToLiveResponse> {
-  return answered(cluster, (reply) => {
+  return responseOf(cluster, (reply) => {
     member.leases
       .timeToLive(LeaseTimeToLiveRequest.create({ id, keys: true }))
       .then(reply.ok, (error: unknown) => reply.fail(error));
@@ -62,7 +62,7 @@ function timeToLive(cluster: SimCluster, member: Member, id: LeaseId): Promise<L
 
 /** Renews a lease once, on a new stream. */
 function renewed(cluster: SimCluster, member: Member, id: LeaseId): Promise<LeaseKeepAliveResponse> {
-  return answered(cluster, (reply) => {
+  return responseOf(cluster, (reply) => {
     let take: (request: LeaseKeepAliveRequest) => void = () => {};
     const requests: ClientStream<LeaseKeepAliveRequest> = {
       onMessage: (fn) => (take = fn),

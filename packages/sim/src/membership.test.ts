@@ -49,8 +49,8 @@ function joiner(cluster: SimCluster, name: string, member: Member): SimMember {
 
 async function add(cluster: SimCluster, name: string, isLearner: boolean): Promise<MemberId> {
   const request = MemberAddRequest.create({ peerURLs: [`http://${name}:2380`], isLearner });
-  const answer = await outcome(cluster, cluster.leader()!.running!.cluster.memberAdd(request));
-  return (answer as MemberAddResponse).member!.id;
+  const response = await outcome(cluster, cluster.leader()!.running!.cluster.memberAdd(request));
+  return (response as MemberAddResponse).member!.id;
 }
 
 function follower(cluster: SimCluster): Member {
@@ -126,7 +126,7 @@ test('a removed leader transfers leadership first, so writes resume within an el
   await cluster.runUntil('a write', () => isWritten, 5_000);
   expect(cluster.scheduler.nowMs - startMs).toBeLessThan(config.electionMs);
   await cluster.runUntil('the removed member to exit', () => !removed.alive, 5_000);
-  expect(removed.refusal).toContain('permanently removed');
+  expect(removed.startError).toContain('permanently removed');
 });
 
 test('a member that removes its only peer and then loses power becomes leader alone', async () => {

@@ -61,7 +61,7 @@ export class SimMember {
   /** The kind of crash that an armed crash point causes. */
   #armedKind: CrashKind = 'process';
   crashCount = 0;
-  #refusal: string | undefined;
+  #startError: string | undefined;
   readonly hits: Map<string, number> = new Map();
 
   constructor(options: SimMemberOptions) {
@@ -82,8 +82,8 @@ export class SimMember {
   }
 
   /** Why the cluster rejected this member, during or after its last startup. */
-  get refusal(): string | undefined {
-    return this.#refusal;
+  get startError(): string | undefined {
+    return this.#startError;
   }
 
   get alive(): boolean {
@@ -99,7 +99,7 @@ export class SimMember {
     );
     this.#process = simProcess;
     this.#member = undefined;
-    this.#refusal = undefined;
+    this.#startError = undefined;
     trace.add(`${this.name} starts`);
     Member.start(config, this.#runtime(simProcess)).then(
       (member) => this.#started(simProcess, member),
@@ -164,7 +164,7 @@ export class SimMember {
     // The member cannot start or continue. The process exits, and the operator decides what to do.
     if (error instanceof StartError) {
       this.#died(simProcess, 'process', `refused: ${error.message}`);
-      this.#refusal = error.message;
+      this.#startError = error.message;
       return;
     }
     this.#options.scheduler.fail(new Error(`${this.name} failed: ${String(error)}`, { cause: error }));
@@ -191,7 +191,7 @@ export class SimMember {
       crash: simProcess.crashPoints,
       checksum: crc32c,
       passwords: plainPasswords,
-      onExpelled: (error) => this.#failed(simProcess, error),
+      onRejected: (error) => this.#failed(simProcess, error),
       onFatal: (error) => this.#failed(simProcess, error),
       onChanges: (revision, changes) => truth.record(this.name, revision, changes, scheduler.nowMs),
     };

@@ -6,25 +6,25 @@
 import { release } from '@quorate/apply';
 import { formatId, type MemberId, type Random } from '@quorate/base';
 import {
-  FormingState,
-  HashAnswer,
-  JoinAnswer,
-  LeaseAnswer,
-  LeaseAsk,
+  BootstrapState,
   Message,
   MessageType,
-  PromoteAnswer,
+  PeerHashResponse,
+  PeerJoinResponse,
+  PeerLeaseRequest,
+  PeerLeaseResponse,
+  PeerPromoteResponse,
   type Message as RaftMessage,
 } from '@quorate/proto';
 import type {
   DiscoveryHandler,
   DiscoveryResponse,
+  HashQuery,
   JoinRequest,
+  LeaseQuery,
   PeerAddress,
   PeerHandler,
-  PeerHashRequest,
   PeerIdentity,
-  PeerLeaseRequest,
   PeerSender,
   RemoteInfo,
   SnapshotChunks,
@@ -79,13 +79,13 @@ interface Newcomer extends DiscoveryHandler {
 }
 
 /** The requesting process and its timeout. */
-interface AskLimits {
-  readonly asker: SimProcess;
+interface RequestLimits {
+  readonly caller: SimProcess;
   readonly timeoutMs: number;
 }
 
 /** Resolves the receiver when a request arrives, and whether the response can get back. */
-interface AskPath<Target> extends AskLimits {
+interface RequestPath<Target> extends RequestLimits {
   readonly there: () => Target | undefined;
   readonly back: () => boolean;
 }
@@ -245,34 +245,36 @@ export class SimNetwork {
   }
 
   /** Sends a lease request to a peer and returns its response. */
-  askLease(from: MemberId, to: MemberId, ask: PeerLeaseRequest, limits: AskLimits): Promise<LeaseAnswer> {
-    const bytes = LeaseAsk.encode(LeaseAsk.create(ask));
+  forwardLease(from: MemberId, to: MemberId, request: LeaseQuery, limits: RequestLimits): Promise<PeerLeaseResponse> {
+    const bytes = PeerLeaseRequest.encode(PeerLeaseRequest.create(request));
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
-    return this.#ask(path, async ({ handler }) => {
-      const answer = await handler.lease(LeaseAsk.decode(bytes));
-      return LeaseAnswer.decode(LeaseAnswer.encode(answer));
+    return this.#request(path, async ({ handler }) => {
+      const response = await handler.lease(PeerLeaseRequest.decode(bytes));
+      return PeerLeaseResponse.decode(PeerLeaseResponse.encode(response));
     });
   }
 
   /** Sends a learner promotion request to a peer and returns its response. */
-  askPromote(from: MemberId, to: MemberId, id: MemberId, limits: AskLimits): Promise<PromoteAnswer> {
+  forwardPromote(from: MemberId, to: MemberId, id: MemberId, limits: RequestLimits): Promise<PeerPromoteResponse> {
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
-    return this.#ask(path, async ({ handler }) =>
-      PromoteAnswer.decode(PromoteAnswer.encode(await handler.promote(id))),
+    return this.#request(path, async ({ handler }) =>
+      PeerPromoteResponse.decode(PeerPromoteResponse.encode(await handler.promote(id))),
     );
   }
 
   /** Sends a hash request to a peer and returns its response. */
-  askHash(from: MemberId, to: MemberId, ask: PeerHashRequest, limits: AskLimits): Promise<HashAnswer> {
+  fetchHash(from: MemberId, to: MemberId, request: HashQuery, limits: RequestLimits): Promise<PeerHashResponse> {
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
-    return this.#ask(path, async ({ handler }) => HashAnswer.decode(HashAnswer.encode(await handler.hash(ask))));
+    return this.#request(path, async ({ handler }) =>
+      PeerHashResponse.decode(PeerHashResponse.encode(await handler.hash(request))),
+    );
   }
 
   /**
    * Streams a peer's snapshot to a member that is not running yet, and so cannot be partitioned.
    */
-  async fetchState(own: PeerIdentity, peer: MemberId, asker: SimProcess): Promise<SnapshotStream> {
-    await asker.later(this.#delay(), () => undefined);
+  async fetchState(own: PeerIdentity, peer: MemberId, caller: SimProcess): Promise<SnapshotStream> {
+    await caller.later(this.#delay(), () => undefined);
     const target = this.#endpoints.get(peer);
     if (target?.process.alive !== true || target.handler.rejectionOf(speakerOf(own)) !== undefined) {
       throw new Error('peer is not reachable');
@@ -283,7 +285,7 @@ export class SimNetwork {
     const self = this;
     async function* delayed(): AsyncGenerator<Buffer> {
       for await (const chunk of chunks) {
-        await asker.later(self.#delay(), () => undefined);
+        await caller.later(self.#delay(), () => undefined);
         if (!target!.process.alive) throw new Error('state stream broke');
         yield Buffer.from(chunk);
       }
@@ -295,30 +297,30 @@ export class SimNetwork {
    * Fetches the cluster information from the member at `url`. The caller has no identity yet, so it
    * cannot be partitioned.
    */
-  fetchInfo(url: string, limits: AskLimits): Promise<RemoteInfo> {
+  fetchInfo(url: string, limits: RequestLimits): Promise<RemoteInfo> {
     const there = (): Endpoint | undefined =>
       [...this.#endpoints.values()].find((one) => one.process.alive && one.handler.peerUrls().includes(url));
-    return this.#ask({ there, back: () => true, ...limits }, ({ handler, identity }) =>
+    return this.#request({ there, back: () => true, ...limits }, ({ handler, identity }) =>
       Promise.resolve({ clusterId: identity.clusterId, memberId: identity.memberId, ...handler.info() }),
     );
   }
 
   /** Probes `url` from the host `home`. */
-  meet(home: string, url: string, limits: AskLimits): Promise<DiscoveryResponse> {
+  probe(home: string, url: string, limits: RequestLimits): Promise<DiscoveryResponse> {
     const back = (): boolean => !this.#isPartitioned(home, url);
     const newcomer = (): Newcomer | undefined => {
       const one = this.#newcomers.get(url);
       return back() && one?.process.alive === true ? one : undefined;
     };
     const there = (): Endpoint | Newcomer | undefined => this.#memberAt(home, url) ?? newcomer();
-    return this.#ask({ there, back, ...limits }, (target): Promise<DiscoveryResponse> => {
+    return this.#request({ there, back, ...limits }, (target): Promise<DiscoveryResponse> => {
       if ('handler' in target) {
         const { handler, identity } = target;
         const { clusterId, memberId } = identity;
         return Promise.resolve({ at: 'running', info: { clusterId, memberId, ...handler.info() } });
       }
       target.calledFrom([home]);
-      return Promise.resolve({ at: 'forming', state: FormingState.decode(FormingState.encode(target.state())) });
+      return Promise.resolve({ at: 'forming', state: BootstrapState.decode(BootstrapState.encode(target.state())) });
     });
   }
 
@@ -326,15 +328,15 @@ export class SimNetwork {
   join(
     home: string,
     url: string,
-    { to, ask, ...limits }: AskLimits & { readonly to: MemberId; readonly ask: JoinRequest },
-  ): Promise<JoinAnswer> {
+    { to, ask, ...limits }: RequestLimits & { readonly to: MemberId; readonly ask: JoinRequest },
+  ): Promise<PeerJoinResponse> {
     const there = (): Endpoint | undefined => {
       const member = this.#memberAt(home, url);
       return member?.identity.memberId === to ? member : undefined;
     };
     const back = (): boolean => !this.#isPartitioned(home, url);
-    return this.#ask({ there, back, ...limits }, async ({ handler }) =>
-      JoinAnswer.decode(JoinAnswer.encode(await handler.join(ask))),
+    return this.#request({ there, back, ...limits }, async ({ handler }) =>
+      PeerJoinResponse.decode(PeerJoinResponse.encode(await handler.join(ask))),
     );
   }
 
@@ -345,28 +347,28 @@ export class SimNetwork {
   }
 
   /** Runs a request and response exchange. Rejects if the link fails or the request times out. */
-  #ask<T, Target extends { readonly process: SimProcess } = Endpoint>(
-    path: AskPath<Target>,
+  #request<T, Target extends { readonly process: SimProcess } = Endpoint>(
+    path: RequestPath<Target>,
     run: (target: Target) => Promise<T>,
   ): Promise<T> {
-    const { asker, timeoutMs, there, back } = path;
+    const { caller, timeoutMs, there, back } = path;
     return new Promise((resolve, reject) => {
       this.#scheduler.after(
         timeoutMs,
-        asker.guard(() => reject(new Error('request timed out'))),
+        caller.guard(() => reject(new Error('request timed out'))),
       );
       this.#scheduler.after(this.#delay(), () => {
         const target = there();
         if (target === undefined) return;
-        const answer = (settle: () => void): void => {
+        const respond = (settle: () => void): void => {
           this.#scheduler.after(this.#delay(), () => {
-            if (back()) asker.guard(settle)();
+            if (back()) caller.guard(settle)();
           });
         };
         target.process.guard(() => {
           run(target).then(
-            (value) => answer(() => resolve(value)),
-            (error: unknown) => answer(() => reject(error)),
+            (value) => respond(() => resolve(value)),
+            (error: unknown) => respond(() => reject(error)),
           );
         })();
       });
@@ -436,9 +438,9 @@ export class SimNetwork {
   }
 
   #refuses(one: Endpoint, other: Endpoint): boolean {
-    const refusal = one.handler.rejectionOf(speakerOf(other.identity));
-    if (refusal === undefined) return false;
-    const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, refusal));
+    const rejection = one.handler.rejectionOf(speakerOf(other.identity));
+    if (rejection === undefined) return false;
+    const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, rejection));
     this.#scheduler.after(this.#delay(), told);
     return true;
   }

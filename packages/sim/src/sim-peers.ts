@@ -1,15 +1,15 @@
 /** The peer transport of one simulated process, on top of the simulated network. */
 import { release } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
-import type { HashAnswer, LeaseAnswer, PromoteAnswer, Message as RaftMessage } from '@quorate/proto';
+import type { PeerHashResponse, PeerLeaseResponse, PeerPromoteResponse, Message as RaftMessage } from '@quorate/proto';
 import {
   type DiscoveryPeers,
   etcdVersion,
+  type HashQuery,
+  type LeaseQuery,
   type PeerAddress,
   type PeerHandler,
-  type PeerHashRequest,
   type PeerIdentity,
-  type PeerLeaseRequest,
   type PeerTransport,
   type RemoteInfo,
   type SnapshotChunks,
@@ -22,7 +22,7 @@ export class SimPeers implements PeerTransport {
   readonly #network: SimNetwork;
   readonly #process: SimProcess;
   readonly #home: string;
-  readonly forming: DiscoveryPeers;
+  readonly discovery: DiscoveryPeers;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #listed: readonly PeerAddress[] = [];
@@ -32,10 +32,10 @@ export class SimPeers implements PeerTransport {
     this.#network = network;
     this.#process = process;
     this.#home = home;
-    this.forming = {
-      answer: (party) => network.expect(home, { ...party, process }),
-      meet: (url, _own, timeoutMs) => network.meet(home, url, { asker: process, timeoutMs }),
-      join: (url, { memberId: to }, ask, timeoutMs) => network.join(home, url, { to, ask, asker: process, timeoutMs }),
+    this.discovery = {
+      listen: (party) => network.expect(home, { ...party, process }),
+      probe: (url, _own, timeoutMs) => network.probe(home, url, { caller: process, timeoutMs }),
+      join: (url, { memberId: to }, ask, timeoutMs) => network.join(home, url, { to, ask, caller: process, timeoutMs }),
     };
   }
 
@@ -73,20 +73,20 @@ export class SimPeers implements PeerTransport {
     return this.#network.sendSnapshot(this.#identity!.memberId, message, chunks, this.#process);
   }
 
-  askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
-    return this.#network.askLease(this.#identity!.memberId, to, ask, { asker: this.#process, timeoutMs });
+  forwardLease(to: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
+    return this.#network.forwardLease(this.#identity!.memberId, to, request, { caller: this.#process, timeoutMs });
   }
 
-  askPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PromoteAnswer> {
-    return this.#network.askPromote(this.#identity!.memberId, to, id, { asker: this.#process, timeoutMs });
+  forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
+    return this.#network.forwardPromote(this.#identity!.memberId, to, id, { caller: this.#process, timeoutMs });
   }
 
-  askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
-    return this.#network.askHash(this.#identity!.memberId, to, ask, { asker: this.#process, timeoutMs });
+  fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
+    return this.#network.fetchHash(this.#identity!.memberId, to, request, { caller: this.#process, timeoutMs });
   }
 
   fetchInfo(url: string, timeoutMs: number): Promise<RemoteInfo> {
-    return this.#network.fetchInfo(url, { asker: this.#process, timeoutMs });
+    return this.#network.fetchInfo(url, { caller: this.#process, timeoutMs });
   }
 
   fetchState(_url: string, who: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {

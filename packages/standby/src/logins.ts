@@ -28,8 +28,8 @@ export async function loginsOf(
 async function rejectionOf(auth: Auth, user: string, prefix: string, call: CallOptions): Promise<string | undefined> {
   try {
     const { roles } = await auth.userGet(user, call);
-    const answers = await Promise.all(roles.map((role) => auth.roleGet(role, call)));
-    const permissions = answers.flatMap(({ perm }) => perm);
+    const responses = await Promise.all(roles.map((role) => auth.roleGet(role, call)));
+    const permissions = responses.flatMap(({ perm }) => perm);
     const mayWrite = permissions.some((permission) => allowsWrite(permission, Buffer.from(prefix)));
     return mayWrite ? undefined : `its user ${user} may not write ${prefix}`;
   } catch (error) {

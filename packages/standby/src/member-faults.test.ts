@@ -7,7 +7,7 @@ import { World } from './testing/world.ts';
 const fault = fc.record({
   machine: fc.nat(2),
   what: fc.constantFrom(
-    ...['cut', 'cut after write', 'mend', 'refuse', 'admit', 'close', 'compact', 'switch', 'delay', 'end leases'],
+    ...['cut', 'cut after write', 'reconnect', 'refuse', 'admit', 'close', 'compact', 'switch', 'delay', 'end leases'],
   ),
   ms: fc.nat(15_000),
 });
@@ -37,7 +37,7 @@ test('runs one program at a time with increasing tokens under any faults, and re
       const { line, name } = machines[i]!;
       if (what === 'cut') line.cut();
       if (what === 'cut after write') line.cutAfterWrite();
-      if (what === 'mend') line.mend();
+      if (what === 'reconnect') line.reconnect();
       if (what === 'refuse') line.refuse('authFailed');
       if (what === 'admit') line.refuse(undefined);
       if (what === 'end leases') world.endAllLeases();
@@ -51,7 +51,7 @@ test('runs one program at a time with increasing tokens under any faults, and re
       await world.clock.run(ms);
     }
     for (const { line } of machines) {
-      line.mend();
+      line.reconnect();
       line.refuse(undefined);
     }
     await world.clock.run(60_000);

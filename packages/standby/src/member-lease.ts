@@ -60,9 +60,9 @@ export class MemberLease {
 
 /** Reports each renewal. Errors are reported through the `lost` signal instead. */
 async function follow(keepAlive: KeepAlive, onRenewed: () => void): Promise<void> {
-  const answers = keepAlive[Symbol.asyncIterator]();
+  const responses = keepAlive[Symbol.asyncIterator]();
   const isOver = (): Promise<boolean> =>
-    answers.next().then(
+    responses.next().then(
       ({ done }) => done === true,
       () => true,
     );

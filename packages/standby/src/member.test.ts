@@ -38,7 +38,7 @@ describe('StandbyGroup', () => {
     expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
     expect(b.startedMs).toBeLessThan(cutMs + 10_500);
     expect(b.role!.token).toBeGreaterThan(first.token);
-    a.line.mend();
+    a.line.reconnect();
     await clock.run(60_000);
     expect(active()).toBe('b');
     expect(a.log.at(-1)).toBe('standby: joined the group');
@@ -56,7 +56,7 @@ describe('StandbyGroup', () => {
     a.line.cut();
     await clock.run(12_000);
     expect((await write(old)).succeeded).toBe(false);
-    a.line.mend();
+    a.line.reconnect();
     await clock.run(1_000);
     await expect(old.saveState('page 1')).rejects.toBeInstanceOf(RoleLostError);
     expect(b.role!.state!.toString()).toBe('page 7');
@@ -189,7 +189,7 @@ describe('StandbyMember', () => {
     a.stop.abort();
     await clock.run(6_000);
     expect(active()).toBe('');
-    b.line.mend();
+    b.line.reconnect();
     await clock.run(3_000);
     expect(active()).toBe('b');
     expect(b.log.at(-1)).toContain('active: ');
@@ -227,7 +227,7 @@ describe('StandbyMember', () => {
       world.cluster.put('other', String(i));
       world.cluster.compact();
       await clock.run(1_000);
-      for (const { line } of machines) line.mend();
+      for (const { line } of machines) line.reconnect();
       await clock.run(20_000);
     }
     expect(active()).toBe('a');
@@ -276,7 +276,7 @@ describe('StandbyMember', () => {
     await clock.run(20_000);
     expect(active()).toBe('');
     world.isLeaderless = false;
-    for (const { line } of machines) line.mend();
+    for (const { line } of machines) line.reconnect();
     await clock.run(3_000);
     expect(active()).not.toBe('');
   });

@@ -15,13 +15,13 @@ import { Wal } from './wal.ts';
 const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 500);
 
 async function expectRejected(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<CorruptionError> {
-  const seen = await refusalOf(disk, what, committedAtLeast);
+  const seen = await rejectionOf(disk, what, committedAtLeast);
   if (!(seen instanceof CorruptionError)) throw new Error(`${what}: expected a rejection, got ${String(seen)}`);
   return seen;
 }
 
 /** Asserts that open and verify fail with the same error and leave the log unchanged. */
-async function refusalOf(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<Error> {
+async function rejectionOf(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<Error> {
   const before = disk.contents();
   const seen = await Wal.open(walOptions(disk), { committedAtLeast }).then(
     () => new Error('opened'),
@@ -72,8 +72,8 @@ describe.each([
     const kinds = Object.entries(corruptors);
     const seen = { refused: 0, whole: 0, shorter: 0 };
     for (let seed = 0; seed < copies; seed++) {
-      const [kind, damage] = kinds[seed % kinds.length]!;
-      const { what, files, verdict = verdictOn(log, files) } = damage(log, new SeededRandom(seed));
+      const [kind, corruption] = kinds[seed % kinds.length]!;
+      const { what, files, verdict = verdictOn(log, files) } = corruption(log, new SeededRandom(seed));
       const name = `seed ${seed}, ${kind}: ${what}`;
       const disk = await diskWith(files);
       if (verdict === 'rejected') {
@@ -221,7 +221,9 @@ describe('corruption errors', () => {
     bytes[at]! ^= 1;
     const error = await expectRejected(await diskWith(new Map([[path, bytes]])), 'flipped');
     expect(error.message).toMatch(/corrupt data is followed by valid records: record .*checksum mismatch/);
-    expect(error.message).toMatch(/nothing was changed\. Keep this directory\. .* replace this member .* restore a snapshot/);
+    expect(error.message).toMatch(
+      /nothing was changed\. Keep this directory\. .* replace this member .* restore a snapshot/,
+    );
     expect(error.facts).toMatchObject({ file: path });
     const { offset, lsn, soundAgainAt } = error.facts as { offset: number; lsn: number; soundAgainAt: number };
     expect(offset).toBeLessThanOrEqual(at);
@@ -242,7 +244,7 @@ describe('corruption errors', () => {
       ]),
     ];
     for (const disk of await Promise.all(files.map(diskWith))) {
-      const error = await refusalOf(disk, 'version 2');
+      const error = await rejectionOf(disk, 'version 2');
       expect(error).toBeInstanceOf(UnsupportedError);
       expect(error.message).toContain('written by a later version: a log of format 2, in which nothing was changed;');
     }
@@ -252,7 +254,7 @@ describe('corruption errors', () => {
     ['type', { type: 9, payload: Buffer.from('x') }],
     ['flags', { type: 2, flags: 0x81, payload: Buffer.from('x') }],
   ])('attributes a valid record with unknown %s to a newer version', async (what, record) => {
-    const error = await refusalOf(await withRecord(record), what);
+    const error = await rejectionOf(await withRecord(record), what);
     expect(error).toBeInstanceOf(UnsupportedError);
     expect(error.message).toContain(`a log with an unknown record ${what}, in which nothing was changed`);
   });

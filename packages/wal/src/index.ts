@@ -8,4 +8,4 @@ export {
 } from './options.ts';
 export { verifyWal, type WalReport, type WalSegmentReport } from './verify.ts';
 export { Wal, type WalRecovery } from './wal.ts';
-export type { Pace } from './write-pace.ts';
+export type { WriteStats } from './write-latency.ts';

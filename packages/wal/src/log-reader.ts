@@ -15,7 +15,7 @@
  * group is undecidable, and the idle mark keeps that window short. A zero length is not an end
  * marker: zeros followed by later records are corruption.
  */
-import { CorruptionError, type Facts, formatId, joinPath, UnsupportedError } from '@quorate/base';
+import { CorruptionError, formatId, joinPath, type LogFields, UnsupportedError } from '@quorate/base';
 import {
   crcRecordBytes,
   decodeSegmentHeader,
@@ -76,9 +76,9 @@ export async function readLog(location: WalLocation, bounds: WalRecoveryBounds):
     const header = checkHeader(read.bytes, name, file);
     const before = segments.at(-1);
     if (before !== undefined) checkContinues(before, header, directory);
-    replay.beginSegment(read.bytes, header, (reason, facts, offset) => {
+    replay.beginSegment(read.bytes, header, (reason, fields, offset) => {
       const at = offset === undefined ? {} : { offset, lsn: lsnAt(header, offset) };
-      return corruption(file, reason, { ...at, ...facts });
+      return corruption(file, reason, { ...at, ...fields });
     });
     const end = readSegment(read, header, (offsets) => replay.add(offsets));
     if (end.stop?.isUnknown === true) throw laterVersion(`a log with an ${end.stop.reason}`, file);
@@ -91,8 +91,8 @@ export async function readLog(location: WalLocation, bounds: WalRecoveryBounds):
   const mayLackSeal = last.end.group === last.header.firstGroup ? segments.at(-2) : undefined;
   for (const closed of segments.slice(0, -1)) checkSeal(closed, closed === mayLackSeal, directory);
   const at = { offset: last.end.offset, lsn: last.end.lsn };
-  const replayed = replay.finish(bounds.committedAtLeast ?? 0, (reason, facts) =>
-    corruption(file, reason, { ...at, ...facts }),
+  const replayed = replay.finish(bounds.committedAtLeast ?? 0, (reason, fields) =>
+    corruption(file, reason, { ...at, ...fields }),
   );
   const { clusterId, memberId, incarnation } = last.header;
   const tornBytes = last.end.stop === undefined ? 0 : last.end.usedBytes - last.end.offset;
@@ -121,8 +121,8 @@ function laterVersion(what: string, file: string): UnsupportedError {
   return new UnsupportedError(`${what}, in which nothing was changed`, { file });
 }
 
-function corruption(file: string, reason: string, facts: Facts): CorruptionError {
-  return new CorruptionError('wal', `${reason}; ${advice}`, { file, ...facts });
+function corruption(file: string, reason: string, fields: LogFields): CorruptionError {
+  return new CorruptionError('wal', `${reason}; ${advice}`, { file, ...fields });
 }
 
 /** Decodes the header and checks that it matches the file's name and size. */
@@ -161,7 +161,7 @@ function checkContinues(before: ReadSegment, next: SegmentHeader, directory: str
   }
   if (next.firstLsn === end.lsn && next.chain === end.chain && next.firstGroup === end.group + 1) return;
   const { stop } = end;
-  if (stop !== undefined) throw corruption(file, `a closed segment is corrupt: ${stop.reason}`, factsOf(stop));
+  if (stop !== undefined) throw corruption(file, `a closed segment is corrupt: ${stop.reason}`, fieldsOf(stop));
   throw corruption(file, 'the next segment does not continue this one', {
     offset: end.offset,
     lsn: end.lsn,
@@ -178,7 +178,7 @@ function checkSeal({ name, end }: ReadSegment, mayLackSeal: boolean, directory: 
   const { stop, isSealed } = end;
   const isTornSeal = stop === undefined || (!stop.isIntact && end.usedBytes <= end.offset + crcRecordBytes);
   if (isSealed ? stop === undefined : mayLackSeal && isTornSeal) return;
-  const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : factsOf(stop);
+  const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : fieldsOf(stop);
   const reason = stop?.reason ?? 'the seal is missing';
   throw corruption(joinPath(directory, name.name), `the end of a closed segment is corrupt: ${reason}`, at);
 }
@@ -186,7 +186,7 @@ function checkSeal({ name, end }: ReadSegment, mayLackSeal: boolean, directory: 
 /** Checks that apply to the newest segment only. */
 function checkLast({ header, end }: ReadSegment, read: SegmentBytes, file: string): void {
   const { stop } = end;
-  const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : factsOf(stop);
+  const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : fieldsOf(stop);
   if (end.group < header.firstGroup) {
     throw corruption(file, `the first group of a segment is corrupt: ${stop?.reason ?? 'it is missing'}`, at);
   }
@@ -200,7 +200,7 @@ function checkLast({ header, end }: ReadSegment, read: SegmentBytes, file: strin
   throw corruption(file, `corrupt data is followed by valid records: ${stop.reason}`, { ...at, soundAgainAt });
 }
 
-function factsOf(stop: NonNullable<SegmentEnd['stop']>): Facts {
+function fieldsOf(stop: NonNullable<SegmentEnd['stop']>): LogFields {
   const { offset, lsn, expected, actual } = stop;
   return { offset, lsn, expected, actual };
 }

@@ -47,7 +47,7 @@ test('loses no acknowledged entry and invents none across repeated crashes', asy
       const random = new SeededRandom(seed);
       const memory = new MemoryDisk();
       let possible: readonly string[] = [new LogModel().toString()];
-      for (let life = 0; life < 4; life++) {
+      for (let boot = 0; boot < 4; boot++) {
         const disk = new FaultDisk(memory);
         disk.failPowerAt(1 + random.below(120), random.below(2) === 0);
         possible = await live(disk, random, possible);

@@ -5,7 +5,7 @@
  * Replay is on the startup path, and many entries precede the latest mark. It therefore records
  * only their locations at first, and decodes the surviving entries at the end.
  */
-import { type CorruptionError, type Facts, formatId } from '@quorate/base';
+import { type CorruptionError, formatId, type LogFields } from '@quorate/base';
 import { DecodeError, Entry, HardState, Metadata, Reader, SnapshotMark } from '@quorate/proto';
 import { EntryPrefix } from './entry-payload.ts';
 import { RecordType, readPayloadBytes, recordHeaderBytes, type SegmentHeader, viewOf } from './format.ts';
@@ -21,7 +21,7 @@ export interface Replayed {
 }
 
 /** Creates a CorruptionError for the current file. `offset` is the offset of the record. */
-export type CorruptionFactory = (reason: string, facts: Facts, offset?: number) => CorruptionError;
+export type CorruptionFactory = (reason: string, fields: LogFields, offset?: number) => CorruptionError;
 
 /** A segment whose records are being replayed. */
 interface Source {
@@ -134,7 +134,7 @@ export class Replay {
   #addOther({ reader, header, corruption }: Source, offset: number, end: number): void {
     const type = reader.buffer[offset + 4];
     if (type === RecordType.metadata) {
-      checkMetadata(Metadata.read(reader, end), header, (reason, facts) => corruption(reason, facts, offset));
+      checkMetadata(Metadata.read(reader, end), header, (reason, fields) => corruption(reason, fields, offset));
     }
     // Copy the payload, because a view would keep the whole segment in memory.
     else if (type === RecordType.snapshot) {
@@ -217,8 +217,8 @@ function decode<T>({ reader, view, corruption }: Source, offset: number, read: (
     return read(endOf(view, offset));
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
-    const facts = { type: reader.buffer[offset + 4]!, actual: error.message };
-    throw corruption('a record with a valid checksum cannot be decoded', facts, offset);
+    const fields = { type: reader.buffer[offset + 4]!, actual: error.message };
+    throw corruption('a record with a valid checksum cannot be decoded', fields, offset);
   }
 }
 

@@ -1,4 +1,4 @@
-import { CorruptionError, type Facts, MemoryDisk, silentLogger } from '@quorate/base';
+import { CorruptionError, type LogFields, MemoryDisk, silentLogger } from '@quorate/base';
 import { describe, expect, test } from 'vitest';
 import { hasSegments, listSegments, segmentName } from './segment-name.ts';
 
@@ -30,8 +30,8 @@ test('silently ignores temporary and torn-tail files', async () => {
 });
 
 test('ignores unknown files and logs a warning', async () => {
-  const logged: (Facts | undefined)[] = [];
-  const logger = { ...silentLogger, warn: (_: string, facts?: Facts) => logged.push(facts) };
+  const logged: (LogFields | undefined)[] = [];
+  const logger = { ...silentLogger, warn: (_: string, fields?: LogFields) => logged.push(fields) };
   expect(await listOf(['lost+found', name(0, 1), 'a.txt'], logger)).toEqual([name(0, 1)]);
   expect(logged).toEqual([{ file: 'wal/a.txt' }, { file: 'wal/lost+found' }]);
 });

@@ -262,13 +262,13 @@ class SegmentReader {
     return { ...this.#end, isSealed: false, usedBytes: used, stop: used > offset ? stop : undefined };
   }
 
-  #stop(reason: string, facts: { expected?: number; actual?: number } = {}, isIntact = false): Stop {
+  #stop(reason: string, fields: { expected?: number; actual?: number } = {}, isIntact = false): Stop {
     return {
       offset: this.#at,
       lsn: lsnAt(this.#header, this.#at),
       reason,
-      ...(facts.expected === undefined ? {} : { expected: String(facts.expected) }),
-      ...(facts.actual === undefined ? {} : { actual: String(facts.actual) }),
+      ...(fields.expected === undefined ? {} : { expected: String(fields.expected) }),
+      ...(fields.actual === undefined ? {} : { actual: String(fields.actual) }),
       isIntact,
     };
   }

@@ -34,7 +34,7 @@ import { SegmentFiles } from './segment-files.ts';
 import { hasSegments } from './segment-name.ts';
 import { type LogEnd, Stage } from './stage.ts';
 import { onDisk } from './storage-error.ts';
-import { WritePace } from './write-pace.ts';
+import { WriteLatencyTracker } from './write-latency.ts';
 
 /** The state recovered when a log is opened. */
 export interface WalRecovery {
@@ -60,7 +60,7 @@ const idleMarkAfterMs = 100;
 
 export class Wal {
   /** Latency statistics of recent writes. */
-  readonly pace: WritePace = new WritePace();
+  readonly pace: WriteLatencyTracker = new WriteLatencyTracker();
   readonly #options: WalOptions;
   readonly #crash: CrashPoints;
   readonly #stage: Stage;

@@ -24,7 +24,7 @@ import { open as openLmdb } from 'lmdb';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { BackendFactory } from '../backend.ts';
 import { buckets } from '../buckets.ts';
-import { formatBucket, formatKey, refuseOldMembers } from '../format.ts';
+import { formatBucket, formatKey, requireMinimumVersion } from '../format.ts';
 import { type FactoryFixture, testBackend, testRandomSequences } from '../testing/conformance.ts';
 import { HurriedClock } from '../testing/hurried-clock.ts';
 import { quietFactory } from '../testing/quiet-factory.ts';
@@ -121,9 +121,9 @@ describe('files', () => {
   test('keep the minimum version marker after defragmenting and reopening', async () => {
     const factory = makeFactory();
     const backend = await factory.open('db');
-    refuseOldMembers(backend, '0.2.0');
+    requireMinimumVersion(backend, '0.2.0');
     await backend.commit().durable;
-    refuseOldMembers(backend, '0.2.0');
+    requireMinimumVersion(backend, '0.2.0');
     expect(backend.stagedCount).toBe(0);
     await backend.defragment(new HurriedClock());
     await backend.close();
@@ -192,7 +192,7 @@ describe('files', () => {
     const path = join(directory, 'db');
     await fill(makeFactory());
     const whole = readFileSync(path);
-    for (const [what, content] of Object.entries(damagedCopies(whole))) {
+    for (const [what, content] of Object.entries(corruptCopies(whole))) {
       writeFileSync(path, content);
       await expect(makeFactory().open('db'), what).rejects.toThrow(CorruptionError);
       expect(readFileSync(path).equals(content), what).toBe(true);
@@ -208,7 +208,7 @@ describe('files', () => {
     const path = join(directory, 'db');
     await fill(factory);
     const whole = readFileSync(path);
-    for (const [what, content] of Object.entries(damagedCopies(whole))) {
+    for (const [what, content] of Object.entries(corruptCopies(whole))) {
       writeFileSync(path, content);
       const backend = await factory.open('db');
       expect(backend.get(buckets.key, keyOf(0)), what).toEqual(Buffer.alloc(300, 0));
@@ -227,7 +227,7 @@ describe('files', () => {
   test('are verified after a replacement unless they were verified before', async () => {
     await fill(makeFactory(), 'next');
     const path = join(directory, 'next');
-    writeFileSync(path, damagedCopies(readFileSync(path))['zeroed in the middle']!);
+    writeFileSync(path, corruptCopies(readFileSync(path))['zeroed in the middle']!);
     const factory = makeFactory();
     await (await factory.open('db')).close();
     await factory.replace('next', 'db');
@@ -279,7 +279,7 @@ async function fill(factory: BackendFactory, name = 'db'): Promise<void> {
   await store.close();
 }
 
-function damagedCopies(whole: Buffer): Record<string, Buffer> {
+function corruptCopies(whole: Buffer): Record<string, Buffer> {
   const middle = Math.floor(whole.length / 8_192) * 4_096;
   return {
     'cut in the middle': whole.subarray(0, middle),

@@ -63,8 +63,8 @@ export class LmdbCopies implements Copies {
   }
 
   async #mustHave(neededBytes: number): Promise<void> {
-    const { path, freeBytes: ask = freeBytesAt } = this.#options;
-    const freeBytes = await ask(path);
+    const { path, freeBytes: request = freeBytesAt } = this.#options;
+    const freeBytes = await request(path);
     if (freeBytes >= neededBytes) return;
     throw new StorageError('backend', 'write', 'not enough disk space for a copy of the store', {
       path,

@@ -10,13 +10,13 @@ test.each([
   { code: 27, freeBytes: 0, expected: 'what lmdb says', told: 27 },
 ])(
   'reports error $code with $freeBytes bytes free as "$expected"',
-  async ({ code, freeBytes, expected, told: toldCode }) => {
+  async ({ code, freeBytes, expected, told: reportedCode }) => {
     const detail = ': Attempting to write page at position 8192, size 4096, blocks 1, buffer sizes 4096 -620770848 0';
     const reason = Object.assign(new Error(`what lmdb says${detail}`), { code });
     const error = Object.assign(new Error('Commit failed'), { commitError: Promise.reject(reason) });
-    const told = await writeError(error, '/data/db', () => Promise.resolve(freeBytes));
-    expect(told.message).toBe(`cannot write backend: ${expected} (path=/data/db)`);
-    expect(told.cause).toMatchObject({ message: expected, code: toldCode });
-    expect(told.code).toBe(toldCode === 'ENOSPC' ? toldCode : undefined);
+    const reported = await writeError(error, '/data/db', () => Promise.resolve(freeBytes));
+    expect(reported.message).toBe(`cannot write backend: ${expected} (path=/data/db)`);
+    expect(reported.cause).toMatchObject({ message: expected, code: reportedCode });
+    expect(reported.code).toBe(reportedCode === 'ENOSPC' ? reportedCode : undefined);
   },
 );

@@ -54,16 +54,16 @@ test('reads an etcd WAL up to a torn final record', async () => {
 test('either rejects a corrupt etcd WAL or returns every committed entry', async () => {
   const files = threeFiles();
   const sound = files.lastBytes;
-  const mustTell = async (at: number, change: number): Promise<void> => {
+  const expectDetected = async (at: number, change: number): Promise<void> => {
     files.lastBytes = Buffer.from(sound);
     files.lastBytes[at]! ^= change;
     const outcome = await read(files, 6).catch((error: unknown) => error as Error);
     if (!(outcome instanceof Error)) expect(outcome.entries.slice(0, 2)).toEqual(['2.7 e7', '2.8 e8']);
     else if (!(outcome instanceof BackupError)) throw outcome;
   };
-  for (let bit = 0; bit < 8 * sound.length; bit++) await mustTell(bit >>> 3, 1 << (bit & 7));
-  const damage = fc.asyncProperty(fc.nat(sound.length - 1), fc.integer({ min: 1, max: 255 }), mustTell);
-  await fc.assert(damage, { numRuns: 300 });
+  for (let bit = 0; bit < 8 * sound.length; bit++) await expectDetected(bit >>> 3, 1 << (bit & 7));
+  const corruption = fc.asyncProperty(fc.nat(sound.length - 1), fc.integer({ min: 1, max: 255 }), expectDetected);
+  await fc.assert(corruption, { numRuns: 300 });
 });
 
 test('rejects an etcd WAL that has a gap or ends before the commit index', async () => {

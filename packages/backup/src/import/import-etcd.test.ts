@@ -134,8 +134,8 @@ test('takes the membership from the latest snapshot file and the WAL, not from t
   const old = { id: 10n, name: 'm4', peerUrls: ['http://d:1'] };
   const gone = { id: 11n, name: 'm5', peerUrls: ['http://e:1'] };
   const snapshots = [snapshotFile(2, { voters: [7n, 10n] }), snapshotFile(4, { voters: [7n, 8n, 9n, 11n] })];
-  const damaged = { ...snapshotFile(5, { voters: [10n] }), bytes: Buffer.from([8, 1, 18, 0]) };
-  const imported = await importOf({ db: await storeAt(5, [m1, m2, old, gone]) }, log, [...snapshots, damaged]);
+  const corrupted = { ...snapshotFile(5, { voters: [10n] }), bytes: Buffer.from([8, 1, 18, 0]) };
+  const imported = await importOf({ db: await storeAt(5, [m1, m2, old, gone]) }, log, [...snapshots, corrupted]);
   expect(imported.old.members).toEqual([{ ...m1, peerUrls: ['http://a:2'] }, m2]);
 });
 

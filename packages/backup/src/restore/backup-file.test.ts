@@ -33,11 +33,11 @@ async function rejected(bytes: Buffer, skipHashCheck = false): Promise<Error> {
     () => new Error('the file was accepted'),
     (reason: unknown) => reason,
   );
-  mustBeRefusal(error);
+  expectRejection(error);
   return error as Error;
 }
 
-function mustBeRefusal(error: unknown): void {
+function expectRejection(error: unknown): void {
   if (!(error instanceof BackupError || error instanceof CorruptionError)) throw error;
 }
 
@@ -161,7 +161,7 @@ test('always rejects a corrupt or truncated backup file unless the hash check is
       const corrupt = Buffer.from(bytes);
       corrupt[at]! ^= change;
       expect((await rejected(corrupt)).message).toMatch(/^expected sha256|not a snapshot/);
-      await read(corrupt, true).catch(mustBeRefusal);
+      await read(corrupt, true).catch(expectRejection);
       await rejected(bytes.subarray(0, at));
       await rejected(bytes.subarray(0, Math.min(at, bytes.length - 33)), true);
     }),

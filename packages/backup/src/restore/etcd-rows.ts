@@ -7,7 +7,7 @@ import { clusterVersionKey, consistentIndexRow, neededVersionKey, withNeeded } f
 import { type Bucket, buckets, type Row } from '@quorate/backend';
 import { CorruptionError, type Key, type MemberId } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
-import { slabForKept } from '@quorate/proto';
+import { longLivedSlab } from '@quorate/proto';
 import { type Checksum, type SnapshotRow, storageVersion } from '@quorate/server';
 
 /** Buckets whose rows have the same encoding in etcd and kvd. */
@@ -41,7 +41,7 @@ export interface EtcdMetadata {
 export class EtcdRowConverter implements EtcdMetadata {
   readonly members: EtcdMember[] = [];
   readonly #checksum: Checksum;
-  readonly #slab = slabForKept();
+  readonly #slab = longLivedSlab();
   #neededVersion: string | undefined;
   #index = 0;
   #term = 0;

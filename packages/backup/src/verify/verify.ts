@@ -15,7 +15,7 @@ import { buckets, type Row, type RowRange, walkLmdbFile } from '@quorate/backend
 import { CorruptionError, type Disk, formatId, type Key, type Logger } from '@quorate/base';
 import {
   type Checksum,
-  damageNote,
+  corruptionMarkerName,
   hasCorruptionMarker,
   nextStoreName,
   storeName,
@@ -67,7 +67,9 @@ export async function verifyMember(options: VerifyOptions): Promise<VerifyReport
   }
   if (wal !== undefined) compare(wal, { store, next }, report);
   if (await hasCorruptionMarker(options.disk))
-    report.note(`${damageNote}: ${storeName} is marked as corrupt and the member will not start with it; rebuild it`);
+    report.note(
+      `${corruptionMarkerName}: ${storeName} is marked as corrupt and the member will not start with it; rebuild it`,
+    );
   return report.end();
 }
 
@@ -197,12 +199,12 @@ function compare(
   }
   const problem = (file: string, reason: string): void =>
     report.problem({ file, offset: undefined, key: 'meta/consistent_index', reason });
-  for (const [file, facts] of [
+  for (const [file, fields] of [
     [storeName, store],
     [nextStoreName, waits ? next : undefined],
   ] as const) {
-    if (facts === undefined) continue;
-    const { index, term } = facts;
+    if (fields === undefined) continue;
+    const { index, term } = fields;
     const logTerm = wal.termAt(index);
     if (index < wal.snapshotIndex) {
       // The old store may lag while a received snapshot is waiting to replace it.

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { Clock } from '../clock.ts';
-import { backgroundClock, clockOf, machineClock, nodeClock, timeoutMsMax } from './clock.ts';
+import { backgroundClock, clockOf, hostClock, nodeClock, timeoutMsMax } from './clock.ts';
 
 describe('with fake timers', () => {
   let clock: Clock;
@@ -60,7 +60,7 @@ test('never passes a negative delay to setTimeout after the process was paused',
   expect(delays).toEqual([0]);
 });
 
-test.each(Object.entries({ nodeClock, backgroundClock, machineClock }))(
+test.each(Object.entries({ nodeClock, backgroundClock, hostClock }))(
   '%s keeps running when a test fakes the global timers and Date',
   async (_name, clock) => {
     vi.useFakeTimers();

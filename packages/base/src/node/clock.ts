@@ -29,7 +29,7 @@ export const backgroundClock: Clock = clockOf({
  * A clock whose `nowMs` is comparable across all processes on the host. The other clocks count from
  * process start.
  */
-export const machineClock: Clock = clockOf({ ...node, nowMs: () => Number(node.hrtime.bigint()) / 1e6 });
+export const hostClock: Clock = clockOf({ ...node, nowMs: () => Number(node.hrtime.bigint()) / 1e6 });
 
 /** The primitives that a clock is built on. */
 interface Timers {

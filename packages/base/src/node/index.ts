@@ -1,4 +1,4 @@
-export { backgroundClock, machineClock, nodeClock } from './clock.ts';
+export { backgroundClock, hostClock, nodeClock } from './clock.ts';
 export { withNodeImmediates } from './immediates.ts';
 export { DirectoryReplacedError, type DirectoryStatus, PinnedDirectory } from './pinned-directory.ts';
 export { readAsync } from './read.ts';

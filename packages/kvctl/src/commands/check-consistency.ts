@@ -126,15 +126,15 @@ function countOfUnknown({ operations }: History): number {
 }
 
 function reportedCall({ call, caller, invokeMs, returnMs, outcome }: Operation, startMs: number): ReportedCall {
-  const answered = outcome.at === 'ok' ? outcome : undefined;
+  const responded = outcome.at === 'ok' ? outcome : undefined;
   return {
     client: caller?.client ?? 0,
     endpoint: caller?.endpoint ?? '',
     invokeMs: rounded(invokeMs - startMs),
     returnMs: Number.isFinite(returnMs) ? rounded(returnMs - startMs) : null,
     call,
-    answer: answered?.result ?? null,
-    member: answered?.from?.memberId.toString(16) ?? '',
+    answer: responded?.result ?? null,
+    member: responded?.from?.memberId.toString(16) ?? '',
   };
 }
 

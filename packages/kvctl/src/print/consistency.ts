@@ -45,22 +45,22 @@ function callText(call: Call): string {
   }
 }
 
-function resultText(answer: CallResult): string {
-  switch (answer.kind) {
+function resultText(response: CallResult): string {
+  switch (response.kind) {
     case 'put':
     case 'fill':
       return 'done';
     case 'swap':
-      return answer.succeeded ? 'done' : 'comparison failed';
+      return response.succeeded ? 'done' : 'comparison failed';
     case 'delete':
-      return `${answer.deleted} deleted`;
+      return `${response.deleted} deleted`;
     case 'clear':
-      return `${answer.deleted.length} deleted`;
+      return `${response.deleted.length} deleted`;
     case 'get':
-      return answer.found === undefined
+      return response.found === undefined
         ? 'nothing'
-        : `${answer.found.value} (mod revision ${answer.found.modRevision})`;
+        : `${response.found.value} (mod revision ${response.found.modRevision})`;
     case 'list':
-      return answer.found.map(([key, value]) => `${key} = ${value}`).join(', ') || 'nothing';
+      return response.found.map(([key, value]) => `${key} = ${value}`).join(', ') || 'nothing';
   }
 }

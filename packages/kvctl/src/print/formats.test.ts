@@ -221,14 +221,14 @@ test('reports an unknown response type inside a transaction', () => {
 
 describe('unsupported output formats', () => {
   test('table rejects responses without columns', () => {
-    const refusal = new ExitError(4, 'table not supported as output format');
-    expect(() => printed('table', showPut)).toThrow(refusal);
-    expect(() => printed('table', (format) => format.show('verify'))).toThrow(refusal);
+    const rejection = new ExitError(4, 'table not supported as output format');
+    expect(() => printed('table', showPut)).toThrow(rejection);
+    expect(() => printed('table', (format) => format.show('verify'))).toThrow(rejection);
   });
 
   test.each(['endpointStatus', 'endpointHealth'] as const)('protobuf rejects %s', (kind) => {
-    const refusal = new ExitError(4, 'protobuf not supported as output format');
-    expect(() => printed('protobuf', (format) => format.show(kind))).toThrow(refusal);
+    const rejection = new ExitError(4, 'protobuf not supported as output format');
+    expect(() => printed('protobuf', (format) => format.show(kind))).toThrow(rejection);
   });
 
   test.each(['', 'yaml', 'constructor', 'toString'])('rejects the unknown format %j', (name) => {

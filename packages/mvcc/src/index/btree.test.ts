@@ -170,11 +170,11 @@ describe('BTree', () => {
     const tree = new BTree();
     for (let i = 0; i < 10_000; i++) tree.exchange(String(i).padStart(5, '0'), i, i);
     let asked = 0;
-    const ask = (): boolean => ++asked > 0;
-    expect(tree.count('00010', '09990', 10_000, ask).keys).toBe(9980);
+    const send = (): boolean => ++asked > 0;
+    expect(tree.count('00010', '09990', 10_000, send).keys).toBe(9980);
     expect(asked).toBe(0);
     tree.exchange('05000', 5000, 10_001);
-    expect(tree.count('00010', '09990', 10_000, ask).keys).toBe(9980);
+    expect(tree.count('00010', '09990', 10_000, send).keys).toBe(9980);
     expect(asked).toBeGreaterThan(0);
     expect(asked).toBeLessThanOrEqual(64);
   });

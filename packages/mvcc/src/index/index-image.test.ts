@@ -39,7 +39,7 @@ function grown(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : 
 }
 
 /** Describes an index by its reads, and by what successive compactions remove and retain. */
-function life(index: TreeIndex, last: number): string[] {
+function history(index: TreeIndex, last: number): string[] {
   const { versions } = index;
   const lines: string[] = [];
   const look = (): void => {
@@ -79,7 +79,7 @@ test('a saved and reloaded index behaves like the original', () => {
           expect(readId < 0 ? 0 : read.versions.main(readId)).toBe(id < 0 ? 0 : index.versions.main(id));
         }
       }
-      expect(life(read, main)).toEqual(life(index, main));
+      expect(history(read, main)).toEqual(history(index, main));
     }),
     { numRuns: 200 },
   );

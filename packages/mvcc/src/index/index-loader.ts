@@ -14,7 +14,7 @@ import { packedMax } from './packed-keys.ts';
 import { type Generation, none, type VersionTable } from './version-table.ts';
 
 /** The fields of a row other than its key. */
-export interface RowFacts {
+export interface RowMetadata {
   readonly main: number;
   readonly sub: number;
   /** Undefined for a tombstone. */
@@ -78,8 +78,8 @@ export class IndexLoader {
   }
 
   /** Adds a row whose key is bytes [from, to) of `source`. */
-  add(source: Buffer, from: number, to: number, facts: RowFacts): void {
-    const { main, sub, generation, lease, sizeBytes } = facts;
+  add(source: Buffer, from: number, to: number, fields: RowMetadata): void {
+    const { main, sub, generation, lease, sizeBytes } = fields;
     const id = this.#versions.take();
     invariant(id === this.#count, 'ids of an empty index are not sequential', { id });
     this.#count++;

@@ -47,9 +47,9 @@ class Pair {
   }
 
   #record(key: string, alive: boolean): void {
-    const life = this.lives.get(key) ?? [];
-    life.push({ main: this.current, alive });
-    this.lives.set(key, life);
+    const generation = this.lives.get(key) ?? [];
+    generation.push({ main: this.current, alive });
+    this.lives.set(key, generation);
   }
 }
 
@@ -156,18 +156,18 @@ describe('TreeIndex', () => {
 
   test('tracks the size and age of the history', () => {
     const index = new TreeIndex();
-    const told = (): number[] => [index.historyCount, index.historyBytes];
+    const observed = (): number[] => [index.historyCount, index.historyBytes];
     for (const main of [2, 3, 4]) index.setSizeBytes(index.put('a', main, 0), 10 * main);
     index.setSizeBytes(index.put('b', 5, 0), 100);
-    expect(told()).toEqual([2, 50]);
+    expect(observed()).toEqual([2, 50]);
     index.setSizeBytes(index.tombstone('b', 6, 0), 7);
     index.setSizeBytes(index.put('b', 8, 0), 200);
-    expect(told()).toEqual([4, 157]);
+    expect(observed()).toEqual([4, 157]);
     expect([1, 2, 3, 4, 5].map((count) => index.revisionOfHistory(count))).toEqual([3, 4, 6, 8, undefined]);
     collected(index, index.revisionOfHistory(2)!, 100);
-    expect(told()).toEqual([2, 107]);
+    expect(observed()).toEqual([2, 107]);
     collected(index, 8, 100);
-    expect(told()).toEqual([0, 0]);
+    expect(observed()).toEqual([0, 0]);
   });
 
   test('finds a recreated key at every revision of each generation', () => {
@@ -190,10 +190,10 @@ describe('TreeIndex', () => {
 /** The expected dump() after compaction. */
 function expectedDump(pair: Pair): string[] {
   const lines: string[] = [];
-  for (const [key, life] of [...pair.lives].sort(([a], [b]) => (a < b ? -1 : 1))) {
+  for (const [key, generation] of [...pair.lives].sort(([a], [b]) => (a < b ? -1 : 1))) {
     let [created, version] = [0, 0];
     const versions: { main: number; text: string; alive: boolean }[] = [];
-    for (const { main, alive } of life) {
+    for (const { main, alive } of generation) {
       if (alive && version === 0) created = main;
       version = alive ? version + 1 : 0;
       versions.push({ main, alive, text: alive ? `${main}.0(${created},${version})` : `${main}.0(t)` });

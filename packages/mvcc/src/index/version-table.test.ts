@@ -138,9 +138,9 @@ describe('VersionTable', () => {
   });
 
   test('finds every remaining revision after old versions are compacted and their ids reused', () => {
-    const life = fc.record({ puts: fc.integer({ min: 1, max: 60 }), keep: fc.integer({ min: 1, max: 40 }) });
+    const generation = fc.record({ puts: fc.integer({ min: 1, max: 60 }), keep: fc.integer({ min: 1, max: 40 }) });
     fc.assert(
-      fc.property(fc.array(life, { minLength: 1, maxLength: 6 }), (lives) => {
+      fc.property(fc.array(generation, { minLength: 1, maxLength: 6 }), (lives) => {
         const table = new VersionTable();
         // Two keys share the ids, each chain oldest first.
         const chains: number[][] = [[], []];

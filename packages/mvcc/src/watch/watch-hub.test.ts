@@ -395,18 +395,18 @@ test('times delivery once per transaction and once per catch-up batch', () => {
 test('progress never skips events that a compacted watcher missed', () => {
   for (let i = 0; i < 5; i++) fixture.put('a');
   fixture.store.compact(4);
-  const told: string[] = [];
+  const reported: string[] = [];
   const sink: WatchSink = {
     events: () => true,
-    compacted: (_, revision) => told.push(`compacted ${revision}`),
-    progress: (revision) => told.push(`progress ${revision}`),
+    compacted: (_, revision) => reported.push(`compacted ${revision}`),
+    progress: (revision) => reported.push(`progress ${revision}`),
   };
   const stream = hub.open(sink);
   stream.watch({ id: 1n, key: 'a', startRevision: 2 });
   stream.watch({ id: 2n, key: 'b', startRevision: 0 });
   stream.requestProgress();
   fixture.clock.drain();
-  expect(told).toEqual(['compacted 4', 'progress 6']);
+  expect(reported).toEqual(['compacted 4', 'progress 6']);
 });
 
 test('an error while reading history is fatal', () => {

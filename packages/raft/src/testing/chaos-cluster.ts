@@ -407,7 +407,7 @@ export class ChaosCluster implements ChaosWorld {
         if (!member.up) return `${member.id}: down`;
         const { term, role, leader, committed, applied, lastIndex, confState, progress, uncommittedBytes } =
           member.raw.status();
-        const facts = {
+        const fields = {
           term,
           role,
           leader,
@@ -418,7 +418,7 @@ export class ChaosCluster implements ChaosWorld {
           progress: [...progress],
           uncommittedBytes,
         };
-        return `${member.id}: ${JSON.stringify(facts, (_key, value) => (typeof value === 'bigint' ? String(value) : value))}`;
+        return `${member.id}: ${JSON.stringify(fields, (_key, value) => (typeof value === 'bigint' ? String(value) : value))}`;
       })
       .join('\n');
   }

@@ -217,8 +217,8 @@ export class ChaosLedger {
 }
 
 /** Throws when `holds` is false. */
-export function must(holds: boolean, rule: string, member: { readonly id: bigint }, facts: object = {}): void {
-  if (!holds) throw new Error(`${rule} (member ${member.id}, ${Object.entries(facts).join(' ')})`);
+export function must(holds: boolean, rule: string, member: { readonly id: bigint }, fields: object = {}): void {
+  if (!holds) throw new Error(`${rule} (member ${member.id}, ${Object.entries(fields).join(' ')})`);
 }
 
 function contentOf(entry: Entry): string {

@@ -1,7 +1,7 @@
 /**
  * Collects the output of script commands, with nested indentation and log lines filtered by level.
  */
-import type { Facts, Logger } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 
 const levels = { debug: 0, info: 1, warn: 2, error: 3, none: 4 } as const;
 export type Level = keyof typeof levels;
@@ -40,8 +40,8 @@ export class ScriptOutput {
 
   /** Returns a logger whose lines are interleaved with the command output. */
   logger(): Logger {
-    const log = (level: Level) => (message: string, facts?: Facts) => {
-      if (levels[level] >= levels[this.level]) this.print(`${level.toUpperCase()} ${message}${factsText(facts)}\n`);
+    const log = (level: Level) => (message: string, fields?: LogFields) => {
+      if (levels[level] >= levels[this.level]) this.print(`${level.toUpperCase()} ${message}${fieldsText(fields)}\n`);
     };
     const logger: Logger = {
       debug: log('debug'),
@@ -61,9 +61,9 @@ export function isLevel(text: string): text is Level {
 /** Matches a log line. */
 export const traceLine: RegExp = /^\s*(DEBUG|INFO|WARN|ERROR) /;
 
-function factsText(facts: Facts | undefined): string {
-  if (facts === undefined) return '';
-  return Object.entries(facts)
+function fieldsText(fields: LogFields | undefined): string {
+  if (fields === undefined) return '';
+  return Object.entries(fields)
     .map(([name, value]) => ` ${name}=${value}`)
     .join('');
 }

@@ -56,9 +56,9 @@ test('applies the gRPC message size limit and does not buffer larger bodies', as
   const put = serviceHandlers(services.kv, { put: (_request, _call, reply) => reply.ok(PutResponse.create()) });
   served = await serveGateway(put, 10_000);
   const sizes = [9_990, 10_000, 100_000].map((size) => `{"value":"${Buffer.alloc(size).toString('base64')}"}`);
-  const answers = await Promise.all(sizes.map((body) => served!.ask('/v3/kv/put', body)));
-  expect(answers.map(({ status }) => status)).toEqual([200, 429, 429]);
-  expect(answers[1]!.text).toContain('grpc: received message larger than max (10003 vs. 10000)');
+  const responses = await Promise.all(sizes.map((body) => served!.ask('/v3/kv/put', body)));
+  expect(responses.map(({ status }) => status)).toEqual([200, 429, 429]);
+  expect(responses[1]!.text).toContain('grpc: received message larger than max (10003 vs. 10000)');
 });
 
 test('cancels a call when the client disconnects or the deadline passes', async () => {
@@ -101,7 +101,7 @@ test('streams requests and responses concurrently, with one chunk per response',
   const socket = connect({ host: '127.0.0.1', port: Number(port) }).setEncoding('latin1');
   const chunk = (text: string): string => `${text.length.toString(16)}\r\n${text}\r\n`;
   const chunks: string[] = [];
-  const answer = async (): Promise<string> => {
+  const respond = async (): Promise<string> => {
     chunks.push(
       ...String((await once(socket, 'data'))[0])
         .split('\r\n')
@@ -112,9 +112,9 @@ test('streams requests and responses concurrently, with one chunk per response',
   socket.write('POST /v3/lease/keepalive HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n');
   socket.write(chunk('{"ID":'));
   socket.write(chunk('1}'));
-  expect(await answer()).toBe('{"result":{"ID":"1"}}\n');
+  expect(await respond()).toBe('{"result":{"ID":"1"}}\n');
   socket.write(chunk('{"ID":"2"}{"ID":"3"}'));
-  while (chunks.length < 3) await answer();
+  while (chunks.length < 3) await respond();
   expect(chunks).toEqual([1, 2, 3].map((id) => `{"result":{"ID":"${id}"}}\n`));
   socket.destroy();
 });

@@ -36,7 +36,7 @@ beforeAll(async () => {
     publicKey: authority.publicKey,
     issuer,
     ...times,
-    isAuthority: true,
+    isCa: true,
   });
   const [certFile, keyFile] = [join(directory, 'cert.pem'), join(directory, 'key.pem')];
   const subject = { commonName: 'server' };

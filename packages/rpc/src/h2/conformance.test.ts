@@ -619,8 +619,8 @@ describe('6 frame definitions', () => {
   test('acknowledges PING with the same payload', async () => {
     const client = await probe.client();
     client.send(pingFrame('\x00\xff\x01ping!'));
-    const answer = await client.next((frame) => frame.type === FrameType.ping);
-    expect([answer.flags, answer.payload.toString('latin1')]).toEqual([Flag.ack, '\x00\xff\x01ping!']);
+    const response = await client.next((frame) => frame.type === FrameType.ping);
+    expect([response.flags, response.payload.toString('latin1')]).toEqual([Flag.ack, '\x00\xff\x01ping!']);
   });
 
   test('completes in-flight calls after GOAWAY from the client', async () => {

@@ -37,7 +37,7 @@ function goAways(client: RawClient): [lastStreamId: number, code: number][] {
     .map(({ payload }) => [readUint31(payload, 0), readUint32(payload, 4)]);
 }
 
-async function answerPing(client: RawClient): Promise<void> {
+async function ackPing(client: RawClient): Promise<void> {
   const ping = await client.next((frame) => frame.type === FrameType.ping && frame.flags === 0);
   client.send(rawFrame(FrameType.ping, Flag.ack, 0, ping.payload));
 }
@@ -52,7 +52,7 @@ test('serves streams opened before the client saw GOAWAY, refuses later ones, th
   await client.next(isGoAway);
   expect(goAways(client)).toEqual([[0x7fff_ffff, ErrorCode.noError]]);
   await client.put(3);
-  await answerPing(client);
+  await ackPing(client);
   await client.next((frame) => isGoAway(frame) && readUint31(frame.payload, 0) === 3);
   client.send(putFrames(5));
   expect(await client.resetCode(5)).toBe(ErrorCode.refusedStream);
@@ -67,7 +67,7 @@ test('applies frames of refused streams to the HPACK table and the connection wi
   startRange(client, 1);
   await client.settle();
   const drained = probe.served.transport.drain(5_000);
-  await answerPing(client);
+  await ackPing(client);
   await client.next((frame) => isGoAway(frame) && readUint31(frame.payload, 0) === 1);
   const indexed = Buffer.concat([Buffer.from([0x40, 3]), Buffer.from('x-a'), Buffer.from([1]), Buffer.from('b')]);
   client.send(headersFrame(3, Buffer.concat([encodeFields(grpcFields()), indexed])));
@@ -88,7 +88,7 @@ test('applies frames of refused streams to the HPACK table and the connection wi
 test('closes an idle connection once the client acknowledges the ping', async () => {
   const client = await probe.client();
   const drained = probe.served.transport.drain(5_000);
-  await answerPing(client);
+  await ackPing(client);
   await client.closed;
   expect(await drained).toBe(true);
   expect(goAways(client).length).toBe(2);
@@ -121,7 +121,7 @@ test('destroys the socket if the client does not close its side', async () => {
   client.socket.allowHalfOpen = true;
   const drained = probe.served.transport.drain(5_000);
   const ended = new Promise((resolve) => client.socket.once('end', resolve));
-  await answerPing(client);
+  await ackPing(client);
   await ended;
   expect(client.isClosed).toBe(false);
   clock.advance(1_000);

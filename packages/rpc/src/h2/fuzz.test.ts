@@ -234,9 +234,9 @@ test('responds correctly to valid frames with any splitting, padding and interle
     for (const [i, { valueBytes }] of calls.entries()) {
       const id = 2 * i + 1;
       expect(await client.trailers(id)).toEqual({ 'grpc-status': '0' });
-      const answer = PutResponse.decode(client.body(id).subarray(5));
-      expect(answer.prevKv?.key.toString()).toBe(`key${id}`);
-      expect(answer.prevKv?.value.equals(Buffer.alloc(valueBytes, id))).toBe(true);
+      const response = PutResponse.decode(client.body(id).subarray(5));
+      expect(response.prevKv?.key.toString()).toBe(`key${id}`);
+      expect(response.prevKv?.value.equals(Buffer.alloc(valueBytes, id))).toBe(true);
     }
     // The server may respond without waiting for the request trailers.
     for (const { type, streamId: id, payload } of client.frames) {

@@ -76,8 +76,8 @@ function nextCrash(): Promise<unknown> {
   });
 }
 
-async function failureOf(answer: Promise<unknown>): Promise<ServiceError> {
-  return answer.then(
+async function failureOf(response: Promise<unknown>): Promise<ServiceError> {
+  return response.then(
     () => {
       throw new Error('the call succeeded');
     },
@@ -164,10 +164,10 @@ describe('unary calls', () => {
         throw new FatalError('broken');
       }),
     );
-    const answer = put(on).catch(() => 'no answer');
+    const response = put(on).catch(() => 'no answer');
     expect(await fatal).toBeInstanceOf(FatalError);
     on.transport.close();
-    expect(await answer).toBe('no answer');
+    expect(await response).toBe('no answer');
   });
 
   test('rejects a malformed request message', async () => {
@@ -275,9 +275,9 @@ describe('deadlines and cancellation', () => {
     const on = await open(
       putMethods((_request, call, reply) => reply.ok(PutResponse.create({ header: headerWith(call) }))),
     );
-    const answer = await rawCall(on.port, putPath, frame(emptyPut), { 'grpc-timeout': '99999999H' });
-    expect(answer.trailers['grpc-status']).toBe('0');
-    expect(PutResponse.decode(answer.body.subarray(5)).header?.revision).toBeGreaterThan(2_000_000_000);
+    const response = await rawCall(on.port, putPath, frame(emptyPut), { 'grpc-timeout': '99999999H' });
+    expect(response.trailers['grpc-status']).toBe('0');
+    expect(PutResponse.decode(response.body.subarray(5)).header?.revision).toBeGreaterThan(2_000_000_000);
   });
 
   test('notifies the handler once on cancellation, and late listeners immediately', async () => {
@@ -558,8 +558,8 @@ describe('message sizes', () => {
 
   test('rejects a declared length over the limit before the message arrives', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
-    const answer = await rawCall(on.port, putPath, Buffer.from([0, 0xff, 0xff, 0xff, 0xff]), {}, { keepOpen: true });
-    expect(answer.headers['grpc-status']).toBe(String(status.RESOURCE_EXHAUSTED));
+    const response = await rawCall(on.port, putPath, Buffer.from([0, 0xff, 0xff, 0xff, 0xff]), {}, { keepOpen: true });
+    expect(response.headers['grpc-status']).toBe(String(status.RESOURCE_EXHAUSTED));
   });
 
   test('counts received and sent bytes', async () => {
@@ -607,8 +607,8 @@ describe('unknown paths', () => {
 
   test('responds with 415 to a non-gRPC content type', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
-    const answer = await rawCall(on.port, putPath, Buffer.alloc(0), { 'content-type': 'text/plain' });
-    expect(answer.headers[':status']).toBe(415);
+    const response = await rawCall(on.port, putPath, Buffer.alloc(0), { 'content-type': 'text/plain' });
+    expect(response.headers[':status']).toBe(415);
   });
 });
 

@@ -337,7 +337,7 @@ async function captureBlocks(): Promise<{
       bytes = Buffer.concat([bytes, chunk]);
       while (bytes.length >= at + frameHeaderBytes && bytes.length >= at + frameHeaderBytes + bytes.readUIntBE(at, 3)) {
         const end = at + frameHeaderBytes + bytes.readUIntBE(at, 3);
-        if (bytes[at + 3] === FrameType.headers) answer(socket, bytes, at, end);
+        if (bytes[at + 3] === FrameType.headers) respond(socket, bytes, at, end);
         if (bytes[at + 3] === FrameType.settings && (bytes[at + 4]! & Flag.ack) === 0) {
           socket.write(rawHeader(0, FrameType.settings, Flag.ack));
         }
@@ -345,7 +345,7 @@ async function captureBlocks(): Promise<{
       }
     });
   });
-  const answer = (socket: Socket, bytes: Buffer, at: number, end: number): void => {
+  const respond = (socket: Socket, bytes: Buffer, at: number, end: number): void => {
     expect(bytes[at + 4]! & (Flag.priority | Flag.padded)).toBe(0);
     onFields(decode(decoder, bytes.subarray(at + frameHeaderBytes, end)));
     socket.write(Buffer.concat([rawHeader(1, FrameType.headers, 5, bytes.readUInt32BE(at + 5)), Buffer.from([0x88])]));

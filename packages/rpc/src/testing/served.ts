@@ -1,6 +1,6 @@
 /** Test support: a running server, a grpc-js client, clocks and an in-memory logger. */
 import { type CallOptions, Client, credentials, type Metadata, type ServiceError } from '@grpc/grpc-js';
-import type { Facts, Logger } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 import { realClock, ManualClock as StandingClock } from '@quorate/base/testing';
 import { type H2Limits, h2Limits } from '../h2/connection-limits.ts';
 import { serveH2 } from '../h2/grpc-server.ts';
@@ -24,21 +24,21 @@ export { realClock };
 export interface LogLine {
   readonly level: string;
   readonly message: string;
-  readonly facts: Facts | undefined;
+  readonly facts: LogFields | undefined;
 }
 
 export class MemoryLogger implements Logger {
   readonly lines: LogLine[] = [];
-  debug(message: string, facts?: Facts): void {
+  debug(message: string, facts?: LogFields): void {
     this.lines.push({ level: 'debug', message, facts });
   }
-  info(message: string, facts?: Facts): void {
+  info(message: string, facts?: LogFields): void {
     this.lines.push({ level: 'info', message, facts });
   }
-  warn(message: string, facts?: Facts): void {
+  warn(message: string, facts?: LogFields): void {
     this.lines.push({ level: 'warn', message, facts });
   }
-  error(message: string, facts?: Facts): void {
+  error(message: string, facts?: LogFields): void {
     this.lines.push({ level: 'error', message, facts });
   }
   with(): Logger {

@@ -23,7 +23,7 @@ export interface CertificateRequest {
   /** Extended key usages. Defaults to both. */
   readonly usages?: readonly ('server' | 'client')[];
   /** Whether this is a CA certificate. */
-  readonly isAuthority?: boolean;
+  readonly isCa?: boolean;
 }
 
 const ecdsaWithSha256 = sequence(oid('1.2.840.10045.4.3.2'));
@@ -109,17 +109,17 @@ function keyId(key: KeyObject): Buffer {
   return createHash('sha1').update(spkiOf(key)).digest();
 }
 
-function extensionsOf({ publicKey, hosts = [], usages, isAuthority = false }: CertificateRequest): Buffer[] {
+function extensionsOf({ publicKey, hosts = [], usages, isCa = false }: CertificateRequest): Buffer[] {
   const yes = der(DerTag.boolean, Buffer.from([0xff]));
   const extension = (id: string, value: Buffer, ...critical: Buffer[]): Buffer =>
     sequence(oid(id), ...critical, der(DerTag.octetString, value));
-  const bits = isAuthority ? keyUsage.authority : keyUsage.leaf;
+  const bits = isCa ? keyUsage.authority : keyUsage.leaf;
   const extensions = [
-    extension('2.5.29.19', isAuthority ? sequence(yes) : sequence(), yes),
+    extension('2.5.29.19', isCa ? sequence(yes) : sequence(), yes),
     extension('2.5.29.15', der(DerTag.bitString, bits), yes),
     extension('2.5.29.14', der(DerTag.octetString, keyId(publicKey))),
   ];
-  if (!isAuthority) {
+  if (!isCa) {
     const ids = (usages ?? (['server', 'client'] as const)).map((usage) => oid(usageIds[usage]));
     extensions.push(extension('2.5.29.37', sequence(...ids)));
   }

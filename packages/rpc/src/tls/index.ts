@@ -8,11 +8,11 @@ export {
 export { channelBinding } from './channel-binding.ts';
 export { isCipherSuite } from './cipher-suites.ts';
 export { commonNameOf } from './client-rules.ts';
+export { haveCommonCa } from './common-ca.ts';
 export { type H2ClientTlsOptions, h2ClientContext, h2ConnectOptions } from './h2-client.ts';
 export { isEncrypted } from './is-encrypted.ts';
-export { FromFiles } from './reload-files.ts';
+export { FileReloader } from './reload-files.ts';
 export { type SelfSignedOptions, selfSignedFiles } from './self-signed.ts';
 export { TlsError, type TlsSettings, type TlsVersion, tlsDefaults, wantsClientCertificate } from './settings.ts';
-export { shareAuthority } from './shared-authority.ts';
 export { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts';
 export { TlsDialer } from './tls-dialer.ts';

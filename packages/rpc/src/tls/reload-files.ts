@@ -16,7 +16,7 @@ export interface FromFilesOptions<T> {
   readonly onFailure: (error: TlsError) => void;
 }
 
-export class FromFiles<T> {
+export class FileReloader<T> {
   readonly #options: FromFilesOptions<T>;
   #stamp: string;
   #value: T;

@@ -4,7 +4,7 @@ import { type AddressInfo, connect as connectTcp, createServer, type Server, Soc
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { type Facts, type Logger, silentLogger } from '@quorate/base';
+import { type LogFields, type Logger, silentLogger } from '@quorate/base';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { type CertificateRequest, writeCertificate, writeRevocationList } from './certificate.ts';
 import { commonNameOf } from './client-rules.ts';
@@ -12,11 +12,11 @@ import { TlsError, type TlsSettings, tlsDefaults } from './settings.ts';
 import { rejectedRemoteOf, TlsAcceptor } from './tls-acceptor.ts';
 
 const dayMs = 86_400_000;
-const authorityName = { commonName: 'authority' };
+const caName = { commonName: 'authority' };
 let directory: string;
 let server: Server | undefined;
 let accepted: TLSSocket[];
-let logged: { message: string; facts: Facts | undefined }[];
+let logged: { message: string; facts: LogFields | undefined }[];
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'quorate-tls-'));
@@ -38,13 +38,13 @@ function keyPair(): { publicKey: KeyObject; privateKey: KeyObject } {
 function authority(file = 'ca.pem') {
   const own = keyPair();
   const times = { notBefore: new Date(Date.now() - dayMs), notAfter: new Date(Date.now() + dayMs) };
-  const issuer = { name: authorityName, key: own.privateKey };
+  const issuer = { name: caName, key: own.privateKey };
   const ca = writeCertificate({
-    subject: authorityName,
+    subject: caName,
     publicKey: own.publicKey,
     issuer,
     ...times,
-    isAuthority: true,
+    isCa: true,
   });
   const path = join(directory, file);
   writeFileSync(path, ca);
@@ -74,7 +74,7 @@ function pair(name: string, { cert, key }: { cert: string; key: string }) {
 }
 
 async function listen(settings: Partial<TlsSettings>): Promise<{ port: number; acceptor: TlsAcceptor }> {
-  const log = (message: string, facts?: Facts): void => void logged.push({ message, facts });
+  const log = (message: string, facts?: LogFields): void => void logged.push({ message, facts });
   const logger: Logger = { ...silentLogger, warn: log, error: log };
   const acceptor = new TlsAcceptor({
     settings: { ...tlsDefaults, ...settings },

@@ -9,7 +9,7 @@ import { createSecureContext, createServer, type SecureContextOptions, type Serv
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
 import { clientRejection } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
-import { FromFiles } from './reload-files.ts';
+import { FileReloader } from './reload-files.ts';
 import { revokedSerials } from './revocation.ts';
 import { checkTlsSettings, type TlsSettings, wantsClientCertificate } from './settings.ts';
 
@@ -24,8 +24,8 @@ export interface TlsAcceptorOptions {
 export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
   readonly #server: Server;
-  readonly #contexts: FromFiles<SecureContextOptions>;
-  readonly #revoked: FromFiles<ReadonlySet<string>>;
+  readonly #contexts: FileReloader<SecureContextOptions>;
+  readonly #revoked: FileReloader<ReadonlySet<string>>;
   /** The options that the server currently uses. They are replaced when the files change. */
   #context: SecureContextOptions;
   /** Connections in the handshake or certificate check, by remote address. */
@@ -36,12 +36,12 @@ export class TlsAcceptor {
     this.#options = options;
     const { settings, handshakeTimeoutMs } = options;
     checkTlsSettings(settings);
-    this.#contexts = new FromFiles({
+    this.#contexts = new FileReloader({
       paths: [settings.certFile, settings.keyFile, settings.trustedCaFile],
       make: (contents) => acceptorOptions(settings, contents),
       onFailure: (error) => this.#logReloadFailure(error),
     });
-    this.#revoked = new FromFiles({
+    this.#revoked = new FileReloader({
       paths: [settings.crlFile],
       make: ([list]) => (list === undefined ? new Set<string>() : revokedSerials(list)),
       onFailure: (error) => this.#logReloadFailure(error),

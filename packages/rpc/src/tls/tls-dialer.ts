@@ -3,19 +3,19 @@ import type { ConnectionOptions, SecureContext } from 'node:tls';
 import type { Logger } from '@quorate/base';
 import { contextOptionsOf } from './context-options.ts';
 import { h2ClientContext, h2ConnectOptions } from './h2-client.ts';
-import { FromFiles } from './reload-files.ts';
+import { FileReloader } from './reload-files.ts';
 import { checkTlsSettings, type TlsSettings } from './settings.ts';
 
 export class TlsDialer {
   readonly #settings: TlsSettings;
-  readonly #contexts: FromFiles<SecureContext>;
+  readonly #contexts: FileReloader<SecureContext>;
 
   /** Throws TlsError if the settings or files are invalid. */
   constructor(settings: TlsSettings, logger: Logger) {
     checkTlsSettings(settings);
     this.#settings = settings;
     const hasOwn = settings.clientCertFile !== '';
-    this.#contexts = new FromFiles({
+    this.#contexts = new FileReloader({
       paths: [
         hasOwn ? settings.clientCertFile : settings.certFile,
         hasOwn ? settings.clientKeyFile : settings.keyFile,

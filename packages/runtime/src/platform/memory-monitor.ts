@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
-import type { Clock, Facts, Meter, Problem, Problems, Timer } from '@quorate/base';
+import type { Clock, LogFields, Meter, Problem, Problems, Timer } from '@quorate/base';
 
 const pollIntervalMs = 1_000;
 /** The minimum of this many samples approximates the heap usage after garbage collection. */
@@ -28,7 +28,7 @@ export interface MemoryWatchOptions {
   readonly meter: Meter;
   readonly problems: Problems;
   /** Returns counts of the likely memory consumers, for the log. */
-  readonly content: () => Facts;
+  readonly content: () => LogFields;
   /** Overrides the memory statistics in tests. */
   readonly sources?: MemorySources;
 }
@@ -56,7 +56,7 @@ export function watchMemory(options: MemoryWatchOptions): () => void {
 function memoryProblem(
   kind: 'heap' | 'container',
   { usedBytes, limitBytes }: MemoryUse,
-  content: () => Facts,
+  content: () => LogFields,
 ): Problem | undefined {
   if (usedBytes < nearlyFull * limitBytes) return undefined;
   const advice =

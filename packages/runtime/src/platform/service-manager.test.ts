@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Facts, silentLogger } from '@quorate/base';
+import { type LogFields, silentLogger } from '@quorate/base';
 import { findPrograms, needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { notifyServiceManager } from './service-manager.ts';
@@ -43,8 +43,8 @@ for (const program of ['perl', 'python3', 'systemd-notify']) {
 }
 
 test('does nothing without NOTIFY_SOCKET, and only logs a failure to notify', async () => {
-  const lines: (Facts | undefined)[] = [];
-  const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => lines.push(facts) };
+  const lines: (LogFields | undefined)[] = [];
+  const logger = { ...silentLogger, warn: (_message: string, fields?: LogFields) => lines.push(fields) };
   await notifyServiceManager('READY=1', {}, logger);
   expect(lines).toEqual([]);
   // No helper can be found on this PATH.

@@ -31,8 +31,8 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
   };
   renew();
   const lines: string[] = [];
-  const write = (level: string) => (message: string, facts?: object) =>
-    void lines.push(`${level} ${message}${Object(facts).file === file ? ' file' : ''}`);
+  const write = (level: string) => (message: string, fields?: object) =>
+    void lines.push(`${level} ${message}${Object(fields).file === file ? ' file' : ''}`);
   const logger = { ...silentLogger, info: write('info'), warn: write('warn'), error: write('error') };
   const problems = new Problems({ clock, logger });
   const stop = watchCertificateDates([file, file, '', join(directory, 'none.pem')], { clock, meter, problems });

@@ -3,7 +3,7 @@
  * low memory, CPU starvation and event loop stalls.
  */
 import { readFileSync } from 'node:fs';
-import type { Clock, Facts, Logger, Meter, Problems } from '@quorate/base';
+import type { Clock, LogFields, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
 import { watchMemory } from '../platform/memory-monitor.ts';
 import { watchEventLoop } from '../platform/process-metrics.ts';
@@ -63,7 +63,7 @@ export class HostWatch {
     this.#member = member;
     const { clock, meter, problems } = this.#options;
     this.#stops.push(watchEventLoop(clock, meter, this.#onLoopDelay()));
-    const content = (): Facts => {
+    const content = (): LogFields => {
       const [watches, leases] = [member.watch.load.count, member.isServing ? member.leases.load.count : 0];
       return { keys: member.isServing ? member.state.store.keyCount : 0, watches, leases };
     };
@@ -87,14 +87,14 @@ export class HostWatch {
       if (!isLong) return;
       const isStarved = waitedMs !== undefined && waitedMs > delayMs / 2;
       const message = 'the event loop was blocked';
-      const facts = { delayMs: Math.round(delayMs) };
+      const fields = { delayMs: Math.round(delayMs) };
       if (!isStarved) {
-        logger.warn(message, facts);
+        logger.warn(message, fields);
         return;
       }
       starvedMs = tookMs;
       const starved = `${message}: other processes were using the CPU`;
-      const withAdvice = { ...facts, advice: starvedAdvice };
+      const withAdvice = { ...fields, advice: starvedAdvice };
       logger.warn(starved, withAdvice);
       problems.report('processor', { level: 'warn', message: starved, facts: withAdvice, isLogged: true });
     };

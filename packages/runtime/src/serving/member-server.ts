@@ -13,7 +13,7 @@ import {
   clientReserve,
   clientVersionGuard,
   type HttpListener,
-  innerReserve,
+  internalReserve,
   type KeepaliveOptions,
   Port,
   type RpcTransport,
@@ -124,7 +124,7 @@ export class MemberServer {
     await bind(this.#config.listenClientUrls, this.#clientPorts, clientReserve);
     await bind(this.#config.listenClientHttpUrls ?? [], this.#httpPorts, clientReserve);
     // A smaller reserve keeps health checks working when clients exhaust their file descriptors.
-    await bind(this.#config.listenMetricsUrls, this.#metricsPorts, innerReserve);
+    await bind(this.#config.listenMetricsUrls, this.#metricsPorts, internalReserve);
     for (const port of this.#metricsPorts) {
       port.serve({ http: (request, response) => this.#metricsListener(request, response) });
     }
@@ -251,9 +251,9 @@ export class MemberServer {
 
 /** Registers info gauges, which have the value 1 and carry their data in labels. */
 function observeIdentity(meter: Meter, member: Member): void {
-  const facts = {
+  const fields = {
     etcd_server_version: ['Which version is running.', { server_version: etcdVersion }],
     etcd_server_id: ['Server or member ID in hexadecimal format.', { server_id: formatId(member.identity.memberId) }],
   } as const;
-  for (const [name, [help, labels]] of Object.entries(facts)) meter.gauge({ name, help, labels }).set(1);
+  for (const [name, [help, labels]] of Object.entries(fields)) meter.gauge({ name, help, labels }).set(1);
 }

@@ -64,13 +64,13 @@ beforeEach(() => {
  * that the client sees.
  */
 function call(method: AnyMethod, request: object, response: object, token = 'new', during = (): void => {}): unknown {
-  const answer: UnaryHandler<unknown, unknown> = (_request, _call, reply) => {
+  const respond: UnaryHandler<unknown, unknown> = (_request, _call, reply) => {
     during();
     if (response instanceof Error) reply.fail(response);
     else reply.encoded(method.response.encode(response));
   };
   const { path, request: requestCodec, response: responseCodec } = method;
-  const served = { kind: 'unary', path, request: requestCodec, response: responseCodec, handler: answer };
+  const served = { kind: 'unary', path, request: requestCodec, response: responseCodec, handler: respond };
   const [audited] = log.around([served as ServiceMethod]);
   const got: unknown[] = [];
   const reply = {
@@ -83,20 +83,20 @@ function call(method: AnyMethod, request: object, response: object, token = 'new
   return got[0];
 }
 
-const told = { ts: '2026-01-02T03:04:05.678Z', user: 'alice', address: '10.0.0.7:4711', revision: 7, result: 'OK' };
+const reported = { ts: '2026-01-02T03:04:05.678Z', user: 'alice', address: '10.0.0.7:4711', revision: 7, result: 'OK' };
 
 test('logs the key of a put but not its value', () => {
   const request = PutRequest.create({ key: key('app/"a"\n'), value: key('secret'), lease: 0x7fn });
   const response = PutResponse.create({ header });
   expect(call(kv.methods.put, request, response)).toEqual(response);
-  expect(lines).toEqual([{ ...told, method: 'Put', key: 'app/"a"\n', lease: '127' }]);
+  expect(lines).toEqual([{ ...reported, method: 'Put', key: 'app/"a"\n', lease: '127' }]);
 });
 
 test('lists the keys removed by a range delete', () => {
   const request = DeleteRangeRequest.create({ key: key('app/'), rangeEnd: key('app0') });
   call(kv.methods.deleteRange, request, DeleteRangeResponse.create({ header, deleted: 2 }));
   call(kv.methods.deleteRange, request, DeleteRangeResponse.create({ header, deleted: 0 }));
-  const range = { ...told, method: 'DeleteRange', key: 'app/', rangeEnd: 'app0' };
+  const range = { ...reported, method: 'DeleteRange', key: 'app/', rangeEnd: 'app0' };
   expect(lines).toEqual([{ ...range, deleted: ['app/a', 'app/b'] }, range]);
 });
 
@@ -117,7 +117,7 @@ test('lists the keys changed by the executed branch of a transaction, including 
     ] as never,
   });
   call(kv.methods.txn, TxnRequest.create({ success: [put, inner] as never, failure: [none] as never }), response);
-  expect(lines).toEqual([{ ...told, method: 'Txn', put: ['new'], deleted: ['old'] }]);
+  expect(lines).toEqual([{ ...reported, method: 'Txn', put: ['new'], deleted: ['old'] }]);
 });
 
 test('does not log reads', () => {
@@ -132,8 +132,8 @@ test('lists the keys deleted when a lease is revoked or expires', () => {
   call(lease.methods.leaseRevoke, LeaseRevokeRequest.create({ id: 5n }), LeaseRevokeResponse.create({ header }));
   log.expired(6n, [keyFromBytes(key('other'))], 8);
   expect(lines).toEqual([
-    { ...told, method: 'LeaseRevoke', id: '5', deleted: ['session'] },
-    { ...told, method: 'lease expired', lease: '6', deleted: ['other'], revision: 8, user: '', address: '' },
+    { ...reported, method: 'LeaseRevoke', id: '5', deleted: ['session'] },
+    { ...reported, method: 'lease expired', lease: '6', deleted: ['other'], revision: 8, user: '', address: '' },
   ]);
 });
 
@@ -142,11 +142,11 @@ test('logs rejected requests with their error and never logs passwords', () => {
   call(auth.methods.userAdd, request, new KvError('permissionDenied'));
   call(auth.methods.userAdd, request, new KvError('invalidAuthToken'), 'old');
   call(auth.methods.userAdd, request, AuthUserAddResponse.create({ header }));
-  const { revision: _revision, ...refused } = { ...told, method: 'UserAdd', name: 'bob' };
+  const { revision: _revision, ...refused } = { ...reported, method: 'UserAdd', name: 'bob' };
   expect(lines).toEqual([
     { ...refused, result: 'etcdserver: permission denied' },
     { ...refused, user: '', result: 'etcdserver: invalid auth token' },
-    { ...told, method: 'UserAdd', name: 'bob' },
+    { ...reported, method: 'UserAdd', name: 'bob' },
   ]);
 });
 
@@ -160,9 +160,9 @@ test('does not let request fields overwrite the caller or the store revision', (
   call(kv.methods.compact, { revision: 5 }, CompactionResponse.create({ header }));
   call(kv.methods.compact, { revision: 9 }, new KvError('compacted'));
   expect(lines).toEqual([
-    { ...told, method: 'UserGrantRole', name: 'bob', role: 'root' },
-    { ...told, method: 'Compact', compactRevision: 5 },
-    { ...told, method: 'Compact', compactRevision: 9, revision: 9, result: new KvError('compacted').message },
+    { ...reported, method: 'UserGrantRole', name: 'bob', role: 'root' },
+    { ...reported, method: 'Compact', compactRevision: 5 },
+    { ...reported, method: 'Compact', compactRevision: 9, revision: 9, result: new KvError('compacted').message },
   ]);
 });
 
@@ -173,7 +173,7 @@ test.each([
   call(auth.methods.userDelete, { name: 'alice' }, AuthUserAddResponse.create({ header }), token, () => {
     validToken = validAfter;
   });
-  expect(lines).toEqual([{ ...told, method: 'UserDelete', name: 'alice' }]);
+  expect(lines).toEqual([{ ...reported, method: 'UserDelete', name: 'alice' }]);
 });
 
 test('names the keys and ranges of a rejected transaction', () => {
@@ -184,7 +184,7 @@ test('names the keys and ranges of a rejected transaction', () => {
   call(kv.methods.txn, { success, failure }, new KvError('permissionDenied'));
   const attempted = { keys: ['new', 'old'], ranges: [['app/', 'app0']] };
   expect(lines).toEqual([
-    { ...told, method: 'Txn', ...attempted, revision: undefined, result: 'etcdserver: permission denied' },
+    { ...reported, method: 'Txn', ...attempted, revision: undefined, result: 'etcdserver: permission denied' },
   ]);
 });
 

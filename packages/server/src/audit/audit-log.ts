@@ -71,18 +71,18 @@ export class AuditLog {
   /** Wraps the mutating methods in `methods` so that their calls are logged. */
   around(methods: readonly ServiceMethod[]): ServiceMethod[] {
     return methods.map((method) => {
-      const facts = methodsByPath.get(method.path);
-      if (method.kind !== 'unary' || facts === undefined || facts.effect === 'read') return method;
+      const fields = methodsByPath.get(method.path);
+      if (method.kind !== 'unary' || fields === undefined || fields.effect === 'read') return method;
       const inner = method.handler as UnaryHandler<unknown, unknown>;
       const handler: UnaryHandler<unknown, unknown> = (request, call, reply) => {
-        if (isRead(facts, request)) {
+        if (isRead(fields, request)) {
           inner(request, call, reply);
           return;
         }
         // Resolved on arrival: a password change or AuthDisable invalidates the caller's token.
-        const audited = new AuditedReply(this, { method: facts, request, call, user: this.#userOf(call) }, reply);
+        const audited = new AuditedReply(this, { method: fields, request, call, user: this.#userOf(call) }, reply);
         try {
-          audited.keys = this.#keysOfLease(facts, request);
+          audited.keys = this.#keysOfLease(fields, request);
           inner(request, call, audited);
         } catch (error) {
           this.failed(audited, error);

@@ -10,7 +10,7 @@
 import { CorruptionError, type Disk } from '@quorate/base';
 
 /** Name of the marker file in the member's directory. Its content is informational. */
-export const damageNote = 'store-damaged';
+export const corruptionMarkerName = 'store-damaged';
 
 /** Recovery instructions for the operator, used in logs and errors. */
 export const rebuildAdvice: string =
@@ -18,19 +18,19 @@ export const rebuildAdvice: string =
   '--rebuild-store=damaged; in a single-member cluster, restore a backup';
 
 /** Whether `error` reports corruption of the store, as opposed to the WAL. */
-export function isStoreDamage(error: unknown): error is CorruptionError {
+export function isStoreCorruption(error: unknown): error is CorruptionError {
   return error instanceof CorruptionError && error.subject === 'backend';
 }
 
 /** Whether the store has been marked as corrupt. */
 export function hasCorruptionMarker(disk: Disk): Promise<boolean> {
-  return disk.exists(damageNote);
+  return disk.exists(corruptionMarkerName);
 }
 
 /** Durably writes the corruption marker unless it already exists. */
 export async function writeCorruptionMarker(disk: Disk, reason: string): Promise<void> {
   if (await hasCorruptionMarker(disk)) return;
-  const file = await disk.create(damageNote);
+  const file = await disk.create(corruptionMarkerName);
   await file.writeAndSync(0, [Buffer.from(`${reason}\n`, 'utf8')]);
   await file.close();
   await disk.syncDirectory('.');
@@ -38,6 +38,6 @@ export async function writeCorruptionMarker(disk: Disk, reason: string): Promise
 
 /** Durably removes the corruption marker. */
 export async function removeCorruptionMarker(disk: Disk): Promise<void> {
-  await disk.remove(damageNote);
+  await disk.remove(corruptionMarkerName);
   await disk.syncDirectory('.');
 }

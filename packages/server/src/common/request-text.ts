@@ -1,5 +1,5 @@
 /** Describes requests in log lines, with keys shown as truncated text. */
-import type { Facts } from '@quorate/base';
+import type { LogFields } from '@quorate/base';
 import {
   type Entry,
   EntryType,
@@ -19,7 +19,7 @@ interface Keys {
   readonly rangeEnd: Buffer;
 }
 
-export function keysText({ key, rangeEnd }: Keys): Facts {
+export function keysText({ key, rangeEnd }: Keys): LogFields {
   return { key: keyText(key), rangeEnd: rangeEnd.length === 0 ? undefined : keyText(rangeEnd) };
 }
 
@@ -27,7 +27,7 @@ export function keysText({ key, rangeEnd }: Keys): Facts {
  * Describes the committed request that probably took longest to apply: a range delete if there is
  * one, otherwise the largest. Returns no fields if `entries` contains no request.
  */
-export function slowestText(entries: readonly Entry[]): Facts {
+export function slowestText(entries: readonly Entry[]): LogFields {
   let slowest: InternalRaftRequest | undefined;
   let weight = -1;
   for (const { type, data } of entries) {
@@ -49,7 +49,7 @@ const names: Readonly<Partial<Record<string, string>>> = {
 };
 
 /** Describes a request of any kind, relying on field names being consistent across messages. */
-function requestText({ header, ...kinds }: InternalRaftRequest): Facts {
+function requestText({ header, ...kinds }: InternalRaftRequest): LogFields {
   const [kind, request] = Object.entries(kinds).find(([, request]) => request !== undefined) ?? [];
   if (kind === undefined) return {};
   const { key, rangeEnd = emptyBytes, value, id } = request as Partial<PutRequest & Keys & LeaseRevokeRequest>;
@@ -63,7 +63,7 @@ function requestText({ header, ...kinds }: InternalRaftRequest): Facts {
   };
 }
 
-function txnText({ success, failure }: TxnRequest): Facts {
+function txnText({ success, failure }: TxnRequest): LogFields {
   const operations = [...success, ...failure];
   const first = operations.map(keysOf).find((keys) => keys !== undefined);
   return { operations: operations.length, ...(first === undefined ? {} : keysText(first)) };

@@ -3,7 +3,7 @@
  * second or two and logs five lines each time, which would bury the root cause. Each message is
  * logged once at info level, and then at debug level until the leader changes.
  */
-import type { Facts, Logger } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 
 export class ElectionLog implements Logger {
   readonly #logger: Logger;
@@ -20,24 +20,24 @@ export class ElectionLog implements Logger {
     this.#logged.clear();
   }
 
-  debug(message: string, facts?: Facts): void {
-    this.#logger.debug(message, facts);
+  debug(message: string, fields?: LogFields): void {
+    this.#logger.debug(message, fields);
   }
 
-  info(message: string, facts?: Facts): void {
-    this.#logger[this.#logged.has(message) ? 'debug' : 'info'](message, facts);
+  info(message: string, fields?: LogFields): void {
+    this.#logger[this.#logged.has(message) ? 'debug' : 'info'](message, fields);
     this.#logged.add(message);
   }
 
-  warn(message: string, facts?: Facts): void {
-    this.#logger.warn(message, facts);
+  warn(message: string, fields?: LogFields): void {
+    this.#logger.warn(message, fields);
   }
 
-  error(message: string, facts?: Facts): void {
-    this.#logger.error(message, facts);
+  error(message: string, fields?: LogFields): void {
+    this.#logger.error(message, fields);
   }
 
-  with(facts: Facts): Logger {
-    return new ElectionLog(this.#logger.with(facts), this.#logged);
+  with(fields: LogFields): Logger {
+    return new ElectionLog(this.#logger.with(fields), this.#logged);
   }
 }

@@ -42,8 +42,8 @@ function groupCommit() {
 }
 
 /** Builds an append that carries a response with the given index. */
-function append(answer: number, fields: Partial<Message>): Message {
-  const responses = [Message.create({ type: MessageType.MSG_STORAGE_APPEND_RESP, index: answer })];
+function append(response: number, fields: Partial<Message>): Message {
+  const responses = [Message.create({ type: MessageType.MSG_STORAGE_APPEND_RESP, index: response })];
   return Message.create({ type: MessageType.MSG_STORAGE_APPEND, responses, ...fields });
 }
 

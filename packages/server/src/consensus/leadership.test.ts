@@ -5,7 +5,7 @@ import { leadershipOfFirst } from '../testing/leadership.ts';
 
 /** Records info-level log lines. */
 function recorder(lines: string[]): Logger {
-  return { ...silentLogger, info: (message, facts) => lines.push(`${message} ${facts?.['leader']}`) };
+  return { ...silentLogger, info: (message, fields) => lines.push(`${message} ${fields?.['leader']}`) };
 }
 
 function setUp() {

@@ -78,32 +78,32 @@ test('records request latency by type from arrival, with failures in a separate 
 describe('a proposal', () => {
   test('a proposal carries its ID and proposer, and completes once with the result for that ID', () => {
     const { queued, proposals } = setUp();
-    const answers: unknown[] = [];
-    proposals.propose(put(), (outcome) => answers.push(outcome));
-    proposals.propose(put(), (outcome) => answers.push(outcome));
+    const responses: unknown[] = [];
+    proposals.propose(put(), (outcome) => responses.push(outcome));
+    proposals.propose(put(), (outcome) => responses.push(outcome));
     const headers = queued.map((proposal) => InternalRaftRequest.decode(proposal.data).header!);
     expect(headers.map((header) => header.proposer)).toEqual([7n, 7n]);
     expect(headers[0]!.id).not.toBe(headers[1]!.id);
     proposals.resolve(headers[1]!.id, applied);
     proposals.resolve(headers[1]!.id, applied);
-    expect(answers).toEqual([applied]);
+    expect(responses).toEqual([applied]);
     expect(proposals.pendingCount).toBe(1);
   });
 
   test('a proposal times out and is then no longer passed to Raft', () => {
     const { clock, queued, proposals } = setUp();
-    const answers: unknown[] = [];
-    proposals.propose(put(), (outcome) => answers.push(outcome));
+    const responses: unknown[] = [];
+    proposals.propose(put(), (outcome) => responses.push(outcome));
     clock.advance(6_999);
     proposals.expire();
-    expect(answers).toEqual([]);
+    expect(responses).toEqual([]);
     clock.advance(1);
     proposals.expire();
-    expect(answers).toEqual([new KvError('timeout')]);
+    expect(responses).toEqual([new KvError('timeout')]);
     expect(queued[0]!.waiting).toBe(false);
     expect(() => proposals.resolve(idOf(queued[0]!), applied)).not.toThrow();
     expect(() => proposals.reject(queued[0]!, new KvError('proposalDropped'))).not.toThrow();
-    expect(answers).toHaveLength(1);
+    expect(responses).toHaveLength(1);
   });
 
   test('accepts a proposal at the size limit and rejects a larger one', () => {
@@ -147,26 +147,26 @@ test('a restarted member does not reuse request IDs', () => {
 
 test('stop fails all pending proposals and rejects new ones', () => {
   const { proposals } = setUp();
-  const answers: unknown[] = [];
-  proposals.propose(put(), (outcome) => answers.push(outcome));
+  const responses: unknown[] = [];
+  proposals.propose(put(), (outcome) => responses.push(outcome));
   proposals.stop(new KvError('stopped'));
-  expect(answers).toEqual([new KvError('stopped')]);
+  expect(responses).toEqual([new KvError('stopped')]);
   expect(() => proposals.propose(put(), () => {})).toThrow(new KvError('stopped'));
 });
 
 test('completes each proposal once, even if a callback rejects other proposals', () => {
   for (const end of [(all: Proposals) => all.stop(new KvError('stopped')), (all: Proposals) => all.expire()]) {
     const { clock, queued, proposals } = setUp();
-    const answers: number[] = [];
+    const responses: number[] = [];
     for (let i = 0; i < 20; i++) {
       proposals.propose(put(), () => {
-        answers.push(i);
+        responses.push(i);
         for (const proposal of queued) proposals.resolve(idOf(proposal), applied);
       });
     }
     clock.advance(7_000);
     end(proposals);
-    expect(answers.sort((x, y) => x - y)).toEqual(Array.from({ length: 20 }, (_, i) => i));
+    expect(responses.sort((x, y) => x - y)).toEqual(Array.from({ length: 20 }, (_, i) => i));
     expect(proposals.pendingCount).toBe(0);
   }
 });
@@ -179,9 +179,9 @@ describe('a leader change', () => {
 
   test('a leader change retries proposals from the old term, each attempt valid in only one term', () => {
     const { queued, proposals } = setUp({ forwardTerm: 4 });
-    const answers: unknown[] = [];
-    proposals.propose(put(), (outcome) => answers.push(outcome));
-    proposals.propose(put(), (outcome) => answers.push(outcome));
+    const responses: unknown[] = [];
+    proposals.propose(put(), (outcome) => responses.push(outcome));
+    proposals.propose(put(), (outcome) => responses.push(outcome));
     const before = headersOf(queued);
     expect(before.map(({ leaderTerm }) => leaderTerm)).toEqual([4, 4]);
     for (const proposal of queued.splice(0)) proposal.term = 4;
@@ -192,9 +192,9 @@ describe('a leader change', () => {
     expect(headersOf(queued).map(({ leaderTerm }) => leaderTerm)).toEqual([6, 6]);
     // Late entries from the first attempt are rejected without completing the proposal.
     for (const { id } of before) proposals.resolve(id, new KvError('leaderChanged'));
-    expect(answers).toEqual([]);
+    expect(responses).toEqual([]);
     for (const { id } of headersOf(queued)) proposals.resolve(id, applied);
-    expect(answers).toEqual([applied, applied]);
+    expect(responses).toEqual([applied, applied]);
   });
 
   test('a leader change does not retry proposals that are still queued or may be in a received snapshot', () => {
@@ -209,11 +209,11 @@ describe('a leader change', () => {
 
   test("a leader change rejects proposals bound to the old leader's term", () => {
     const { queued, proposals } = setUp();
-    const answers: unknown[] = [];
-    proposals.propose(put(), (outcome) => answers.push(outcome), 4);
+    const responses: unknown[] = [];
+    proposals.propose(put(), (outcome) => responses.push(outcome), 4);
     queued[0]!.term = 4;
     proposals.termBegins(5);
-    expect(answers).toEqual([new KvError('leaderChanged')]);
+    expect(responses).toEqual([new KvError('leaderChanged')]);
     expect(queued).toHaveLength(1);
   });
 });
@@ -229,11 +229,11 @@ function encodedFits(proposals: Proposals, valueBytes: number): boolean {
 
 test('a membership change carries its proposer and completes under its own ID', () => {
   const { clock, queued, proposals } = setUp();
-  const answers: unknown[] = [];
+  const responses: unknown[] = [];
   const type = ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE;
   const record = { id: 5n, peerUrls: ['http://m5'], isLearner: true, learnersMax: 2 };
-  proposals.proposeChange(type, record, (outcome) => answers.push(outcome));
-  proposals.proposeChange(type, record, (outcome) => answers.push(outcome));
+  proposals.proposeChange(type, record, (outcome) => responses.push(outcome));
+  proposals.proposeChange(type, record, (outcome) => responses.push(outcome));
   const [first, second] = queued;
   expect(ConfChange.decode(first!.data)).toEqual(first!.change);
   expect(first!.change).toMatchObject({ type, nodeId: 5n });
@@ -242,7 +242,7 @@ test('a membership change carries its proposer and completes under its own ID', 
   proposals.resolve(idOf(first!), new KvError('peerUrlExist'));
   clock.advance(7_000);
   proposals.expire();
-  expect(answers).toEqual([new KvError('peerUrlExist'), new KvError('timeout')]);
+  expect(responses).toEqual([new KvError('peerUrlExist'), new KvError('timeout')]);
   proposals.stop(new KvError('stopped'));
   expect(() => proposals.proposeChange(type, record, () => {})).toThrow(new KvError('stopped'));
 });

@@ -19,9 +19,9 @@ import {
   ConfChange,
   InternalRaftRequest,
   KvError,
+  longLivedSlab,
   MemberRecord,
   RequestHeader,
-  slabForKept,
   Writer,
 } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
@@ -133,7 +133,7 @@ export class Proposals {
   /**
    * A slab for entries only. The log retains thousands, and would pin responses in a shared slab.
    */
-  readonly #slab = slabForKept();
+  readonly #slab = longLivedSlab();
   /** Term of the leader to which proposals are forwarded; 0 on the leader itself. */
   #forwardTerm = 0;
   #gate: ProposalGate | undefined;

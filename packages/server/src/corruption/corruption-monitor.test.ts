@@ -1,22 +1,22 @@
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { HashResult } from '@quorate/mvcc';
-import { AlarmType, HashAnswer, type InternalRaftRequest, KvError } from '@quorate/proto';
+import { AlarmType, type InternalRaftRequest, KvError, PeerHashResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
-import type { PeerHashRequest } from '../peers/peer-transport.ts';
+import type { HashQuery } from '../peers/peer-transport.ts';
 import { CompactionHashes } from '../state/compaction-hashes.ts';
 import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-monitor.ts';
 
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });
-type Answers = Readonly<Record<string, HashAnswer | Error>>;
+type Responses = Readonly<Record<string, PeerHashResponse | Error>>;
 
 /** Sets up member 1 of 3, the leader by default. Peers respond with the configured hashes. */
-function world(answers: Answers, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
+function world(responses: Responses, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
   const clock = new ManualClock();
   const alarms: string[] = [];
-  const asked: PeerHashRequest[] = [];
+  const asked: HashQuery[] = [];
   const kept = new Map([[40, hashOf(7, 40)]]);
   const options = {
     config: { ...memberDefaults, name: 'm1', corruptCheckMs: 1_000, compactHashCheck: true, compactHashCheckMs: 1_000 },
@@ -35,9 +35,9 @@ function world(answers: Answers, more: { readonly leads?: boolean; readonly conf
       clock,
       logger: silentLogger,
       peers: {
-        askHash: (to: bigint, ask: PeerHashRequest) => {
-          asked.push(ask);
-          const said = answers[String(to)] ?? new Error('silence');
+        fetchHash: (to: bigint, request: HashQuery) => {
+          asked.push(request);
+          const said = responses[String(to)] ?? new Error('silence');
           return said instanceof Error ? Promise.reject(said) : Promise.resolve(said);
         },
       },
@@ -55,8 +55,8 @@ function world(answers: Answers, more: { readonly leads?: boolean; readonly conf
   return { monitor: new CorruptionMonitor(options), clock, alarms, asked, kept };
 }
 
-const said = (hash: number, more: Partial<HashAnswer> = {}): HashAnswer =>
-  HashAnswer.create({ ...hashOf(hash), revision: 50, ...more });
+const said = (hash: number, more: Partial<PeerHashResponse> = {}): PeerHashResponse =>
+  PeerHashResponse.create({ ...hashOf(hash), revision: 50, ...more });
 const alike = said(7);
 const other = said(9);
 
@@ -77,8 +77,8 @@ test('raises the alarm once for a member whose hash differs', async () => {
 
 test('does not flag a member that is unreachable, lagging or has compacted the revision', async () => {
   const { monitor, alarms } = world({
-    2: HashAnswer.create({ error: 'etcdserver: mvcc: required revision is a future revision' }),
-    3: HashAnswer.create({ error: 'etcdserver: mvcc: required revision has been compacted' }),
+    2: PeerHashResponse.create({ error: 'etcdserver: mvcc: required revision is a future revision' }),
+    3: PeerHashResponse.create({ error: 'etcdserver: mvcc: required revision has been compacted' }),
   });
   await monitor.checkNow();
   expect(alarms).toEqual([]);
@@ -110,17 +110,17 @@ test('runs the checks periodically, and only on the leader', async () => {
 });
 
 test('compares compaction hashes until they match, and raises the alarm for a minority', async () => {
-  const answers: Record<string, HashAnswer | Error> = { 2: alike, 3: new Error('silence') };
-  const { monitor, alarms, asked, kept } = world(answers);
+  const responses: Record<string, PeerHashResponse | Error> = { 2: alike, 3: new Error('silence') };
+  const { monitor, alarms, asked, kept } = world(responses);
   await monitor.checkCompactions();
   await monitor.checkCompactions();
   expect(asked).toHaveLength(4);
-  answers['3'] = alike;
+  responses['3'] = alike;
   await monitor.checkCompactions();
   await monitor.checkCompactions();
   expect(asked).toHaveLength(6);
   kept.set(45, hashOf(7, 45));
-  answers['3'] = other;
+  responses['3'] = other;
   await monitor.checkCompactions();
   expect(asked.at(-1)).toEqual({ revision: 45, ofCompaction: true });
   expect(alarms).toEqual(['3 CORRUPT']);

@@ -14,7 +14,7 @@ import type { MemberConfig } from '../config.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
-import type { PeerHashRequest } from '../peers/peer-transport.ts';
+import type { HashQuery } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { compareCompactionHashes, differing, findCorruptMember, type PeerHash } from './corruption-verdict.ts';
@@ -62,7 +62,7 @@ export class CorruptionMonitor {
   async checkBeforeServing(): Promise<void> {
     const { logger } = this.#options.runtime;
     const own = await this.#options.live.state.store.hashKv(0);
-    const peers = await this.#askAll(
+    const peers = await this.#fetchHashes(
       { revision: own.hashRevision, ofCompaction: false },
       this.#options.config.electionMs * 2,
     );
@@ -82,7 +82,7 @@ export class CorruptionMonitor {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const before = await state.store.hashKv(0);
-    const peers = await this.#askAll({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
+    const peers = await this.#fetchHashes({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
     await this.#confirmLead();
     const after = await this.#options.live.state.store.hashKv(0);
     const wrong = findCorruptMember({ member: memberId, before, after }, peers);
@@ -95,7 +95,7 @@ export class CorruptionMonitor {
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
-      const peers = await this.#askAll({ revision, ofCompaction: true }, hashTimeoutMs);
+      const peers = await this.#fetchHashes({ revision, ofCompaction: true }, hashTimeoutMs);
       const { agreed, wrong } = compareCompactionHashes({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
@@ -122,23 +122,23 @@ export class CorruptionMonitor {
     this.#timers.set(name, timer);
   }
 
-  #askAll(ask: PeerHashRequest, timeoutMs: number): Promise<PeerHash[]> {
+  #fetchHashes(request: HashQuery, timeoutMs: number): Promise<PeerHash[]> {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const others = state.members.list().filter((member) => member.id !== memberId);
-    return Promise.all(others.map(({ id }) => this.#ask(id, ask, timeoutMs)));
+    return Promise.all(others.map(({ id }) => this.#fetchHash(id, request, timeoutMs)));
   }
 
-  async #ask(member: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<PeerHash> {
+  async #fetchHash(member: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHash> {
     const { peers, logger } = this.#options.runtime;
     try {
-      const { error, ...found } = await peers.askHash(member, ask, timeoutMs);
+      const { error, ...found } = await peers.fetchHash(member, request, timeoutMs);
       if (error !== '') throw new Error(error);
       return { member, found };
     } catch (error) {
       logger.warn('failed to fetch the hash of a member', {
         member: formatId(member),
-        revision: ask.revision,
+        revision: request.revision,
         reason: String(error),
       });
       return { member, found: undefined };

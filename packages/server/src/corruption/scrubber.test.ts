@@ -1,5 +1,5 @@
 import type { RowRun } from '@quorate/backend';
-import { type Facts, silentLogger, silentMeter } from '@quorate/base';
+import { type LogFields, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { ScrubSlice } from '@quorate/mvcc';
 import { expect, test } from 'vitest';
@@ -28,7 +28,7 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
   live.state = stateOf();
   const scrubber = new Scrubber({
     clock,
-    logger: { ...silentLogger, debug: (message: string, _facts?: Facts) => void log.push(message) },
+    logger: { ...silentLogger, debug: (message: string, _facts?: LogFields) => void log.push(message) },
     meter: silentMeter,
     state: () => live.state,
     intervalMs: options.intervalMs ?? 1_000,

@@ -1,17 +1,17 @@
-import { type FormingState, Founder } from '@quorate/proto';
+import { BootstrapPeer, type BootstrapState } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { kvdSettingNames as names } from '../common/setting-names.ts';
 import { type AgreementStep, nextStep, type Promised } from './agreement.ts';
 
 interface Machine {
-  readonly own: Founder;
+  readonly own: BootstrapPeer;
   promised?: Promised | undefined;
   /** Runs a version before 0.10.0, which drops the cluster ID fields. */
   isOld?: boolean;
 }
 
 function machine(name: string, incarnation: bigint): Machine {
-  return { own: Founder.create({ name, peerUrls: [`http://${name}:2380`], incarnation }) };
+  return { own: BootstrapPeer.create({ name, peerUrls: [`http://${name}:2380`], incarnation }) };
 }
 
 /** The state that a member reports when all members of `group` can reach each other. */
@@ -19,7 +19,7 @@ function stateOf(
   { own, promised, isOld = false }: Machine,
   group: readonly Machine[],
   expected = 3,
-): FormingState & { own: Founder } {
+): BootstrapState & { own: BootstrapPeer } {
   const seen = group.map((one) => one.own.incarnation);
   const promise = promised && { ...promised.founding, uniqueClusterId: promised.founding.uniqueClusterId && !isOld };
   return { own, expected, token: 't', seen, promise, acceptsUniqueClusterId: !isOld };
@@ -139,8 +139,8 @@ test('a downgrade during the agreement starts a new round without the unique clu
   group[2].isOld = true;
   expect(stepOf(group[0], group).at).toBe('wait');
   settle(group);
-  const founding = { round: 2, uniqueClusterId: false };
-  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding });
+  const proposal = { round: 2, uniqueClusterId: false };
+  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: proposal });
 });
 
 test('an upgrade during the agreement keeps the promised rule, which another member may have used', () => {
@@ -148,6 +148,6 @@ test('an upgrade during the agreement keeps the promised rule, which another mem
   group[2].isOld = true;
   settle(group);
   group[2].isOld = false;
-  const founding = { round: 1, uniqueClusterId: false };
-  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding });
+  const proposal = { round: 1, uniqueClusterId: false };
+  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: proposal });
 });

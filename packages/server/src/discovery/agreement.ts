@@ -1,6 +1,6 @@
 /**
  * The protocol by which members without data agree to bootstrap a cluster (`--bootstrap-expect`).
- * Each member polls the others for their FormingState (identity, reachable peers and promise) and
+ * Each member polls the others for their BootstrapState (identity, reachable peers and promise) and
  * never modifies remote state. It derives its next step from the responses:
  *
  * 1. When exactly the expected number of members can reach each other, the one with the lowest name
@@ -20,21 +20,21 @@
  * as agreement, and the proposer starts another round without it.
  */
 
-import { type FormingState, type Founder, Founding } from '@quorate/proto';
+import { type BootstrapPeer, BootstrapProposal, type BootstrapState } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
 
 /** A member's current promise, and the incarnations that it abandoned to make it. */
 export interface Promised {
-  readonly founding: Founding;
+  readonly founding: BootstrapProposal;
   /** Incarnations that were in earlier promises but are not in this one. */
   readonly givenUp: readonly bigint[];
 }
 
 export interface AgreementView {
-  readonly own: Omit<FormingState, 'promise'> & { readonly own: Founder };
+  readonly own: Omit<BootstrapState, 'promise'> & { readonly own: BootstrapPeer };
   readonly promised: Promised | undefined;
   /** Other members without data that responded at their advertised address, without duplicates. */
-  readonly others: readonly FormingState[];
+  readonly others: readonly BootstrapState[];
   /**
    * Reasons not to bootstrap yet, such as an unreachable address that may belong to a running
    * cluster.
@@ -44,7 +44,7 @@ export interface AgreementView {
 }
 
 export type AgreementStep =
-  | { readonly at: 'found'; readonly founding: Founding }
+  | { readonly at: 'found'; readonly founding: BootstrapProposal }
   /** The promise must be durable before it is announced. */
   | { readonly at: 'promise'; readonly promised: Promised }
   /** `reason` is logged for the operator. */
@@ -61,7 +61,7 @@ export function nextStep(around: AgreementView): AgreementStep {
   const group = [own.own, ...others.map((other) => other.own!)].sort(byName);
   const current = others.map(({ promise }) => promise).filter((promise) => promise !== undefined);
   const rounds = [...current.map(({ round }) => round), promised?.founding.round ?? 0];
-  const isCurrent = promised !== undefined && sameFounders(promised.founding.founders, group);
+  const isCurrent = promised !== undefined && sameInitialMembers(promised.founding.founders, group);
   const newest = newestOf(current, group);
   if (newest !== undefined && newest.round > (promised?.founding.round ?? 0)) return promise(newest, promised);
   const isBehind =
@@ -69,23 +69,26 @@ export function nextStep(around: AgreementView): AgreementStep {
   if (group[0] !== own.own || (isCurrent && !isBehind))
     return wait(`all ${group.length} members found; waiting for them to agree`);
   const uniqueClusterId = [own, ...others].every(({ acceptsUniqueClusterId }) => acceptsUniqueClusterId);
-  return promise(Founding.create({ round: Math.max(...rounds) + 1, founders: group, uniqueClusterId }), promised);
+  return promise(
+    BootstrapProposal.create({ round: Math.max(...rounds) + 1, founders: group, uniqueClusterId }),
+    promised,
+  );
 }
 
 /** Whether two lists name the same members, with the same data directories. */
-function sameFounders(a: readonly Founder[], b: readonly Founder[]): boolean {
+function sameInitialMembers(a: readonly BootstrapPeer[], b: readonly BootstrapPeer[]): boolean {
   return sameAddresses(a, b) && a.every(({ incarnation }, i) => incarnation === b[i]!.incarnation);
 }
 
-function byName(a: Founder, b: Founder): number {
+function byName(a: BootstrapPeer, b: BootstrapPeer): number {
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
 
-function isAgreed(founding: Founding, own: Founder, others: readonly FormingState[]): boolean {
-  return founding.founders.every(({ incarnation }) => {
+function isAgreed(proposal: BootstrapProposal, own: BootstrapPeer, others: readonly BootstrapState[]): boolean {
+  return proposal.founders.every(({ incarnation }) => {
     if (incarnation === own.incarnation) return true;
     const other = others.find((one) => one.own!.incarnation === incarnation);
-    return other?.promise !== undefined && same(other.promise, founding);
+    return other?.promise !== undefined && same(other.promise, proposal);
   });
 }
 
@@ -114,41 +117,44 @@ function problemOf({ own, others, blockers, names: settings }: AgreementView): s
 }
 
 /** Returns the highest-round promise for exactly these members. */
-function newestOf(promises: readonly Founding[], group: readonly Founder[]): Founding | undefined {
+function newestOf(
+  promises: readonly BootstrapProposal[],
+  group: readonly BootstrapPeer[],
+): BootstrapProposal | undefined {
   return promises
-    .filter(({ founders }) => sameFounders(founders, group))
-    .reduce<Founding | undefined>(
+    .filter(({ founders: initialMembers }) => sameInitialMembers(initialMembers, group))
+    .reduce<BootstrapProposal | undefined>(
       (best, one) => (best === undefined || one.round > best.round ? one : best),
       undefined,
     );
 }
 
-function promise(founding: Founding, former: Promised | undefined): AgreementStep {
-  if (former === undefined) return { at: 'promise', promised: { founding, givenUp: [] } };
-  const { founders } = former.founding;
-  const kept = new Set(founding.founders.map(({ incarnation }) => incarnation));
-  const lost = founders.map(({ incarnation }) => incarnation).filter((incarnation) => !kept.has(incarnation));
+function promise(proposal: BootstrapProposal, former: Promised | undefined): AgreementStep {
+  if (former === undefined) return { at: 'promise', promised: { founding: proposal, givenUp: [] } };
+  const { founders: initialMembers } = former.founding;
+  const kept = new Set(proposal.founders.map(({ incarnation }) => incarnation));
+  const lost = initialMembers.map(({ incarnation }) => incarnation).filter((incarnation) => !kept.has(incarnation));
   const givenUp = [...former.givenUp, ...lost];
-  const isMinority = givenUp.length <= (founders.length - 1) / 2;
+  const isMinority = givenUp.length <= (initialMembers.length - 1) / 2;
   if (
-    sameAddresses(founders, founding.founders) &&
+    sameAddresses(initialMembers, proposal.founders) &&
     isMinority &&
     !givenUp.some((incarnation) => kept.has(incarnation))
   ) {
-    return { at: 'promise', promised: { founding, givenUp } };
+    return { at: 'promise', promised: { founding: proposal, givenUp } };
   }
-  const addresses = founders.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
+  const addresses = initialMembers.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
   return wait(
     `this member already agreed to bootstrap a cluster with ${addresses}: start those members with their data directories. ` +
       'If that cluster never started, move the data directory of this member aside',
   );
 }
 
-function same(a: Founding, b: Founding): boolean {
-  return a.round === b.round && a.uniqueClusterId === b.uniqueClusterId && sameFounders(a.founders, b.founders);
+function same(a: BootstrapProposal, b: BootstrapProposal): boolean {
+  return a.round === b.round && a.uniqueClusterId === b.uniqueClusterId && sameInitialMembers(a.founders, b.founders);
 }
 
-function sameAddresses(a: readonly Founder[], b: readonly Founder[]): boolean {
+function sameAddresses(a: readonly BootstrapPeer[], b: readonly BootstrapPeer[]): boolean {
   return (
     a.length === b.length &&
     a.every(({ name, peerUrls }, i) => name === b[i]!.name && peerUrls.join() === b[i]!.peerUrls.join())

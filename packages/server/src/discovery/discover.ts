@@ -7,11 +7,11 @@
 import { isAtLeast, release } from '@quorate/apply';
 import type { Clock } from '@quorate/base';
 import { type Backoff, backoffDelayMs, formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
-import { FormingState, Founder, type Founding, type JoinAnswer, Status } from '@quorate/proto';
+import { BootstrapPeer, type BootstrapProposal, BootstrapState, type PeerJoinResponse, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
-import type { FormingSettings, InitialMember, MemberConfig } from '../config.ts';
+import type { DiscoverySettings, InitialMember, MemberConfig } from '../config.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
 import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
@@ -39,20 +39,20 @@ const joinTimeoutMs = 15_000;
  */
 export async function discover(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
   const { disk, random, peers } = runtime;
-  if (peers.forming === undefined || config.forming === undefined) throw new StartError('this member has no peers');
+  if (peers.discovery === undefined || config.discovery === undefined) throw new StartError('this member has no peers');
   const note = (await readDiscoveryFile(disk)) ?? { incarnation: randomId(random) };
   // The incarnation must be durable before peers see it.
   await writeDiscoveryFile(disk, note);
-  return new Discovery(config, config.forming, runtime, peers.forming, note).run();
+  return new Discovery(config, config.discovery, runtime, peers.discovery, note).run();
 }
 
 class Discovery {
   readonly #config: MemberConfig;
-  readonly #settings: FormingSettings;
+  readonly #settings: DiscoverySettings;
   readonly #runtime: Runtime;
   readonly #names: SettingNames;
   readonly #peers: DiscoveryPeers;
-  readonly #own: Founder;
+  readonly #own: BootstrapPeer;
   readonly #search: PeerSearch;
   readonly #calls: ClusterCalls;
   readonly #log: WaitingLog;
@@ -63,7 +63,7 @@ class Discovery {
 
   constructor(
     config: MemberConfig,
-    settings: FormingSettings,
+    settings: DiscoverySettings,
     runtime: Runtime,
     peers: DiscoveryPeers,
     note: DiscoveryRecord,
@@ -76,7 +76,7 @@ class Discovery {
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
     this.#record = note;
-    this.#own = Founder.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
+    this.#own = BootstrapPeer.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
@@ -84,7 +84,7 @@ class Discovery {
 
   async run(): Promise<NewMember> {
     const { clock, startSignal } = this.#runtime;
-    this.#peers.answer({
+    this.#peers.listen({
       state: () => this.#state(),
       calledFrom: (urls) => this.#search.calledFrom(urls),
       calledByCluster: (caller) => this.#calls.record(caller),
@@ -107,12 +107,19 @@ class Discovery {
     this.#log.waits(reason);
   }
 
-  #state(): FormingState {
+  #state(): BootstrapState {
     const { initialClusterToken: token } = this.#config;
     const { expected, isStatic = false } = this.#settings;
     const promise = this.#record.promised?.founding;
     const acceptsUniqueClusterId = !isStatic;
-    return FormingState.create({ own: this.#own, expected, token, seen: this.#seen, promise, acceptsUniqueClusterId });
+    return BootstrapState.create({
+      own: this.#own,
+      expected,
+      token,
+      seen: this.#seen,
+      promise,
+      acceptsUniqueClusterId,
+    });
   }
 
   /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
@@ -145,14 +152,17 @@ class Discovery {
     return undefined;
   }
 
-  #bootstrap({ founders, uniqueClusterId }: Founding): NewMember {
+  #bootstrap({ founders: initialMembers, uniqueClusterId }: BootstrapProposal): NewMember {
     const { initialClusterToken: token } = this.#config;
-    const names = founders.map(({ name }) => name).join();
-    const clusterId = initialClusterId(founders, token, uniqueClusterId);
-    const facts = { members: names, cluster: formatId(clusterId), uniqueClusterId };
-    this.#runtime.logger.info('all members agreed; bootstrapping a new cluster', facts);
+    const names = initialMembers.map(({ name }) => name).join();
+    const clusterId = initialClusterId(initialMembers, token, uniqueClusterId);
+    const fields = { members: names, cluster: formatId(clusterId), uniqueClusterId };
+    this.#runtime.logger.info('all members agreed; bootstrapping a new cluster', fields);
     const { peerUrls, incarnation } = this.#own;
-    return { identity: { clusterId, memberId: computeMemberId(peerUrls, token), incarnation }, founders };
+    return {
+      identity: { clusterId, memberId: computeMemberId(peerUrls, token), incarnation },
+      founders: initialMembers,
+    };
   }
 
   /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
@@ -177,7 +187,7 @@ class Discovery {
     this.#mustBeNewEnough(newest);
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
-    const response = await this.#askLeader(newest);
+    const response = await this.#forwardToLeader(newest);
     if (typeof response === 'string') this.#waitFor(response);
     else if (response.final) throw new StartError(response.reason);
     else if (response.id !== noMember) return this.#begin(newest, response.id);
@@ -212,7 +222,7 @@ class Discovery {
   }
 
   /** Sends a join request to the leader. Returns its response, or the reason for the failure. */
-  async #askLeader({ clusterId, leader, members }: RemoteInfo): Promise<JoinAnswer | string> {
+  async #forwardToLeader({ clusterId, leader, members }: RemoteInfo): Promise<PeerJoinResponse | string> {
     const urls = members.find(({ id }) => id === leader)?.peerUrls;
     if (urls === undefined) return 'the cluster has no leader: a quorum of its members must be running';
     const { name, peerUrls, incarnation } = this.#own;
@@ -221,11 +231,11 @@ class Discovery {
     // Leaders before 0.10.0 do not tag the ID of a voter's replacement, so infer it here too.
     const wasVoter = voters.length < this.#settings.expected || voters.some((voter) => isReplacedBy(voter, joiner));
     if (wasVoter && this.#record.wasVoter !== true) await this.#write({ ...this.#record, wasVoter });
-    const ask = { name, peerUrls, incarnation, replace: this.#settings.rejoins };
+    const request = { name, peerUrls, incarnation, replace: this.#settings.rejoins };
     const reasons: string[] = [];
     for (const url of urls) {
       try {
-        return await this.#peers.join(url, { clusterId, memberId: leader }, ask, joinTimeoutMs);
+        return await this.#peers.join(url, { clusterId, memberId: leader }, request, joinTimeoutMs);
       } catch (error) {
         const isOld = error instanceof StatusError && error.status === Status.UNIMPLEMENTED;
         const reason = isOld ? 'it runs an earlier version that cannot admit this member: upgrade it' : String(error);
@@ -243,11 +253,11 @@ class Discovery {
   async #begin({ clusterId, members }: RemoteInfo, memberId: bigint): Promise<NewMember> {
     const { incarnation } = this.#own;
     const identity = { clusterId, memberId, incarnation };
-    const founders = this.#record.promised?.founding.founders;
-    const isFounded = founders?.every((one) => members.some((member) => member.incarnation === one.incarnation));
+    const initialMembers = this.#record.promised?.founding.founders;
+    const isFounded = initialMembers?.every((one) => members.some((member) => member.incarnation === one.incarnation));
     const { initialClusterToken: token } = this.#config;
-    if (founders !== undefined && isFounded && isBootstrappedBy(clusterId, founders, token)) {
-      return { identity, founders };
+    if (initialMembers !== undefined && isFounded && isBootstrappedBy(clusterId, initialMembers, token)) {
+      return { identity, founders: initialMembers };
     }
     // Clear the promise, or a restart would mistake the empty log for an interrupted bootstrap.
     const wasVoter = this.#record.wasVoter === true || isVoterReplacementId(memberId);

@@ -4,7 +4,7 @@
  * resume under the same incarnation without its votes.
  */
 import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
-import { Founder, Founding } from '@quorate/proto';
+import { BootstrapPeer, BootstrapProposal } from '@quorate/proto';
 import type { Promised } from './agreement.ts';
 
 export interface DiscoveryRecord {
@@ -68,13 +68,13 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
 }
 
 function format({ incarnation, promised, wasVoter = false }: DiscoveryRecord): string {
-  const founders = promised?.founding.founders.map((founder) => ({
-    ...founder,
-    incarnation: formatId(founder.incarnation),
+  const initialMembers = promised?.founding.founders.map((initialMember) => ({
+    ...initialMember,
+    incarnation: formatId(initialMember.incarnation),
   }));
   const promise = promised && {
     ...promised.founding,
-    founders,
+    founders: initialMembers,
     givenUp: promised.givenUp.map(formatId),
   };
   return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter }, undefined, 2)}\n`;
@@ -95,10 +95,12 @@ function parse(text: string): DiscoveryRecord {
   try {
     const { incarnation, promise, wasVoter } = JSON.parse(text) as StoredRecord;
     if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter };
-    const founders = promise.founders.map((one) => Founder.create({ ...one, incarnation: mustBeId(one.incarnation) }));
+    const initialMembers = promise.founders.map((one) =>
+      BootstrapPeer.create({ ...one, incarnation: mustBeId(one.incarnation) }),
+    );
     const { round, uniqueClusterId = false } = promise;
-    const founding = Founding.create({ round, founders, uniqueClusterId });
-    const promised = { founding, givenUp: promise.givenUp.map(mustBeId) };
+    const proposal = BootstrapProposal.create({ round, founders: initialMembers, uniqueClusterId });
+    const promised = { founding: proposal, givenUp: promise.givenUp.map(mustBeId) };
     return { incarnation: mustBeId(incarnation), promised, wasVoter };
   } catch (error) {
     const advice =

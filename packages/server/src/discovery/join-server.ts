@@ -7,10 +7,10 @@ import { formatId, type MemberId, randomId } from '@quorate/base';
 import {
   ConfChangeType,
   InternalRaftRequest,
-  JoinAnswer,
   KvError,
   MemberAttributesSet,
   MemberRemoveRequest,
+  PeerJoinResponse,
 } from '@quorate/proto';
 import { settingNamesOf } from '../common/setting-names.ts';
 import type { MemberConfig } from '../config.ts';
@@ -62,33 +62,33 @@ export class JoinServer {
   /**
    * Returns transient failures in the response instead of rejecting, so that the member retries.
    */
-  async join({ name, peerUrls, incarnation, replace }: JoinRequest): Promise<JoinAnswer> {
+  async join({ name, peerUrls, incarnation, replace }: JoinRequest): Promise<PeerJoinResponse> {
     const { leadership, memberId, runtime } = this.#options;
-    if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });
-    if (this.#isBusy) return JoinAnswer.create({ reason: 'another member is being admitted' });
+    if (leadership.leader !== memberId) return PeerJoinResponse.create({ notLeader: true });
+    if (this.#isBusy) return PeerJoinResponse.create({ reason: 'another member is being admitted' });
     this.#isBusy = true;
     try {
       return await this.#admit({ name, peerUrls: [...peerUrls].sort(), incarnation, replaces: replace });
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       runtime.logger.debug('cannot admit the joining member yet', { name, reason: error.message });
-      return JoinAnswer.create({ reason: error.message });
+      return PeerJoinResponse.create({ reason: error.message });
     } finally {
       this.#isBusy = false;
     }
   }
 
-  async #admit(joiner: Joiner): Promise<JoinAnswer> {
+  async #admit(joiner: Joiner): Promise<PeerJoinResponse> {
     const { reads, leadership, memberId, runtime } = this.#options;
     for (;;) {
       await caughtUp(reads);
-      if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });
+      if (leadership.leader !== memberId) return PeerJoinResponse.create({ notLeader: true });
       const step = this.#nextStep(joiner);
-      if (step.at === 'joined') return JoinAnswer.create({ id: step.id });
-      if (step.at === 'refuse') return JoinAnswer.create({ reason: step.reason, final: step.final });
-      const facts = { name: joiner.name, step: step.at, member: 'id' in step ? formatId(step.id) : undefined };
-      if (step.at === 'remove') runtime.logger.warn('replacing a member that restarted without its data', facts);
-      else runtime.logger.info('admitting a new member', facts);
+      if (step.at === 'joined') return PeerJoinResponse.create({ id: step.id });
+      if (step.at === 'refuse') return PeerJoinResponse.create({ reason: step.reason, final: step.final });
+      const fields = { name: joiner.name, step: step.at, member: 'id' in step ? formatId(step.id) : undefined };
+      if (step.at === 'remove') runtime.logger.warn('replacing a member that restarted without its data', fields);
+      else runtime.logger.info('admitting a new member', fields);
       await this.#take(step, joiner);
     }
   }

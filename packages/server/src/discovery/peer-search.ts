@@ -3,7 +3,7 @@
  * (resolved again in each round), those of members that connected to this one, and those that peers
  * advertise.
  */
-import type { FormingState, Founder } from '@quorate/proto';
+import type { BootstrapPeer, BootstrapState } from '@quorate/proto';
 import type { DiscoveryPeers, DiscoveryResponse, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 
@@ -11,14 +11,14 @@ import type { Runtime } from '../runtime.ts';
 export interface SearchResult {
   readonly running: readonly RemoteInfo[];
   /** Other members without data that responded at their advertised address, without duplicates. */
-  readonly others: readonly FormingState[];
+  readonly others: readonly BootstrapState[];
   /** Descriptions of the addresses that did not respond, for the log. */
   readonly blockers: readonly string[];
 }
 
 export interface PeerSearchOptions {
-  readonly own: Founder;
-  readonly peers: Pick<DiscoveryPeers, 'meet'>;
+  readonly own: BootstrapPeer;
+  readonly peers: Pick<DiscoveryPeers, 'probe'>;
   readonly findPeers: Runtime['findPeers'];
 }
 
@@ -43,17 +43,17 @@ export class PeerSearch {
   }
 
   /** Polls every known address once, including those of the members in `promised`. */
-  async look(promised: readonly Founder[]): Promise<SearchResult> {
+  async look(promised: readonly BootstrapPeer[]): Promise<SearchResult> {
     const blockers: string[] = [];
     const listed = await this.#listed(blockers);
     const first = [...new Set([...listed, ...this.#callers, ...promised.flatMap(({ peerUrls }) => peerUrls)])];
     const failures = new Map<string, string>();
-    const responses = await this.#ask(first, failures);
+    const responses = await this.#probeAll(first, failures);
     const given = [...responses.values()].flatMap((response) =>
       response.at === 'forming' ? response.state.own!.peerUrls : [],
     );
     const further = given.filter((url) => !first.includes(url));
-    for (const [url, response] of await this.#ask(further, failures)) responses.set(url, response);
+    for (const [url, response] of await this.#probeAll(further, failures)) responses.set(url, response);
     for (const [url, response] of responses) if (isAt(response, this.#options.own.incarnation)) this.#own.add(url);
     // A busy process can time out on a request to itself.
     for (const url of listed) {
@@ -72,11 +72,11 @@ export class PeerSearch {
   }
 
   /** Returns the responses by URL, and adds the reason for each missing one to `failures`. */
-  async #ask(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, DiscoveryResponse>> {
+  async #probeAll(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, DiscoveryResponse>> {
     const { peers, own } = this.#options;
     const responses = await Promise.all(
       urls.map((url) =>
-        peers.meet(url, own.peerUrls, responseTimeoutMs).then(
+        peers.probe(url, own.peerUrls, responseTimeoutMs).then(
           (response) => [[url, response] as const],
           (error: unknown) => {
             failures.set(url, messageOf(error));
@@ -93,7 +93,7 @@ export class PeerSearch {
     blockers: string[],
   ): Pick<SearchResult, 'running' | 'others'> {
     const running: RemoteInfo[] = [];
-    const others = new Map<bigint, FormingState>();
+    const others = new Map<bigint, BootstrapState>();
     for (const response of responses.values()) {
       if (response.at === 'running') running.push(response.info);
       else if (response.state.own!.incarnation !== this.#options.own.incarnation) {

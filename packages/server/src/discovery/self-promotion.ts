@@ -38,7 +38,7 @@ export async function promoteWhenCaughtUp(
   const voting = new Deferred<void>();
   let isDone = false;
   let nextMs = 0;
-  const ask = async (): Promise<void> => {
+  const send = async (): Promise<void> => {
     try {
       await cluster.memberPromote(MemberPromoteRequest.create({ id: memberId }));
       logger.info('promoted to a voting member', { member: formatId(memberId) });
@@ -58,7 +58,7 @@ export async function promoteWhenCaughtUp(
       if (isReplacement) wasPromoted(disk).catch((error: unknown) => options.runtime.onFatal(error));
     } else if (options.live.appliedIndex === options.consensus.rawNode.committedIndex) {
       nextMs = Number.POSITIVE_INFINITY;
-      void ask();
+      void send();
     }
   });
   return { done: voting.promise };

@@ -10,7 +10,7 @@ function said(seconds: number, reasonAt: (second: number) => string): string[] {
   let second = 0;
   const logger = {
     ...silentLogger,
-    warn: (_: string, facts?: object) => lines.push(`${second} ${Object.values(facts!)}`),
+    warn: (_: string, fields?: object) => lines.push(`${second} ${Object.values(fields!)}`),
   };
   const log = new WaitingLog({ clock, logger });
   for (; second < seconds; second++) {

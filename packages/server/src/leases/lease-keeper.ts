@@ -10,14 +10,20 @@
 import type { Counter, LeaseId, Timer } from '@quorate/base';
 import { keyToBytes, sleep } from '@quorate/base';
 import type { Lessor } from '@quorate/lease';
-import { InternalRaftRequest, KvError, LeaseAnswer, LeaseCheckpointRequest, LeaseRevokeRequest } from '@quorate/proto';
+import {
+  InternalRaftRequest,
+  KvError,
+  LeaseCheckpointRequest,
+  LeaseRevokeRequest,
+  PeerLeaseResponse,
+} from '@quorate/proto';
 import type { AuditLog } from '../audit/audit-log.ts';
 import { type Access, memberCredentials } from '../auth/access.ts';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import { caughtUp } from '../consensus/read-index.ts';
-import type { PeerLeaseRequest } from '../peers/peer-transport.ts';
+import type { LeaseQuery } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { type RenewalRequest, Renewals } from './renewals.ts';
@@ -87,7 +93,7 @@ export class LeaseKeeper {
   }
 
   /** Renews or describes a lease once a quorum confirms this leader. Rejects with KvError. */
-  async query(request: PeerLeaseRequest): Promise<LeaseAnswer> {
+  async query(request: LeaseQuery): Promise<PeerLeaseResponse> {
     const { config, runtime, consensus, state } = this.#options;
     const { clock } = runtime;
     const timeoutMs = requestTimeoutMs(config);
@@ -95,7 +101,7 @@ export class LeaseKeeper {
     while (clock.nowMs() - startedMs < timeoutMs) {
       await caughtUp(consensus.reads);
       const lessor = this.#primary();
-      if (lessor === undefined) return LeaseAnswer.create({ notLeader: true });
+      if (lessor === undefined) return PeerLeaseResponse.create({ notLeader: true });
       // A large entry detaches keys from their leases in steps, so wait until it is fully applied.
       if (request.keys && state()?.applyLoop.isWithinEntry === true) {
         await sleep(clock, entryPauseMs);
@@ -104,7 +110,7 @@ export class LeaseKeeper {
       if (!request.renew) return describe(lessor, request);
       const renewal = lessor.renew(request.id);
       if (renewal.is === 'renewed') return describe(lessor, request);
-      if (renewal.is === 'unknown') return LeaseAnswer.create();
+      if (renewal.is === 'unknown') return PeerLeaseResponse.create();
       if (renewal.is === 'expired') await this.#settled(lessor, request.id, startedMs + timeoutMs - clock.nowMs());
       else if (renewal.is === 'checkpointed') await this.#clearCheckpoint(request.id);
     }
@@ -237,10 +243,10 @@ export class LeaseKeeper {
   }
 }
 
-function describe(lessor: Lessor, { id, renew, keys }: PeerLeaseRequest): LeaseAnswer {
-  if (!lessor.has(id)) return LeaseAnswer.create();
+function describe(lessor: Lessor, { id, renew, keys }: LeaseQuery): PeerLeaseResponse {
+  if (!lessor.has(id)) return PeerLeaseResponse.create();
   const grantedTTL = lessor.ttlOf(id);
-  return LeaseAnswer.create({
+  return PeerLeaseResponse.create({
     found: true,
     grantedTTL,
     ttl: renew ? grantedTTL : lessor.remainingOf(id),

@@ -1,6 +1,6 @@
 import type { MemberId } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { LeaseAnswer, LeaseTimeToLiveRequest } from '@quorate/proto';
+import { LeaseTimeToLiveRequest, PeerLeaseResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
@@ -18,10 +18,10 @@ function setUp() {
     headers: new HeaderSource(1n, 1n),
     leadership,
     peers: {
-      askLease: (to) => {
+      forwardLease: (to) => {
         asked.push(to);
-        if (to !== 3n) return new Promise<LeaseAnswer>(() => {});
-        return Promise.resolve(LeaseAnswer.create({ found: true, ttl: 5, grantedTTL: 5 }));
+        if (to !== 3n) return new Promise<PeerLeaseResponse>(() => {});
+        return Promise.resolve(PeerLeaseResponse.create({ found: true, ttl: 5, grantedTTL: 5 }));
       },
     },
     access: openAccess,

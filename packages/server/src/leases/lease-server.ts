@@ -8,7 +8,6 @@ import { minimumTtl } from '@quorate/lease';
 import {
   InternalRaftRequest,
   KvError,
-  type LeaseAnswer,
   type LeaseGrantRequest,
   type LeaseGrantResponse,
   type LeaseKeepAliveRequest,
@@ -19,13 +18,14 @@ import {
   LeaseStatus,
   type LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponse,
+  type PeerLeaseResponse,
 } from '@quorate/proto';
 import { leaseGrantCost } from '@quorate/quota';
 import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
-import type { PeerLeaseRequest, PeerTransport } from '../peers/peer-transport.ts';
+import type { LeaseQuery, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
@@ -38,7 +38,7 @@ export interface LeaseServerOptions {
   readonly headers: HeaderSource;
   readonly leadership: Leadership;
   readonly keeper: LeaseKeeper;
-  readonly peers: Pick<PeerTransport, 'askLease'>;
+  readonly peers: Pick<PeerTransport, 'forwardLease'>;
   readonly space: SpaceGate;
   readonly access: Access;
   readonly state: () => StateMachine;
@@ -157,7 +157,7 @@ export class LeaseServer {
   }
 
   /** Queries the current leader, retrying until the timeout. Rejects with KvError. */
-  async #queryLeader(request: PeerLeaseRequest, call?: ServerCall): Promise<LeaseAnswer> {
+  async #queryLeader(request: LeaseQuery, call?: ServerCall): Promise<PeerLeaseResponse> {
     const { clock, leadership, timeoutMs } = this.#options;
     const startedMs = clock.nowMs();
     for (;;) {
@@ -174,12 +174,12 @@ export class LeaseServer {
   }
 
   /** Makes one attempt. Resolves with undefined if there was no response or the leader changed. */
-  async #queryOnce(leader: MemberId, request: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer | undefined> {
+  async #queryOnce(leader: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse | undefined> {
     const { leadership, keeper, peers } = this.#options;
     if (leader === noMember) return undefined;
     if (leadership.isLeader) return leadership.unlessSuperseded(leader, keeper.query(request));
     // The request is safe to retry after any error, possibly on a new leader.
-    return leadership.unlessSuperseded(leader, peers.askLease(leader, request, timeoutMs)).catch(() => undefined);
+    return leadership.unlessSuperseded(leader, peers.forwardLease(leader, request, timeoutMs)).catch(() => undefined);
   }
 
   #revision(): number {

@@ -26,7 +26,7 @@ import {
   MemberRemoveResponse,
   type MemberUpdateRequest,
   MemberUpdateResponse,
-  PromoteAnswer,
+  PeerPromoteResponse,
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
@@ -152,7 +152,7 @@ export class ClusterServer {
     const startedMs = clock.nowMs();
     while (clock.nowMs() - startedMs < requestTimeoutMs(config)) {
       const { leader } = leadership;
-      const response = leader === memberId ? await this.promoteHere(id) : await this.#askLeader(leader, id);
+      const response = leader === memberId ? await this.promoteHere(id) : await this.#forwardToLeader(leader, id);
       if (response === undefined || response.notLeader) {
         await new Promise<void>((resolve) => clock.after(retryDelayMs, resolve));
         continue;
@@ -164,18 +164,18 @@ export class ClusterServer {
   }
 
   /** Promotes a learner if this member is the leader. Also handles requests forwarded by peers. */
-  async promoteHere(id: MemberId): Promise<PromoteAnswer> {
+  async promoteHere(id: MemberId): Promise<PeerPromoteResponse> {
     const { leadership, memberId } = this.#options;
-    if (leadership.leader !== memberId) return PromoteAnswer.create({ notLeader: true });
+    if (leadership.leader !== memberId) return PeerPromoteResponse.create({ notLeader: true });
     try {
       await this.#promote(id);
       this.#promoted.add();
-      return PromoteAnswer.create({ members: this.#options.live.state.members.records() });
+      return PeerPromoteResponse.create({ members: this.#options.live.state.members.records() });
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
-      if (error.code === 'notLeader') return PromoteAnswer.create({ notLeader: true });
+      if (error.code === 'notLeader') return PeerPromoteResponse.create({ notLeader: true });
       this.#countFailure(error.message);
-      return PromoteAnswer.create({ error: error.message });
+      return PeerPromoteResponse.create({ error: error.message });
     }
   }
 
@@ -193,11 +193,11 @@ export class ClusterServer {
   }
 
   /** Forwards the promotion to the leader. Returns undefined if the leader is unreachable. */
-  async #askLeader(leader: MemberId, id: MemberId): Promise<PromoteAnswer | undefined> {
+  async #forwardToLeader(leader: MemberId, id: MemberId): Promise<PeerPromoteResponse | undefined> {
     if (leader === noMember) return undefined;
     const { config, runtime } = this.#options;
     try {
-      return await runtime.peers.askPromote(leader, id, requestTimeoutMs(config));
+      return await runtime.peers.forwardPromote(leader, id, requestTimeoutMs(config));
     } catch (error) {
       runtime.logger.debug('failed to forward a learner promotion to the leader', {
         leader: formatId(leader),

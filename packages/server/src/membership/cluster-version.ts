@@ -14,7 +14,7 @@ import type { Leadership } from '../consensus/leadership.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { decideClusterVersion, isDowngraded, shortVersion, type VersionFacts } from './etcd-version-rules.ts';
+import { type ClusterVersions, decideClusterVersion, isDowngraded, shortVersion } from './etcd-version-rules.ts';
 
 /** How often the leader checks the members' versions. */
 const checkIntervalMs = 1_000;
@@ -61,17 +61,17 @@ export class ClusterVersion {
     if (options.live.appliedIndex < Math.min(this.#recoveredIndex, options.consensus.rawNode.lastIndex)) return;
     this.#checkedMs = options.runtime.clock.nowMs();
     if (!options.live.isServing || this.#proposing || !options.leadership.isLeader) return;
-    const facts = this.#facts();
-    const version = decideClusterVersion(facts);
+    const fields = this.#versions();
+    const version = decideClusterVersion(fields);
     if (version !== undefined) {
       const clusterVersionSet = ClusterVersionSet.create({
         version: withHistoryMark(version, options.live.state.members),
       });
       this.#propose({ clusterVersionSet }, version);
-    } else if (isDowngraded(facts)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, facts.cluster);
+    } else if (isDowngraded(fields)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, fields.cluster);
   }
 
-  #facts(): VersionFacts {
+  #versions(): ClusterVersions {
     const { memberId, runtime } = this.#options;
     const { state } = this.#options.live;
     const { members } = state;

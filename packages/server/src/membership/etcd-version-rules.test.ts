@@ -2,18 +2,18 @@ import { DowngradeInfo, KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
+  type ClusterVersions,
   checkDowngrade,
   clusterVersionOf,
   decideClusterVersion,
   downgradeTarget,
   isDowngraded,
   shortVersion,
-  type VersionFacts,
 } from './etcd-version-rules.ts';
 
 const none = DowngradeInfo.create();
 const to35: DowngradeInfo = { enabled: true, targetVersion: '3.5.0' };
-const facts = (more: Partial<VersionFacts>): VersionFacts => ({
+const fields = (more: Partial<ClusterVersions>): ClusterVersions => ({
   cluster: '3.6.0',
   downgrade: none,
   servers: ['3.6.14'],
@@ -49,22 +49,22 @@ describe('downgrade target', () => {
 });
 
 test('the initial cluster version is the lowest known member version', () => {
-  expect(decideClusterVersion(facts({ cluster: undefined, servers: ['3.6.14', undefined, '3.5.30'] }))).toBe('3.5.0');
-  expect(decideClusterVersion(facts({ cluster: undefined, servers: [undefined] }))).toBeUndefined();
+  expect(decideClusterVersion(fields({ cluster: undefined, servers: ['3.6.14', undefined, '3.5.30'] }))).toBe('3.5.0');
+  expect(decideClusterVersion(fields({ cluster: undefined, servers: [undefined] }))).toBeUndefined();
 });
 
 test('the cluster version increases only after the last member is upgraded', () => {
   const cluster = '3.5.0';
-  expect(decideClusterVersion(facts({ cluster, servers: ['3.6.14', '3.5.30', '3.6.1'] }))).toBeUndefined();
-  expect(decideClusterVersion(facts({ cluster, servers: ['3.6.14', undefined, '3.6.1'] }))).toBeUndefined();
-  expect(decideClusterVersion(facts({ cluster, servers: ['3.6.14', '3.7.0', '3.6.1'] }))).toBe('3.6.0');
-  expect(decideClusterVersion(facts({ cluster, servers: ['4.0.0'] }))).toBeUndefined();
+  expect(decideClusterVersion(fields({ cluster, servers: ['3.6.14', '3.5.30', '3.6.1'] }))).toBeUndefined();
+  expect(decideClusterVersion(fields({ cluster, servers: ['3.6.14', undefined, '3.6.1'] }))).toBeUndefined();
+  expect(decideClusterVersion(fields({ cluster, servers: ['3.6.14', '3.7.0', '3.6.1'] }))).toBe('3.6.0');
+  expect(decideClusterVersion(fields({ cluster, servers: ['4.0.0'] }))).toBeUndefined();
 });
 
 test('the cluster version drops to the downgrade target immediately, and recovers on cancellation', () => {
-  expect(decideClusterVersion(facts({ downgrade: to35, servers: ['3.6.14', undefined] }))).toBe('3.5.0');
-  expect(decideClusterVersion(facts({ downgrade: to35, cluster: '3.5.0' }))).toBeUndefined();
-  expect(decideClusterVersion(facts({ cluster: '3.5.0' }))).toBe('3.6.0');
+  expect(decideClusterVersion(fields({ downgrade: to35, servers: ['3.6.14', undefined] }))).toBe('3.5.0');
+  expect(decideClusterVersion(fields({ downgrade: to35, cluster: '3.5.0' }))).toBeUndefined();
+  expect(decideClusterVersion(fields({ cluster: '3.5.0' }))).toBe('3.6.0');
 });
 
 test('the cluster version never decreases without a downgrade, even if an older member joins', () => {
@@ -72,7 +72,7 @@ test('the cluster version never decreases without a downgrade, even if an older 
   fc.assert(
     fc.property(version, fc.array(fc.option(version, { nil: undefined })), (server, servers) => {
       const cluster = clusterVersionOf(server)!;
-      const decided = decideClusterVersion(facts({ cluster, servers }));
+      const decided = decideClusterVersion(fields({ cluster, servers }));
       if (decided === undefined) return;
       expect(Number(decided.split('.')[1])).toBeGreaterThan(Number(cluster.split('.')[1]));
     }),
@@ -80,7 +80,7 @@ test('the cluster version never decreases without a downgrade, even if an older 
 });
 
 test('a downgrade finishes when every member runs the target version', () => {
-  const downgraded = facts({ cluster: '3.5.0', downgrade: to35, servers: ['3.5.30', '3.5.1'] });
+  const downgraded = fields({ cluster: '3.5.0', downgrade: to35, servers: ['3.5.30', '3.5.1'] });
   expect(isDowngraded(downgraded)).toBe(true);
   expect(isDowngraded({ ...downgraded, servers: ['3.5.30', '3.6.14'] })).toBe(false);
   expect(isDowngraded({ ...downgraded, servers: ['3.5.30', undefined] })).toBe(false);

@@ -45,7 +45,7 @@ export function checkDowngrade(target: string, cluster: string, running: Downgra
 }
 
 /** The version that the cluster has agreed on, and those of its members. */
-export interface VersionFacts {
+export interface ClusterVersions {
   /** The cluster's version; undefined before the first decision. */
   readonly cluster: string | undefined;
   readonly downgrade: DowngradeInfo;
@@ -58,7 +58,7 @@ export interface VersionFacts {
  * lowest known member version. After that it increases to the lowest member version once all are
  * known, and decreases only to a downgrade target.
  */
-export function decideClusterVersion({ cluster, downgrade, servers }: VersionFacts): string | undefined {
+export function decideClusterVersion({ cluster, downgrade, servers }: ClusterVersions): string | undefined {
   const known = servers.map((server) => (server === undefined ? undefined : parse(server)));
   const lowest = known.filter((version) => version !== undefined).sort(compare)[0];
   if (lowest === undefined) return undefined;
@@ -70,7 +70,7 @@ export function decideClusterVersion({ cluster, downgrade, servers }: VersionFac
 }
 
 /** Whether every member runs the target version, which completes the downgrade. */
-export function isDowngraded({ downgrade, servers }: VersionFacts): boolean {
+export function isDowngraded({ downgrade, servers }: ClusterVersions): boolean {
   return (
     downgrade.enabled &&
     servers.every((server) => server !== undefined && clusterVersionOf(server) === downgrade.targetVersion)

@@ -35,10 +35,10 @@ async function setUp() {
     state: () => ({ members, commits }) as never,
     reads: { confirm: (done: () => void) => done() } as never,
     proposals: {
-      propose: ({ clusterVersionSet }, answer) => {
+      propose: ({ clusterVersionSet }, response) => {
         done.push(clusterVersionSet!.version);
         members.setClusterVersion(clusterVersionSet!.version);
-        answer({} as never, Buffer.alloc(0));
+        response({} as never, Buffer.alloc(0));
         return {} as never;
       },
     },

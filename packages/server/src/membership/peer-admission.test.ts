@@ -16,7 +16,7 @@ function setUp() {
   const incarnations = new Map<MemberId, bigint>();
   const expelled: string[] = [];
   const durable: (() => void)[] = [];
-  let refusalChanges = 0;
+  let rejectionChanges = 0;
   const members = {
     has: (id: MemberId) => id < 5n && !removed.has(id),
     wasRemoved: (id: MemberId) => removed.has(id),
@@ -32,19 +32,19 @@ function setUp() {
     names: kvdSettingNames,
     members: () => members,
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
-    rejectionsChanged: () => refusalChanges++,
-    onExpelled: (error) => expelled.push(error.message),
+    rejectionsChanged: () => rejectionChanges++,
+    onRejected: (error) => expelled.push(error.message),
   });
   const settle = async (): Promise<void> => {
     for (const resolve of durable.splice(0)) resolve();
     await Promise.resolve();
     await Promise.resolve();
   };
-  return { clock, removed, incarnations, expelled, admission, settle, refusalChanges: () => refusalChanges };
+  return { clock, removed, incarnations, expelled, admission, settle, rejectionChanges: () => rejectionChanges };
 }
 
 test('ignores a removed member immediately, but notifies it only once the removal is durable', async () => {
-  const { removed, admission, settle, refusalChanges } = setUp();
+  const { removed, admission, settle, rejectionChanges } = setUp();
   removed.add(2n);
   admission.membersChanged();
   expect(admission.isRemoved(2n)).toBe(true);
@@ -52,7 +52,7 @@ test('ignores a removed member immediately, but notifies it only once the remova
   expect(admission.rejectionOf({ from: 2n, incarnation: 0n, program })).toBeUndefined();
   await settle();
   expect(admission.rejectionOf({ from: 2n, incarnation: 0n, program })).toBe(PeerRejection.removed);
-  expect(refusalChanges()).toBe(1);
+  expect(rejectionChanges()).toBe(1);
 });
 
 test('treats only listed IDs as members', () => {

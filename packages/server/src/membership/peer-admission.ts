@@ -29,7 +29,7 @@ export interface PeerAdmissionOptions {
   /** Called when the set of rejected members changes, so that their streams can be closed. */
   readonly rejectionsChanged: () => void;
   /** Called at most once. Must stop this member. */
-  readonly onExpelled: (error: StartError) => void;
+  readonly onRejected: (error: StartError) => void;
 }
 
 /**
@@ -47,7 +47,7 @@ export class PeerAdmission {
    */
   readonly #durablyRemoved = new Set<MemberId>();
   #isLeaving = false;
-  #isExpelled = false;
+  #isRejected = false;
 
   constructor(options: PeerAdmissionOptions) {
     this.#options = options;
@@ -79,7 +79,7 @@ export class PeerAdmission {
   /** Stops this member because a peer rejected it. */
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
-    this.#expel(rejection);
+    this.#reject(rejection);
   }
 
   /**
@@ -94,7 +94,7 @@ export class PeerAdmission {
     if (rejection === PeerRejection.otherIncarnation) {
       logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });
       // Defer the exit until the current entry is fully applied.
-      clock.soon(() => this.#expel(rejection));
+      clock.soon(() => this.#reject(rejection));
       return;
     }
     this.#persistRemovals();
@@ -104,7 +104,7 @@ export class PeerAdmission {
       member: formatId(memberId),
       limitMs: confirmationTimeoutMs,
     });
-    clock.after(confirmationTimeoutMs, () => this.#expel(PeerRejection.removed));
+    clock.after(confirmationTimeoutMs, () => this.#reject(PeerRejection.removed));
   }
 
   #persistRemovals(): void {
@@ -121,10 +121,10 @@ export class PeerAdmission {
     );
   }
 
-  #expel(rejection: PeerRejection): void {
-    if (this.#isExpelled) return;
-    this.#isExpelled = true;
-    this.#options.onExpelled(rejectedMemberError(this.#options.memberId, rejection, this.#options.names));
+  #reject(rejection: PeerRejection): void {
+    if (this.#isRejected) return;
+    this.#isRejected = true;
+    this.#options.onRejected(rejectedMemberError(this.#options.memberId, rejection, this.#options.names));
   }
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
-import { FormingState, Founder, JoinAnswer, PeerMember } from '@quorate/proto';
+import { BootstrapPeer, BootstrapState, PeerJoinResponse, PeerMember } from '@quorate/proto';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 import type { JoinRequest, PeerHandler } from './peer-transport.ts';
@@ -36,42 +36,42 @@ async function listening(hasSecret = true): Promise<{ url: string; transport: Gr
 test('members without data exchange their state, and a running member assigns an ID on request', async () => {
   const [a, b, foreign] = [await listening(), await listening(), await listening(false)];
   const calls: string[] = [];
-  const own = Founder.create({ name: 'a', peerUrls: [a.url], incarnation: 1n });
-  const state = FormingState.create({ own, expected: 3, token: 't', seen: [1n, 2n] });
+  const own = BootstrapPeer.create({ name: 'a', peerUrls: [a.url], incarnation: 1n });
+  const state = BootstrapState.create({ own, expected: 3, token: 't', seen: [1n, 2n] });
   // Until discovery begins, it responds like any other starting member.
-  await expect(b.transport.forming.meet(a.url, [b.url], limitMs)).rejects.toThrow('the member is starting');
-  a.transport.forming.answer({
+  await expect(b.transport.discovery.probe(a.url, [b.url], limitMs)).rejects.toThrow('the member is starting');
+  a.transport.discovery.listen({
     state: () => state,
     calledFrom: (urls) => calls.push(...urls),
     calledByCluster: (caller) => calls.push(`cluster at ${caller}`),
   });
-  expect(await b.transport.forming.meet(a.url, [b.url], limitMs)).toEqual({ at: 'forming', state });
+  expect(await b.transport.discovery.probe(a.url, [b.url], limitMs)).toEqual({ at: 'forming', state });
   expect(calls).toEqual([b.url]);
   // Members that do not use discovery see only that it has no cluster.
   await expect(b.transport.fetchInfo(a.url, limitMs)).rejects.toThrow('did not report a cluster');
-  await expect(foreign.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
+  await expect(foreign.transport.discovery.probe(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
 
   const asked: JoinRequest[] = [];
   const handler: Partial<PeerHandler> = {
     rejectionOf: () => undefined,
     peerUrls: () => [a.url],
     info: () => ({ members: [PeerMember.create({ id: 5n })], leader: 5n, appliedIndex: 4, neededVersion: '0.1.0' }),
-    join: async (ask) => {
-      asked.push(ask);
-      return JoinAnswer.create({ id: 9n });
+    join: async (request) => {
+      asked.push(request);
+      return PeerJoinResponse.create({ id: 9n });
     },
   };
   await a.transport.start({ clusterId: 7n, memberId: 5n, incarnation: 1n }, handler as PeerHandler);
-  const met = await b.transport.forming.meet(a.url, [b.url], limitMs);
+  const met = await b.transport.discovery.probe(a.url, [b.url], limitMs);
   expect(met).toMatchObject({ at: 'running', info: { clusterId: 7n, memberId: 5n, leader: 5n } });
-  const ask = { name: 'b', peerUrls: [b.url], incarnation: 2n, replace: true };
-  expect(await b.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs)).toMatchObject({
+  const query = { name: 'b', peerUrls: [b.url], incarnation: 2n, replace: true };
+  expect(await b.transport.discovery.join(a.url, { clusterId: 7n, memberId: 5n }, query, limitMs)).toMatchObject({
     id: 9n,
   });
-  expect(asked).toEqual([ask]);
-  const other = b.transport.forming.join(a.url, { clusterId: 8n, memberId: 5n }, ask, limitMs);
+  expect(asked).toEqual([query]);
+  const other = b.transport.discovery.join(a.url, { clusterId: 8n, memberId: 5n }, query, limitMs);
   await expect(other).rejects.toThrow('cluster ID mismatch');
-  const without = foreign.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs);
+  const without = foreign.transport.discovery.join(a.url, { clusterId: 7n, memberId: 5n }, query, limitMs);
   await expect(without).rejects.toThrow('requires the peer secret');
 });
 
@@ -80,7 +80,7 @@ test.each([true, false])(
   async (hasSecret) => {
     const [empty, running] = [await listening(hasSecret), await listening(hasSecret)];
     const caller = new Promise<string>((calledByCluster) => {
-      empty.transport.forming.answer({ state: () => FormingState.create(), calledFrom: () => {}, calledByCluster });
+      empty.transport.discovery.listen({ state: () => BootstrapState.create(), calledFrom: () => {}, calledByCluster });
     });
     const handler: Partial<PeerHandler> = { peerUrls: () => [running.url], unreachable: () => {} };
     await running.transport.start({ clusterId: 7n, memberId: 5n, incarnation: 1n }, handler as PeerHandler);

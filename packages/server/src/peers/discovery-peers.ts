@@ -1,6 +1,6 @@
 /** Sends the discovery requests of a member without data, each on its own connection. */
-import { Hello, JoinAnswer, JoinAsk, services } from '@quorate/proto';
-import { meet } from './fetch-info.ts';
+import { Hello, PeerJoinRequest, PeerJoinResponse, services } from '@quorate/proto';
+import { probe } from './fetch-info.ts';
 import type { PeerServer } from './peer-server.ts';
 import type { DiscoveryPeers } from './peer-transport.ts';
 import { connectPeer, type PeerDependencies } from './peer-wire.ts';
@@ -13,15 +13,15 @@ interface DiscoveryPeersOptions extends PeerDependencies {
 
 export function discoveryPeers(server: PeerServer, options: DiscoveryPeersOptions): DiscoveryPeers {
   return {
-    answer: (party) => server.form(party),
-    meet: (url, own, timeoutMs) => meet(url, { ...options, formingUrls: own, timeoutMs }),
-    join: async (url, { clusterId, memberId }, { incarnation, ...ask }, timeoutMs) => {
+    listen: (party) => server.form(party),
+    probe: (url, own, timeoutMs) => probe(url, { ...options, formingUrls: own, timeoutMs }),
+    join: async (url, { clusterId, memberId }, { incarnation, ...query }, timeoutMs) => {
       const connection = connectPeer(url, options, memberId);
       const { version, program } = options;
       const hello = Hello.create({ clusterId, to: memberId, incarnation, version, program });
       try {
-        const request = JoinAsk.encode(JoinAsk.create({ ...ask, hello }));
-        return JoinAnswer.decode(await connection.unary(services.peer.methods.join.path, request, timeoutMs));
+        const request = PeerJoinRequest.encode(PeerJoinRequest.create({ ...query, hello }));
+        return PeerJoinResponse.decode(await connection.unary(services.peer.methods.join.path, request, timeoutMs));
       } finally {
         connection.close();
       }

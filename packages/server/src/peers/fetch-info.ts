@@ -16,13 +16,13 @@ interface FetchOptions extends PeerDependencies {
  * Rejects if the peer does not respond within `timeoutMs`, or immediately if its port is closed.
  */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
-  const response = await meet(url, options);
+  const response = await probe(url, options);
   if (response.at === 'forming') throw new Error(`${url} did not report a cluster`);
   return response.info;
 }
 
 /** Like {@link fetchInfo}, but also accepts a response from a member that has no data yet. */
-export async function meet(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
+export async function probe(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
   const connection = connectPeer(url, options);
   try {
     const { path } = services.peer.methods.info;

@@ -49,7 +49,7 @@ export function isFirstRelease(hello: Hello | undefined): boolean {
 }
 
 /** Returns a pseudo-member whose name tells the operator of a 0.1.0 member to upgrade. */
-export function noteFor(asker: Hello | undefined, neededVersion: string): PeerMember[] {
-  if (neededVersion === firstVersion || !isFirstRelease(asker)) return [];
+export function noteFor(caller: Hello | undefined, neededVersion: string): PeerMember[] {
+  if (neededVersion === firstVersion || !isFirstRelease(caller)) return [];
   return [PeerMember.create({ name: `this cluster needs kvd ${neededVersion} or later, upgrade this member` })];
 }

@@ -4,13 +4,13 @@ import { release } from '@quorate/apply';
 import { formatId, type Logger, type MemberId, silentLogger } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
 import {
-  HashAnswer,
-  JoinAnswer,
-  LeaseAnswer,
   Message,
   MessageType,
+  PeerHashResponse,
+  PeerJoinResponse,
+  PeerLeaseResponse,
   PeerMember,
-  PromoteAnswer,
+  PeerPromoteResponse,
   SnapshotMetadata,
 } from '@quorate/proto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -71,7 +71,7 @@ async function member(
   const received: string[] = [];
   const connected: MemberId[] = [];
   const rejectedBy: string[] = [];
-  const refusals = new Map<MemberId, PeerRejection>();
+  const rejections = new Map<MemberId, PeerRejection>();
   const expected = new Map<MemberId, bigint>();
   const handler: PeerHandler = {
     receive: (messages) => {
@@ -81,7 +81,7 @@ async function member(
     connected: (peer) => void connected.push(peer),
     unreachable: () => {},
     gone: () => {},
-    lease: () => Promise.resolve(LeaseAnswer.create({ notLeader: true })),
+    lease: () => Promise.resolve(PeerLeaseResponse.create({ notLeader: true })),
     info: () => ({
       members: [PeerMember.create({ id, peerUrls: [url], incarnation: 3n })],
       leader: 9n,
@@ -91,14 +91,19 @@ async function member(
     state: () => stateOf(id),
     hash: ({ revision, ofCompaction }) =>
       Promise.resolve(
-        HashAnswer.create({ revision: 70, hash: 0xfedcba98, hashRevision: revision, error: String(ofCompaction) }),
+        PeerHashResponse.create({
+          revision: 70,
+          hash: 0xfedcba98,
+          hashRevision: revision,
+          error: String(ofCompaction),
+        }),
       ),
-    promote: (learner) => Promise.resolve(PromoteAnswer.create({ error: `not ${learner}` })),
-    join: ({ name, incarnation }) => Promise.resolve(JoinAnswer.create({ reason: `not ${name} ${incarnation}` })),
+    promote: (learner) => Promise.resolve(PeerPromoteResponse.create({ error: `not ${learner}` })),
+    join: ({ name, incarnation }) => Promise.resolve(PeerJoinResponse.create({ reason: `not ${name} ${incarnation}` })),
     peerUrls: () => [options.listedUrl ?? url],
     rejectionOf: ({ from, incarnation }: PeerSender) => {
       const known = expected.get(from);
-      return known !== undefined && known !== incarnation ? PeerRejection.otherIncarnation : refusals.get(from);
+      return known !== undefined && known !== incarnation ? PeerRejection.otherIncarnation : rejections.get(from);
     },
     isMember: (one) => one !== foreign,
     rejectedBy: (peer, rejection) => void rejectedBy.push(`${rejection} by ${peer}`),
@@ -106,7 +111,7 @@ async function member(
   const identity = { clusterId: options.clusterId ?? 7n, memberId: id, incarnation: options.incarnation ?? id * 10n };
   const send = (to: MemberId, index: number): void =>
     transport.send([Message.create({ type: MessageType.MSG_APP, from: id, to, term: 1, index })]);
-  return { id, url, meter, transport, received, connected, rejectedBy, refusals, expected, handler, identity, send };
+  return { id, url, meter, transport, received, connected, rejectedBy, rejections, expected, handler, identity, send };
 }
 
 /** Serves a three-chunk snapshot at index 40. The snapshot of member 5 fails midway. */
@@ -166,7 +171,7 @@ test('skips peer URLs that cannot be dialed, like unreachable ones', async () =>
   ]);
   a.send(3n, 1);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
-  await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('--peer-cert-file is not set');
+  await expect(a.transport.forwardPromote(3n, 5n, limitMs)).rejects.toThrow('--peer-cert-file is not set');
 });
 
 test("reports a peer's version only while it is connected", async () => {
@@ -180,7 +185,7 @@ test("reports a peer's version only while it is connected", async () => {
 test('reaches a member that restarted at an unregistered address, and that member logs a warning', async () => {
   const listedUrl = await freeUrl();
   const warnings: unknown[] = [];
-  const logger = { ...silentLogger, warn: (_message: string, facts?: object) => void warnings.push(facts) };
+  const logger = { ...silentLogger, warn: (_message: string, fields?: object) => void warnings.push(fields) };
   const [away, moved] = [await started(1n), await started(2n, { listedUrl, logger })];
   away.transport.setPeers([{ id: 2n, urls: [listedUrl] }]);
   moved.transport.setPeers([{ id: 1n, urls: [away.url] }]);
@@ -196,20 +201,20 @@ test('closes the streams of a removed member with the reason', async () => {
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   b.transport.setPeers([{ id: 1n, urls: [a.url] }]);
   await soon(() => expect(b.transport.connectedSinceMs(1n)).toBeDefined());
-  a.refusals.set(2n, PeerRejection.removed);
+  a.rejections.set(2n, PeerRejection.removed);
   a.transport.setPeers([]);
   await soon(() => expect(b.rejectedBy).toContain('removed by 1'));
   b.send(1n, 9);
-  await expect(b.transport.askPromote(1n, 5n, limitMs)).rejects.toThrow('permanently removed');
+  await expect(b.transport.forwardPromote(1n, 5n, limitMs)).rejects.toThrow('permanently removed');
   expect(a.received).toEqual([]);
   expect(a.transport.connectedSinceMs(2n)).toBeUndefined();
 });
 
 test('tells a member below the minimum version to upgrade, whether it is reconnecting or joining', async () => {
   const [a, old] = [await started(1n, { neededVersion: '0.2.0' }), await started(2n)];
-  a.refusals.set(2n, 'needs kvd 0.2.0 or later');
+  a.rejections.set(2n, 'needs kvd 0.2.0 or later');
   old.transport.setPeers([{ id: 1n, urls: [a.url] }]);
-  await expect(old.transport.askPromote(1n, 5n, limitMs)).rejects.toThrow(
+  await expect(old.transport.forwardPromote(1n, 5n, limitMs)).rejects.toThrow(
     'the cluster needs kvd 0.2.0 or later: upgrade this member',
   );
   expect(old.rejectedBy).toEqual([]);
@@ -256,8 +261,8 @@ test('rejects streams from another cluster or addressed to another member', asyn
   ]);
   a.send(2n, 1);
   a.send(4n, 2);
-  await expect(a.transport.askPromote(2n, 5n, limitMs)).rejects.toThrow('cluster ID mismatch');
-  await expect(a.transport.askPromote(4n, 5n, limitMs)).rejects.toThrow(
+  await expect(a.transport.forwardPromote(2n, 5n, limitMs)).rejects.toThrow('cluster ID mismatch');
+  await expect(a.transport.forwardPromote(4n, 5n, limitMs)).rejects.toThrow(
     'the stream is addressed to a different member',
   );
   expect([...foreign.received, ...b.received]).toEqual([]);
@@ -282,11 +287,11 @@ test('a started member returns cluster information to a peer without an identity
 test('peer requests reach the addressed member or fail', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
-  expect(await a.transport.askPromote(2n, 5n, limitMs)).toMatchObject({ error: 'not 5' });
-  expect(await a.transport.askLease(2n, { id: 1n, renew: false, keys: false }, limitMs)).toMatchObject({
+  expect(await a.transport.forwardPromote(2n, 5n, limitMs)).toMatchObject({ error: 'not 5' });
+  expect(await a.transport.forwardLease(2n, { id: 1n, renew: false, keys: false }, limitMs)).toMatchObject({
     notLeader: true,
   });
-  await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('no connection to 3');
+  await expect(a.transport.forwardPromote(3n, 5n, limitMs)).rejects.toThrow('no connection to 3');
 });
 
 test('names the peer URL whose port is in use', async () => {
@@ -357,20 +362,20 @@ describe('fetching a snapshot', () => {
 
   test('serves snapshots only to current members of the cluster', async () => {
     const [asking, b] = [await member(1n), await started(2n)];
-    const refusalFor = async (who: Partial<typeof own>): Promise<unknown> =>
+    const rejectionFor = async (who: Partial<typeof own>): Promise<unknown> =>
       asking.transport.fetchState(b.url, { own: { ...own, ...who }, peer: 2n }).catch(({ message }: Error) => message);
-    expect(await refusalFor({ clusterId: 8n })).toBe('cluster ID mismatch');
-    expect(await refusalFor({ memberId: foreign })).toBe('63 is not a member of the cluster');
-    b.refusals.set(1n, PeerRejection.removed);
-    expect(await refusalFor({})).toContain('permanently removed');
+    expect(await rejectionFor({ clusterId: 8n })).toBe('cluster ID mismatch');
+    expect(await rejectionFor({ memberId: foreign })).toBe('63 is not a member of the cluster');
+    b.rejections.set(1n, PeerRejection.removed);
+    expect(await rejectionFor({})).toContain('permanently removed');
   });
 
   test('logs which member fetched a snapshot', async () => {
     const warn = vi.fn<Logger['warn']>();
     const [asking, b] = [await member(1n), await started(2n, { logger: { ...silentLogger, warn } })];
     await asking.transport.fetchState(b.url, { own, peer: 2n });
-    const facts = { to: '1', remote: expect.stringMatching(/^127\.0\.0\.1:\d+$/) };
-    expect(warn.mock.calls).toEqual([['sending a snapshot requested by a member', facts]]);
+    const fields = { to: '1', remote: expect.stringMatching(/^127\.0\.0\.1:\d+$/) };
+    expect(warn.mock.calls).toEqual([['sending a snapshot requested by a member', fields]]);
   });
 });
 
@@ -379,17 +384,19 @@ test('rejects peer requests from a non-member', async () => {
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
   const refused = '63 is not a member of the cluster';
-  await expect(a.transport.askLease(2n, { id: 1n, renew: true, keys: true }, limitMs)).rejects.toThrow(refused);
-  await expect(a.transport.askPromote(2n, 3n, limitMs)).rejects.toThrow(refused);
+  await expect(a.transport.forwardLease(2n, { id: 1n, renew: true, keys: true }, limitMs)).rejects.toThrow(refused);
+  await expect(a.transport.forwardPromote(2n, 3n, limitMs)).rejects.toThrow(refused);
 });
 
 test('fetches a KV hash from a peer', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
-  const answer = await a.transport.askHash(2n, { revision: 33, ofCompaction: true }, limitMs);
-  expect(answer).toMatchObject({ revision: 70, hash: 0xfedcba98, hashRevision: 33, error: 'true' });
-  await expect(a.transport.askHash(9n, { revision: 33, ofCompaction: true }, limitMs)).rejects.toThrow('no connection');
+  const response = await a.transport.fetchHash(2n, { revision: 33, ofCompaction: true }, limitMs);
+  expect(response).toMatchObject({ revision: 70, hash: 0xfedcba98, hashRevision: 33, error: 'true' });
+  await expect(a.transport.fetchHash(9n, { revision: 33, ofCompaction: true }, limitMs)).rejects.toThrow(
+    'no connection',
+  );
 });
 
 test.skipIf(platform() === 'darwin')('connects to peers from the configured local address', async () => {

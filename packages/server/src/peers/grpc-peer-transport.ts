@@ -11,7 +11,13 @@
 import { release } from '@quorate/apply';
 import type { Clock, Logger, MemberId, Meter } from '@quorate/base';
 import { formatId } from '@quorate/base';
-import { type HashAnswer, Hello, type LeaseAnswer, type Message, type PromoteAnswer } from '@quorate/proto';
+import {
+  Hello,
+  type Message,
+  type PeerHashResponse,
+  type PeerLeaseResponse,
+  type PeerPromoteResponse,
+} from '@quorate/proto';
 import { TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
@@ -23,12 +29,12 @@ import { type PeerSecretOptions, PeerSecrets } from './peer-secrets.ts';
 import { PeerServer } from './peer-server.ts';
 import type {
   DiscoveryPeers,
+  HashQuery,
+  LeaseQuery,
   PeerAddress,
   PeerCondition,
   PeerHandler,
-  PeerHashRequest,
   PeerIdentity,
-  PeerLeaseRequest,
   PeerTransport,
   RemoteInfo,
   SnapshotChunks,
@@ -122,7 +128,7 @@ export class GrpcPeerTransport implements PeerTransport {
     this.#roundTrips.start();
   }
 
-  get forming(): DiscoveryPeers {
+  get discovery(): DiscoveryPeers {
     const { version } = this.#options;
     return discoveryPeers(this.#server, { ...this.#parts, version, program: this.#program });
   }
@@ -175,16 +181,16 @@ export class GrpcPeerTransport implements PeerTransport {
     await this.#linkTo(message.to).sendSnapshot(message, chunks);
   }
 
-  async askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
-    return this.#linkTo(to).askLease(ask, timeoutMs);
+  async forwardLease(to: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
+    return this.#linkTo(to).forwardLease(request, timeoutMs);
   }
 
-  async askPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PromoteAnswer> {
-    return this.#linkTo(to).askPromote(id, timeoutMs);
+  async forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
+    return this.#linkTo(to).forwardPromote(id, timeoutMs);
   }
 
-  async askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
-    return this.#linkTo(to).askHash(ask, timeoutMs);
+  async fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
+    return this.#linkTo(to).fetchHash(request, timeoutMs);
   }
 
   connectedSinceMs(peer: MemberId): number | undefined {
@@ -308,8 +314,8 @@ export class GrpcPeerTransport implements PeerTransport {
     this.#checkedUrls = listed.join();
     const { memberId } = this.#identity!;
     const isHere = async (url: string): Promise<void> => {
-      const answer = await this.fetchInfo(url, listedUrlTimeoutMs);
-      if (answer.memberId !== memberId) throw new Error(`${url} belongs to another member`);
+      const response = await this.fetchInfo(url, listedUrlTimeoutMs);
+      if (response.memberId !== memberId) throw new Error(`${url} belongs to another member`);
     };
     Promise.any(listed.map(isHere)).catch(() =>
       this.#options.logger.warn('this member does not listen on its registered peer URLs', {

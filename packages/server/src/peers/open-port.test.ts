@@ -16,7 +16,7 @@ function authorities(): { members: string; clients: string; others: string } {
     const subject = { commonName: 'ca' };
     const [notBefore, notAfter] = [new Date(0), new Date(9e12)];
     const issuer = { name: subject, key: privateKey };
-    return () => writeCertificate({ subject, publicKey, issuer, notBefore, notAfter, isAuthority: true });
+    return () => writeCertificate({ subject, publicKey, issuer, notBefore, notAfter, isCa: true });
   };
   const write = (name: string, ...certificates: string[]): string => {
     writeFileSync(join(directory, name), certificates.join('\n'));

@@ -3,7 +3,7 @@
  * certificate nor a secret is required. The peer port bypasses authentication, so any accepted
  * connection can read and write all data.
  */
-import { shareAuthority, type TlsSettings, wantsClientCertificate } from '@quorate/rpc/tls';
+import { haveCommonCa, type TlsSettings, wantsClientCertificate } from '@quorate/rpc/tls';
 import type { PeerSecretOptions } from './peer-secrets.ts';
 
 export interface PeerPortSettings {
@@ -53,7 +53,7 @@ export function openPortWarning({
       advice: `set --peer-trusted-ca-file, or ${names}`,
     };
   }
-  if (!shareAuthority(tls.trustedCaFile, clientCaFile)) return undefined;
+  if (!haveCommonCa(tls.trustedCaFile, clientCaFile)) return undefined;
   return {
     message: `clients can connect to the peer port with their certificates and ${everything}`,
     advice: `${names}, or ${secretAdvice}`,

@@ -10,16 +10,16 @@ import type { Histogram, MemberId, Timer } from '@quorate/base';
 import { type Backoff, backoffDelayMs, formatId } from '@quorate/base';
 import {
   Batch,
-  HashAnswer,
-  HashAsk,
   type Hello,
   InfoRequest,
   InfoResponse,
-  LeaseAnswer,
-  LeaseAsk,
   type Message,
-  PromoteAnswer,
-  PromoteAsk,
+  PeerHashRequest,
+  PeerHashResponse,
+  PeerLeaseRequest,
+  PeerLeaseResponse,
+  PeerPromoteRequest,
+  PeerPromoteResponse,
   SnapshotChunk,
   Status,
   services,
@@ -28,7 +28,7 @@ import type { RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc';
 import { OutgoingSnapshot } from './outgoing-snapshot.ts';
 import type { PeerHandles } from './peer-metrics.ts';
 import type { PeerOutage } from './peer-outage.ts';
-import type { PeerHashRequest, PeerLeaseRequest, PeerRejection, PeerSender, SnapshotChunks } from './peer-transport.ts';
+import type { HashQuery, LeaseQuery, PeerRejection, PeerSender, SnapshotChunks } from './peer-transport.ts';
 import { connectPeer, type PeerDependencies, parseRejection } from './peer-wire.ts';
 import { SendQueue } from './send-queue.ts';
 
@@ -159,19 +159,19 @@ export class PeerLink {
     this.#connection?.flush();
   }
 
-  async askLease(ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
-    const request = LeaseAsk.encode(LeaseAsk.create({ ...ask, hello: this.#options.hello() }));
-    return LeaseAnswer.decode(await this.#connect().unary(methods.lease.path, request, timeoutMs));
+  async forwardLease(query: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
+    const request = PeerLeaseRequest.encode(PeerLeaseRequest.create({ ...query, hello: this.#options.hello() }));
+    return PeerLeaseResponse.decode(await this.#connect().unary(methods.lease.path, request, timeoutMs));
   }
 
-  async askPromote(id: MemberId, timeoutMs: number): Promise<PromoteAnswer> {
-    const request = PromoteAsk.encode(PromoteAsk.create({ id, hello: this.#options.hello() }));
-    return PromoteAnswer.decode(await this.#connect().unary(methods.promote.path, request, timeoutMs));
+  async forwardPromote(id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
+    const request = PeerPromoteRequest.encode(PeerPromoteRequest.create({ id, hello: this.#options.hello() }));
+    return PeerPromoteResponse.decode(await this.#connect().unary(methods.promote.path, request, timeoutMs));
   }
 
-  async askHash(ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
-    const request = HashAsk.encode(HashAsk.create({ ...ask, hello: this.#options.hello() }));
-    return HashAnswer.decode(await this.#connect().unary(methods.hash.path, request, timeoutMs));
+  async fetchHash(query: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
+    const request = PeerHashRequest.encode(PeerHashRequest.create({ ...query, hello: this.#options.hello() }));
+    return PeerHashResponse.decode(await this.#connect().unary(methods.hash.path, request, timeoutMs));
   }
 
   /**

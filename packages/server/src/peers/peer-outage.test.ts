@@ -8,8 +8,8 @@ const address = 'http://10.0.0.2:2380';
 function setUp() {
   const clock = new ManualClock();
   const said: string[] = [];
-  const say = (level: string) => (message: string, facts?: object) =>
-    void said.push(`${level} ${message} ${JSON.stringify(facts)}`);
+  const say = (level: string) => (message: string, fields?: object) =>
+    void said.push(`${level} ${message} ${JSON.stringify(fields)}`);
   const outage = new PeerOutage({ peer: 2n, clock, logger: { ...silentLogger, info: say('info'), warn: say('warn') } });
   const failFor = (durationMs: number): void => {
     for (let passedMs = 0; passedMs < durationMs; passedMs += 500) {
@@ -34,14 +34,14 @@ test('logs a lasting outage with address and reason at a limited rate, and logs 
 });
 
 test("includes the peer's name once it is known", () => {
-  const facts: unknown[] = [];
+  const fields: unknown[] = [];
   let name: string | undefined;
-  const logger = { ...silentLogger, warn: (_message: string, fact?: object) => void facts.push(fact) };
+  const logger = { ...silentLogger, warn: (_message: string, fact?: object) => void fields.push(fact) };
   const outage = new PeerOutage({ peer: 2n, name: () => name, clock: new ManualClock(), logger });
   outage.lost(address, 'ECONNRESET');
   name = 'b';
   outage.lost(address, 'ECONNRESET');
-  expect(facts).toEqual([
+  expect(fields).toEqual([
     { peer: '2', address, reason: 'ECONNRESET' },
     { name: 'b', peer: '2', address, reason: 'ECONNRESET' },
   ]);

@@ -2,7 +2,7 @@
  * Logs why a peer is unreachable: after a grace period, again at growing intervals, and on
  * recovery. The grace period avoids warnings when members start at slightly different times.
  */
-import { type Clock, type Facts, formatId, type Logger, type MemberId } from '@quorate/base';
+import { type Clock, formatId, type LogFields, type Logger, type MemberId } from '@quorate/base';
 
 /** How long an outage must last before it is logged. */
 const graceMs = 2_000;
@@ -66,7 +66,7 @@ export class PeerOutage {
     logger.info('reconnected to a peer', { ...this.#peer, address, afterMs });
   }
 
-  get #peer(): Facts {
+  get #peer(): LogFields {
     const { name, peer } = this.#options;
     const known = name?.() || undefined;
     return { ...(known === undefined ? {} : { name: known }), peer: formatId(peer) };

@@ -101,8 +101,8 @@ test('rejects and logs all peer requests without the required secret', async () 
   const b = await started(2n, { secrets: [old], logger: { ...silentLogger, warn } });
   const reason = 'this member requires the peer secret';
   expect(await outcomes(await started(1n, {}), b)).toEqual(refused(reason));
-  const facts = { remote: '127.0.0.1' };
-  expect(warn.mock.calls).toEqual([['rejected a connection without the peer secret', facts]]);
+  const fields = { remote: '127.0.0.1' };
+  expect(warn.mock.calls).toEqual([['rejected a connection without the peer secret', fields]]);
 });
 
 test('rejects all peer requests with a different secret', async () => {

@@ -16,7 +16,7 @@
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import type { Logger, MemberId } from '@quorate/base';
-import { FromFiles, TlsError } from '@quorate/rpc/tls';
+import { FileReloader, TlsError } from '@quorate/rpc/tls';
 import { StartError } from '../common/start-error.ts';
 
 /** Settings for authenticating peers with a shared secret. */
@@ -47,13 +47,13 @@ const advice = 'generate one with: openssl rand -base64 32';
 
 export class PeerSecrets {
   readonly isRequired: boolean;
-  readonly #secrets: FromFiles<readonly string[]>;
+  readonly #secrets: FileReloader<readonly string[]>;
 
   /** Throws StartError if the file has no usable secret. */
   constructor({ file, isRequired }: PeerSecretOptions, logger: Logger) {
     this.isRequired = isRequired;
     try {
-      this.#secrets = new FromFiles({
+      this.#secrets = new FileReloader({
         paths: [file],
         make: ([text]) => secretsIn(text!),
         onFailure: ({ message }) =>

@@ -2,7 +2,7 @@
  * Serves the peer port. Rejects streams that come from another cluster or a removed member, or that
  * are addressed to another member.
  */
-import { type Clock, type Facts, formatId, type Logger, type MemberId } from '@quorate/base';
+import { type Clock, formatId, type LogFields, type Logger, type MemberId } from '@quorate/base';
 import type { SnapshotChunk } from '@quorate/proto';
 import {
   Batch,
@@ -10,9 +10,9 @@ import {
   type Hello,
   type InfoRequest,
   InfoResponse,
-  type JoinAnswer,
-  type JoinAsk,
   type Message,
+  type PeerJoinRequest,
+  type PeerJoinResponse,
   PeerMember,
   SnapshotReceipt,
   Status,
@@ -23,7 +23,7 @@ import {
   type BidiHandler,
   type ClientStreamHandler,
   type IncomingCall,
-  innerReserve,
+  internalReserve,
   ListenError,
   Port,
   type Reply,
@@ -82,7 +82,7 @@ export class PeerServer {
   readonly #deferredRejections: DeferredRejections;
   readonly #warnings: ThrottledWarnings;
   #local: LocalMember | undefined;
-  #forming: DiscoveryHandler | undefined;
+  #discovery: DiscoveryHandler | undefined;
 
   constructor({ clock, logger, tls, secrets }: PeerServerOptions) {
     this.#tls = tls;
@@ -92,16 +92,16 @@ export class PeerServer {
     this.#warnings = new ThrottledWarnings({ clock, logger });
     const methods = serviceHandlers(services.peer, {
       snapshot: this.#acceptSnapshot,
-      lease: (request, _call, reply) => this.#ask(request, reply, ({ handler }) => handler.lease(request)),
-      promote: (request, _call, reply) => this.#ask(request, reply, ({ handler }) => handler.promote(request.id)),
-      hash: (request, _call, reply) => this.#ask(request, reply, ({ handler }) => handler.hash(request)),
+      lease: (request, _call, reply) => this.#serve(request, reply, ({ handler }) => handler.lease(request)),
+      promote: (request, _call, reply) => this.#serve(request, reply, ({ handler }) => handler.promote(request.id)),
+      hash: (request, _call, reply) => this.#serve(request, reply, ({ handler }) => handler.hash(request)),
       join: (request, _call, reply) => this.#join(request, reply),
       state: (request, call, stream) => this.#sendState(request.hello, call, stream),
       info: (request, _call, reply) => this.#info(request, reply),
     });
     const all = [raftMethod(this.#acceptRaft), ...methods];
     const memberId = (): MemberId | undefined => this.#local?.identity.memberId;
-    const calledEarly = (host: string): void => this.#forming?.calledByCluster(host);
+    const calledEarly = (host: string): void => this.#discovery?.calledByCluster(host);
     const guard = secrets && new SecretGuard({ secrets, memberId, calledEarly, warnings: this.#warnings });
     this.#transport = serveH2([...all, ...(guard?.methods() ?? [])], {
       ...serveDefaults,
@@ -118,7 +118,7 @@ export class PeerServer {
   async listen(url: string): Promise<void> {
     try {
       const tls = url.startsWith('https:') ? (this.#tls ?? tlsDefaults) : undefined;
-      const options = { clock: this.#clock, logger: this.#logger, tls, descriptorReserve: innerReserve };
+      const options = { clock: this.#clock, logger: this.#logger, tls, descriptorReserve: internalReserve };
       const port = await Port.listen({ ...addressOf(url), ...options });
       this.#ports.push(port);
       port.serve({ rpc: this.#transport });
@@ -130,7 +130,7 @@ export class PeerServer {
 
   /** Responds to discovery requests for a member without data, until {@link serve} is called. */
   form(party: DiscoveryHandler): void {
-    this.#forming = party;
+    this.#discovery = party;
   }
 
   /** Starts accepting peer streams. */
@@ -180,7 +180,8 @@ export class PeerServer {
   /** Returns whether the sender is accepted. If it is not, fails the stream with the reason. */
   #greet(hello: Hello, stream: ServerStream<Batch>): boolean {
     const party = this.#local;
-    if (party === undefined) this.#forming?.calledByCluster(hello.peerUrls.join() || `member ${formatId(hello.from)}`);
+    if (party === undefined)
+      this.#discovery?.calledByCluster(hello.peerUrls.join() || `member ${formatId(hello.from)}`);
     const rejection = this.#rejection(hello);
     if (rejection !== undefined || party === undefined) {
       this.#streams.delete(stream);
@@ -243,13 +244,13 @@ export class PeerServer {
     void sendState(call, stream, handler.state(), asStatusError);
   }
 
-  #ask<T>(
+  #serve<T>(
     { hello }: { readonly hello: Hello | undefined },
     reply: Reply<T>,
     run: (party: LocalMember) => Promise<T>,
   ): void {
     run(this.#validateMember(hello)).then(
-      (answer) => reply.ok(answer),
+      (response) => reply.ok(response),
       (error: unknown) => reply.fail(asStatusError(error)),
     );
   }
@@ -272,10 +273,10 @@ export class PeerServer {
   }
 
   /** The sender is not a member yet. Its hello carries the incarnation to bind the new ID to. */
-  #join({ hello, ...ask }: JoinAsk, reply: Reply<JoinAnswer>): void {
+  #join({ hello, ...request }: PeerJoinRequest, reply: Reply<PeerJoinResponse>): void {
     const { handler } = this.#validate(hello);
-    handler.join({ ...ask, incarnation: hello!.incarnation }).then(
-      (answer) => reply.ok(answer),
+    handler.join({ ...request, incarnation: hello!.incarnation }).then(
+      (response) => reply.ok(response),
       (error: unknown) => reply.fail(asStatusError(error)),
     );
   }
@@ -283,9 +284,9 @@ export class PeerServer {
   #info({ hello, formingUrls }: InfoRequest, reply: Reply<InfoResponse>): void {
     const party = this.#local;
     if (party === undefined) {
-      if (formingUrls.length > 0) this.#forming?.calledFrom(formingUrls);
-      if (this.#forming === undefined) reply.fail(notReady());
-      else reply.ok(InfoResponse.create({ forming: this.#forming.state() }));
+      if (formingUrls.length > 0) this.#discovery?.calledFrom(formingUrls);
+      if (this.#discovery === undefined) reply.fail(notReady());
+      else reply.ok(InfoResponse.create({ forming: this.#discovery.state() }));
       return;
     }
     const { members, leader, appliedIndex, neededVersion, storeInUseBytes = 0 } = party.handler.info();
@@ -323,9 +324,9 @@ export class PeerServer {
     return rejectionError(rejection);
   }
 
-  #warn(from: MemberId, message: string, facts: Facts): void {
+  #warn(from: MemberId, message: string, fields: LogFields): void {
     const id = formatId(from);
-    this.#warnings.warn(id, message, { from: id, ...facts });
+    this.#warnings.warn(id, message, { from: id, ...fields });
   }
 }
 

@@ -5,16 +5,16 @@
  */
 import type { ClusterId, MemberId } from '@quorate/base';
 import type {
-  FormingState,
-  HashAnswer,
-  HashAsk,
-  JoinAnswer,
-  JoinAsk,
-  LeaseAnswer,
-  LeaseAsk,
+  BootstrapState,
   Message,
+  PeerHashRequest,
+  PeerHashResponse,
+  PeerJoinRequest,
+  PeerJoinResponse,
+  PeerLeaseRequest,
+  PeerLeaseResponse,
   PeerMember,
-  PromoteAnswer,
+  PeerPromoteResponse,
 } from '@quorate/proto';
 
 /** Identifies the sender of messages. The receiver rejects them on a mismatch. */
@@ -59,13 +59,13 @@ export interface SnapshotStream {
 }
 
 /** A lease request forwarded to the leader. */
-export type PeerLeaseRequest = Pick<LeaseAsk, 'id' | 'renew' | 'keys'>;
+export type LeaseQuery = Pick<PeerLeaseRequest, 'id' | 'renew' | 'keys'>;
 
 /** Selects the KV hash that a peer should return. */
-export type PeerHashRequest = Pick<HashAsk, 'revision' | 'ofCompaction'>;
+export type HashQuery = Pick<PeerHashRequest, 'revision' | 'ofCompaction'>;
 
 /** A request for a member ID from a member without data. */
-export type JoinRequest = Pick<JoinAsk, 'name' | 'peerUrls' | 'replace'> & { readonly incarnation: bigint };
+export type JoinRequest = Pick<PeerJoinRequest, 'name' | 'peerUrls' | 'replace'> & { readonly incarnation: bigint };
 
 /**
  * The chunks of an encoded snapshot, in order. The sender pulls them, which provides backpressure.
@@ -93,17 +93,17 @@ export interface PeerHandler {
    * Returns a lease's remaining TTL, after renewing it if requested. Rejects if the TTL is
    * currently unknown.
    */
-  lease(ask: PeerLeaseRequest): Promise<LeaseAnswer>;
+  lease(request: LeaseQuery): Promise<PeerLeaseResponse>;
   /** Returns this member's view of the cluster. */
   info(): PeerInfo;
   /** Returns a snapshot for a peer that is rebuilding its store. Rejects if none is available. */
   state(): Promise<SnapshotStream>;
   /** Returns this member's KV hash. Never rejects; errors are reported in the response. */
-  hash(ask: PeerHashRequest): Promise<HashAnswer>;
+  hash(request: HashQuery): Promise<PeerHashResponse>;
   /** Promotes a learner if this member is the leader. */
-  promote(id: MemberId): Promise<PromoteAnswer>;
+  promote(id: MemberId): Promise<PeerPromoteResponse>;
   /** Assigns an ID to a member without data if this member is the leader. */
-  join(ask: JoinRequest): Promise<JoinAnswer>;
+  join(request: JoinRequest): Promise<PeerJoinResponse>;
   /** Returns this member's registered peer URLs. */
   peerUrls(): readonly string[];
   /**
@@ -126,12 +126,12 @@ export interface PeerCondition {
 /** The response to a discovery request, from either a running member or a member without data. */
 export type DiscoveryResponse =
   | { readonly at: 'running'; readonly info: RemoteInfo }
-  | { readonly at: 'forming'; readonly state: FormingState };
+  | { readonly at: 'forming'; readonly state: BootstrapState };
 
 /** The transport's interface to a local member that has no data, and so no identity yet. */
 export interface DiscoveryHandler {
   /** Returns the state to report to other members without data. */
-  readonly state: () => FormingState;
+  readonly state: () => BootstrapState;
   /** Called with the URLs of a member without data that polled this one. */
   readonly calledFrom: (urls: readonly string[]) => void;
   /** Called with the URLs or host of a running member that expects a peer at this address. */
@@ -141,21 +141,21 @@ export interface DiscoveryHandler {
 /** The discovery requests that a member without data can use before {@link PeerTransport.start}. */
 export interface DiscoveryPeers {
   /** Passes incoming calls to `party` until the transport starts. */
-  answer(party: DiscoveryHandler): void;
+  listen(party: DiscoveryHandler): void;
   /** Polls the member at `url` and announces the requester's URLs, `own`. Rejects on timeout. */
-  meet(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse>;
+  probe(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse>;
   /** Requests a member ID from the member `to`. Rejects on timeout. */
   join(
     url: string,
     to: Pick<PeerIdentity, 'clusterId' | 'memberId'>,
-    ask: JoinRequest,
+    request: JoinRequest,
     timeoutMs: number,
-  ): Promise<JoinAnswer>;
+  ): Promise<PeerJoinResponse>;
 }
 
 export interface PeerTransport {
   /** Absent if the transport does not support discovery. */
-  readonly forming?: DiscoveryPeers;
+  readonly discovery?: DiscoveryPeers;
   /** Starts accepting and opening connections. */
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void>;
   /**
@@ -184,11 +184,11 @@ export interface PeerTransport {
   /** Sends a snapshot; resolves when the receiver has it. */
   sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void>;
   /** Forwards a lease request to the presumed leader. Rejects after `timeoutMs`. */
-  askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer>;
+  forwardLease(to: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse>;
   /** Forwards a learner promotion to the presumed leader. Rejects after `timeoutMs`. */
-  askPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PromoteAnswer>;
+  forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse>;
   /** Fetches a member's KV hash. Rejects after `timeoutMs`. */
-  askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer>;
+  fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse>;
   /**
    * Returns the clock time at which the current connection was established, or undefined if the
    * peer is disconnected.

@@ -114,11 +114,11 @@ async function proveSecret(connection: NewConnection, secrets: PeerSecrets, to: 
 
 /** Exchanges proofs, and resolves with whether the peer shares a secret with this member. */
 async function exchange({ unary, socket }: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<boolean> {
-  const ask = async (question: Partial<SecretProof>): Promise<SecretProof> =>
-    SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(question)), limits));
-  const { nonce: theirs } = await ask({});
+  const send = async (request: Partial<SecretProof>): Promise<SecretProof> =>
+    SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(request)), limits));
+  const { nonce: theirs } = await send({});
   const nonce = randomBytes(nonceBytes);
   const challenge = { nonces: [theirs, nonce], to, channel: channelBinding(socket) } as const;
-  const { proofs } = await ask({ nonce, to, proofs: secrets.prove('connects', challenge) });
+  const { proofs } = await send({ nonce, to, proofs: secrets.prove('connects', challenge) });
   return secrets.accept('reached', challenge, proofs);
 }

@@ -4,7 +4,7 @@ import { RoundTrips, roundTripEveryMs } from './round-trips.ts';
 
 interface PeerOptions {
   readonly connected: boolean;
-  readonly answersAfterMs?: number;
+  readonly respondsAfterMs?: number;
   /** How far the peer's clock is ahead. */
   readonly aheadMs?: number;
 }
@@ -14,10 +14,10 @@ function peer(clock: ManualClock, options: PeerOptions) {
   const asked: number[] = [];
   const ping = (): Promise<number> => {
     asked.push(clock.nowMs());
-    const { answersAfterMs, aheadMs = 0 } = options;
-    if (answersAfterMs === undefined) return Promise.reject(new Error('no answer'));
+    const { respondsAfterMs, aheadMs = 0 } = options;
+    if (respondsAfterMs === undefined) return Promise.reject(new Error('no answer'));
     const theirMs = clock.wallMs() + aheadMs;
-    return new Promise((resolve) => void clock.after(answersAfterMs, () => resolve(theirMs)));
+    return new Promise((resolve) => void clock.after(respondsAfterMs, () => resolve(theirMs)));
   };
   const roundTrip = { observe: (value: number): void => void seconds.push(value) };
   const connectedSinceMs = options.connected ? 0 : undefined;
@@ -27,9 +27,9 @@ function peer(clock: ManualClock, options: PeerOptions) {
 test('pings every connected peer periodically and records the round-trip time', async () => {
   const clock = new ManualClock();
   const [near, far, away] = [
-    peer(clock, { connected: true, answersAfterMs: 2 }),
-    peer(clock, { connected: true, answersAfterMs: 150 }),
-    peer(clock, { connected: false, answersAfterMs: 1 }),
+    peer(clock, { connected: true, respondsAfterMs: 2 }),
+    peer(clock, { connected: true, respondsAfterMs: 150 }),
+    peer(clock, { connected: false, respondsAfterMs: 1 }),
   ];
   const roundTrips = new RoundTrips(clock, () => [near, far, away]);
   roundTrips.start();
@@ -54,7 +54,7 @@ test.each([
   { aheadMs: -50, atLeastMs: -50 },
 ])('measures a clock offset of $aheadMs ms, minus what the round trip can explain', async ({ aheadMs, atLeastMs }) => {
   const clock = new ManualClock();
-  const other = peer(clock, { connected: true, answersAfterMs: 100, aheadMs });
+  const other = peer(clock, { connected: true, respondsAfterMs: 100, aheadMs });
   const roundTrips = new RoundTrips(clock, () => [other]);
   roundTrips.start();
   clock.advance(roundTripEveryMs + 100);

@@ -35,7 +35,7 @@ export class RoundTrips {
   start(): void {
     this.#timer = this.#clock.after(roundTripEveryMs, () => {
       this.start();
-      for (const peer of this.#peers()) if (peer.connectedSinceMs !== undefined) this.#ask(peer);
+      for (const peer of this.#peers()) if (peer.connectedSinceMs !== undefined) this.#measure(peer);
     });
   }
 
@@ -43,7 +43,7 @@ export class RoundTrips {
     this.#timer?.cancel();
   }
 
-  #ask(peer: ProbedPeer): void {
+  #measure(peer: ProbedPeer): void {
     const startedMs = this.#clock.nowMs();
     peer.ping(roundTripEveryMs).then(
       (theirMs) => {

@@ -1,5 +1,5 @@
 /** Limits warnings about peers that retry every second to one per minute and peer. */
-import type { Clock, Facts, Logger } from '@quorate/base';
+import type { Clock, LogFields, Logger } from '@quorate/base';
 
 const logIntervalMs = 60_000;
 /** Maximum number of peers tracked. */
@@ -16,11 +16,11 @@ export class ThrottledWarnings {
   }
 
   /** `subject` identifies the peer for rate limiting. */
-  warn(subject: string, message: string, facts: Facts): void {
+  warn(subject: string, message: string, fields: LogFields): void {
     const nowMs = this.#clock.nowMs();
     if (nowMs < (this.#silentUntilMs.get(subject) ?? 0)) return;
     if (this.#silentUntilMs.size >= subjectsMax) this.#silentUntilMs.clear();
     this.#silentUntilMs.set(subject, nowMs + logIntervalMs);
-    this.#logger.warn(message, facts);
+    this.#logger.warn(message, fields);
   }
 }

@@ -1,6 +1,6 @@
 /** Warns when WAL writes are slow. */
 import type { Problem } from '@quorate/base';
-import type { Pace } from '@quorate/wal';
+import type { WriteStats } from '@quorate/wal';
 
 /** A warning needs at least 5 slow writes that make up at least 10% of all writes. */
 const slowMin = 5;
@@ -11,8 +11,8 @@ const verySlowMs = 1_000;
 const advice =
   'look for other processes that write to this disk; if it stays slow, move --wal-dir or replace this member';
 
-export interface DiskPace {
-  readonly pace: Pace;
+export interface DiskLatency {
+  readonly pace: WriteStats;
   /** Elapsed time of the write in progress. */
   readonly hangsMs: number;
   /** Whether the whole process stalled recently, which also delays individual writes. */
@@ -28,7 +28,7 @@ export interface DiskPace {
  * problem, `before`, with updated figures.
  */
 export function slowDisk(
-  { pace, hangsMs, wasPaused, delays, isLeader }: DiskPace,
+  { pace, hangsMs, wasPaused, delays, isLeader }: DiskLatency,
   before?: Problem,
 ): Problem | undefined {
   const { writes, tookMs } = pace;

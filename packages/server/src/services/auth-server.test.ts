@@ -54,14 +54,14 @@ beforeEach(async () => {
     },
     signer: undefined,
     random: new SeededRandom(1),
-    logger: { ...silentLogger, warn: (_message, facts) => void logged.push(facts) },
+    logger: { ...silentLogger, warn: (_message, fields) => void logged.push(fields) },
     bcryptCost: 4,
     header: () => ResponseHeader.create({ revision: 1 }),
   });
 });
 
 /** Resolves with the response or the error message. */
-function answered(call: (reply: Reply<never>) => void): Promise<unknown> {
+function responseOf(call: (reply: Reply<never>) => void): Promise<unknown> {
   return new Promise((resolve) => {
     const fail = (error: unknown): void => resolve((error as Error).message);
     call({ ok: resolve, encoded: (bytes) => resolve(bytes.toString()), pieces: resolve, fail } as Reply<never>);
@@ -69,13 +69,13 @@ function answered(call: (reply: Reply<never>) => void): Promise<unknown> {
 }
 
 const addUser = (fields: Partial<AuthUserAddRequest>): Promise<unknown> =>
-  answered((reply) => server.addUser(AuthUserAddRequest.create({ name: 'u', ...fields }), memberCredentials, reply));
+  responseOf((reply) => server.addUser(AuthUserAddRequest.create({ name: 'u', ...fields }), memberCredentials, reply));
 const changePassword = (fields: Partial<AuthUserChangePasswordRequest>): Promise<unknown> =>
-  answered((reply) =>
+  responseOf((reply) =>
     server.changePassword(AuthUserChangePasswordRequest.create({ name: 'u', ...fields }), memberCredentials, reply),
   );
 const logIn = (password: string, name = 'u'): Promise<unknown> =>
-  answered((reply) =>
+  responseOf((reply) =>
     server.authenticate(AuthenticateRequest.create({ name, password }), reply as Reply<AuthenticateResponse>),
   );
 const hashOf = (text: string): string => Buffer.from(text).toString('base64');
@@ -110,7 +110,7 @@ test('does not hash or propose a user change that would be rejected', async () =
   expect(await changePassword({ password: 'x' })).toBe(new KvError('userNotFound').message);
   expect(await addUser({ password: 'é'.repeat(37) })).toBe('bcrypt: password length exceeds 72 bytes');
   expect(await addUser({ name: '' })).toBe(new KvError('userEmpty').message);
-  expect(await answered((reply) => server.change('authDisable', {}, memberCredentials, reply))).toEqual({
+  expect(await responseOf((reply) => server.change('authDisable', {}, memberCredentials, reply))).toEqual({
     header: ResponseHeader.create({ revision: 1 }),
   });
   expect(proposed).toEqual([]);

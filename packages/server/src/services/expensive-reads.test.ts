@@ -1,4 +1,4 @@
-import { type Facts, silentLogger } from '@quorate/base';
+import { type LogFields, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { RangeRequest } from '@quorate/proto';
 import { expect, test } from 'vitest';
@@ -6,8 +6,8 @@ import { ExpensiveReads } from './expensive-reads.ts';
 
 test('rate-limits warnings, logging the slowest read with its keys and client and counting the rest', () => {
   const clock = new ManualClock();
-  const lines: Facts[] = [];
-  const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => void lines.push(facts ?? {}) };
+  const lines: LogFields[] = [];
+  const logger = { ...silentLogger, warn: (_message: string, fields?: LogFields) => void lines.push(fields ?? {}) };
   const reads = new ExpensiveReads({ clock, logger, slowMs: 100 });
   const read = (key: string, tookMs: number, bytes = 5_000): void => {
     const request = RangeRequest.create({ key: Buffer.from(key), rangeEnd: Buffer.from(`${key}0`) });

@@ -2,7 +2,7 @@
  * Logs a warning, with the key range and client address, for reads that delay other requests.
  * Warnings are rate-limited: each reports the slowest read and the number of others.
  */
-import type { Clock, Facts, Logger, Problem } from '@quorate/base';
+import type { Clock, LogFields, Logger, Problem } from '@quorate/base';
 import type { RangeRequest } from '@quorate/proto';
 import { keysText } from '../common/request-text.ts';
 
@@ -36,7 +36,7 @@ export class ExpensiveReads {
   #count = 0;
   #bytes = 0;
   #nextLineMs = 0;
-  #lastLine: Facts | undefined;
+  #lastLine: LogFields | undefined;
 
   constructor(options: ExpensiveReadsOptions) {
     this.#options = options;

@@ -5,20 +5,20 @@ import { LocalUnary, OpenCalls } from './local-call.ts';
 
 test('removes completed calls in any order and aborts each remaining call once', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.nat({ max: 19 }), { maxLength: 30 }), async (answered) => {
+    fc.asyncProperty(fc.array(fc.nat({ max: 19 }), { maxLength: 30 }), async (responded) => {
       const calls = new OpenCalls();
       const open = Array.from({ length: 20 }, () => new LocalUnary(calls, kvService.methods.put, undefined));
-      for (const at of new Set(answered)) open[at]!.ok(PutResponse.create());
+      for (const at of new Set(responded)) open[at]!.ok(PutResponse.create());
       const late = new LocalUnary(calls, kvService.methods.put, undefined);
       const gone = new Error('gone');
       calls.abort(gone);
       const outcomes = await Promise.allSettled([...open, late].map((call) => call.promise));
       expect(outcomes.map((outcome) => (outcome.status === 'rejected' ? outcome.reason : 'answered'))).toEqual([
-        ...open.map((_, at) => (answered.includes(at) ? 'answered' : gone)),
+        ...open.map((_, at) => (responded.includes(at) ? 'answered' : gone)),
         gone,
       ]);
       expect([...open, late].map((call) => call.cancelled)).toEqual([
-        ...open.map((_, at) => !answered.includes(at)),
+        ...open.map((_, at) => !responded.includes(at)),
         true,
       ]);
       // No open calls are left to abort.

@@ -121,7 +121,7 @@ async function fill(sizeBytes: number): Promise<void> {
 const all = { key: Buffer.from('key/'), rangeEnd: Buffer.from('key0') } as const;
 
 /** Resolves with the encoded response or the error. */
-function ask(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall): Promise<Buffer> {
+function send(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const reply = {
       encoded: resolve,
@@ -155,7 +155,7 @@ test('returns identical responses under concurrent writes for all request types'
       minModRevision: any(6) === 0 ? first - 5 : 0,
     };
     // Both reads start in this turn, at the same revision.
-    const [one, other] = await Promise.all([ask(beside, request), ask(alone, request)]);
+    const [one, other] = await Promise.all([send(beside, request), send(alone, request)]);
     expect(one.equals(other), JSON.stringify(request)).toBe(true);
   }
   expect(threads.rowsRead).toBeGreaterThan(20_000);
@@ -165,30 +165,30 @@ test('returns identical responses under concurrent writes for all request types'
 
 test('reads on the main thread if the range is small or no worker is ready', async () => {
   await fill(5_000);
-  await ask(beside, { limit: 20 });
+  await send(beside, { limit: 20 });
   expect(threads.rowsRead).toBe(0);
   threads.isReady = false;
-  const answer = await ask(beside, {});
+  const response = await send(beside, {});
   expect(threads.rowsRead).toBe(0);
   threads.isReady = true;
   threads.fails = true;
-  expect((await ask(beside, {})).equals(answer)).toBe(true);
+  expect((await send(beside, {})).equals(response)).toBe(true);
 });
 
 test.each(['current', 'explicit'])('a range at the %s revision is unaffected by compactions', async (kind) => {
   await fill(5_000);
   const revision = store.currentRevision;
-  const expected = await ask(alone, {});
+  const expected = await send(alone, {});
   const compactions: Promise<void>[] = [];
   threads.before = async () => {
     for (let i = 0; i < keyCount; i += 50) put(i, 100, 50);
     compactions.push(store.compact(store.currentRevision).done);
     await backend.commit().done;
   };
-  expect((await ask(beside, kind === 'current' ? {} : { revision })).equals(expected)).toBe(true);
+  expect((await send(beside, kind === 'current' ? {} : { revision })).equals(expected)).toBe(true);
   await Promise.all(compactions);
   expect(store.historyCount).toBe(0);
-  await expect(ask(beside, { revision })).rejects.toMatchObject({ code: 'compacted' });
+  await expect(send(beside, { revision })).rejects.toMatchObject({ code: 'compacted' });
 });
 
 test('does not read a range that was canceled while queued', async () => {
@@ -197,18 +197,18 @@ test('does not read a range that was canceled while queued', async () => {
   threads.before = () => {
     call.cancelled = true;
   };
-  await expect(ask(beside, {}, call)).rejects.toMatchObject({ code: 'requestCanceled' });
+  await expect(send(beside, {}, call)).rejects.toMatchObject({ code: 'requestCanceled' });
   expect(threads.rowsRead).toBe(0);
 });
 
 test('is unaffected by a concurrent defragmentation', async () => {
   await fill(8_000);
-  const expected = await ask(alone, {});
+  const expected = await send(alone, {});
   let runs = 0;
   threads.before = async () => {
     if (runs++ === 1) await backend.defragment(clock);
   };
-  expect((await ask(beside, {})).equals(expected)).toBe(true);
+  expect((await send(beside, {})).equals(expected)).toBe(true);
   expect(runs).toBeGreaterThan(2);
 });
 
@@ -217,19 +217,19 @@ test('fails the read if the state machine is replaced or closed', async () => {
   threads.before = () => {
     live = { ...store } as Store;
   };
-  await expect(ask(beside, {})).rejects.toMatchObject({ code: 'leaderChanged' });
+  await expect(send(beside, {})).rejects.toMatchObject({ code: 'leaderChanged' });
   live = store;
   threads.before = () => {
     live = undefined;
   };
-  await expect(ask(beside, {})).rejects.toMatchObject({ code: 'stopped' });
+  await expect(send(beside, {})).rejects.toMatchObject({ code: 'stopped' });
 });
 
 test('detects a corrupt row before serving it', async () => {
   await fill(5_000);
-  const damaged = Buffer.from(backend.get(buckets.key, rowKey(10, 7, false))!);
-  damaged[1_000]! ^= 1;
-  backend.put(buckets.key, rowKey(10, 7, false), damaged);
+  const corrupted = Buffer.from(backend.get(buckets.key, rowKey(10, 7, false))!);
+  corrupted[1_000]! ^= 1;
+  backend.put(buckets.key, rowKey(10, 7, false), corrupted);
   await backend.commit().done;
-  await expect(ask(beside, {})).rejects.toThrow(CorruptionError);
+  await expect(send(beside, {})).rejects.toThrow(CorruptionError);
 });

@@ -3,13 +3,13 @@
 import { firstVersion } from '@quorate/apply';
 import { CorruptionError, type MemberId, StorageError } from '@quorate/base';
 import {
-  HashAnswer,
-  type JoinAnswer,
   KvError,
-  type LeaseAnswer,
   Message,
   MessageType,
-  type PromoteAnswer,
+  PeerHashResponse,
+  type PeerJoinResponse,
+  type PeerLeaseResponse,
+  type PeerPromoteResponse,
 } from '@quorate/proto';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
@@ -18,11 +18,11 @@ import type { LeaseKeeper } from '../leases/lease-keeper.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
 import type {
+  HashQuery,
   JoinRequest,
+  LeaseQuery,
   PeerHandler,
-  PeerHashRequest,
   PeerInfo,
-  PeerLeaseRequest,
   PeerRejection,
   PeerSender,
   SnapshotChunks,
@@ -92,7 +92,7 @@ export class PeerEvents implements PeerHandler {
     this.#options.consensus.elections.processExited(peer);
   }
 
-  lease(query: PeerLeaseRequest): Promise<LeaseAnswer> {
+  lease(query: LeaseQuery): Promise<PeerLeaseResponse> {
     return this.#options.leaseKeeper.query(query);
   }
 
@@ -113,15 +113,15 @@ export class PeerEvents implements PeerHandler {
     return live.transfer.open(Message.create({ from: memberId }), live.state.backend);
   }
 
-  hash(query: PeerHashRequest): Promise<HashAnswer> {
+  hash(query: HashQuery): Promise<PeerHashResponse> {
     return serveHash(this.#options.live, query);
   }
 
-  promote(id: MemberId): Promise<PromoteAnswer> {
+  promote(id: MemberId): Promise<PeerPromoteResponse> {
     return this.#options.cluster.promoteHere(id);
   }
 
-  join(query: JoinRequest): Promise<JoinAnswer> {
+  join(query: JoinRequest): Promise<PeerJoinResponse> {
     return this.#options.joins.join(query);
   }
 
@@ -137,20 +137,20 @@ export class PeerEvents implements PeerHandler {
     return this.#options.admission.rejectionOf(speaker);
   }
 
-  rejectedBy(peer: MemberId, refusal: PeerRejection): void {
-    this.#options.admission.rejectedBy(peer, refusal);
+  rejectedBy(peer: MemberId, rejection: PeerRejection): void {
+    this.#options.admission.rejectedBy(peer, rejection);
   }
 }
 
 /** Serves a peer's hash request. Rejects only with errors that are fatal to the process. */
-async function serveHash(live: LiveState, query: PeerHashRequest): Promise<HashAnswer> {
+async function serveHash(live: LiveState, query: HashQuery): Promise<PeerHashResponse> {
   try {
     const { store, compactionHashes } = live.state;
     const found = query.ofCompaction ? compactionHashes?.get(query.revision) : await store.hashKv(query.revision);
-    if (found === undefined) return HashAnswer.create({ error: 'no hash was recorded for that compaction' });
-    return HashAnswer.create({ ...found, revision: store.currentRevision });
+    if (found === undefined) return PeerHashResponse.create({ error: 'no hash was recorded for that compaction' });
+    return PeerHashResponse.create({ ...found, revision: store.currentRevision });
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
-    return HashAnswer.create({ error: error.message });
+    return PeerHashResponse.create({ error: error.message });
   }
 }

@@ -32,7 +32,7 @@ let soon: (() => void)[];
 /** Rows read in each turn so far; the last is the current one. */
 let rowsRead: number[];
 let server: RangeServer;
-let answered: ReadCost[];
+let responded: ReadCost[];
 
 const clock: Clock = {
   // Transaction slices are time-based. On this clock, 1,000 rows take 4 ms.
@@ -101,28 +101,28 @@ beforeEach(() => {
   soon = [];
   rowsRead = [0];
   const state = { store: { read: () => counting(store.read()), pin } } as unknown as StateMachine;
-  answered = [];
-  const expensive = { record: (cost: ReadCost) => void answered.push(cost) };
+  responded = [];
+  const expensive = { record: (cost: ReadCost) => void responded.push(cost) };
   server = new RangeServer({ clock, headers: new HeaderSource(7n, 8n), state: () => state, expensive });
 });
 
 /** Starts a request and returns the object that will hold its response. */
-function ask(more: Partial<RangeRequest>): { bytes: Buffer | undefined } {
-  const answer: { bytes: Buffer | undefined } = { bytes: undefined };
+function send(more: Partial<RangeRequest>): { bytes: Buffer | undefined } {
+  const response: { bytes: Buffer | undefined } = { bytes: undefined };
   const reply = {
     encoded: (bytes: Buffer) => {
-      answer.bytes = bytes;
+      response.bytes = bytes;
     },
     pieces: (pieces: readonly Buffer[]) => {
       for (const piece of pieces) expect(piece.length).toBeLessThan(512 * 1024);
-      answer.bytes = Buffer.concat(pieces);
+      response.bytes = Buffer.concat(pieces);
     },
     fail: (error: unknown) => {
       throw error;
     },
   } as unknown as Reply<RangeResponse>;
   server.range(RangeRequest.create({ ...all, ...more }), reply, { peer: '10.0.0.9:5123' });
-  return answer;
+  return response;
 }
 
 test.each([
@@ -130,11 +130,11 @@ test.each([
   ['sorted by value', { sortTarget: RangeRequestSortTarget.VALUE, sortOrder: 2 }],
   ['filtered', { minModRevision: 1, maxModRevision: 2 }],
 ])('%s, reads at most one slice per turn and returns every key once', (_name, more) => {
-  const answer = ask(more);
+  const response = send(more);
   while (turn());
-  const { kvs, count } = RangeResponse.decode(answer.bytes!);
-  expect(answered).toMatchObject([{ client: '10.0.0.9:5123', keys: keyCount }]);
-  expect(Math.abs(answered[0]!.bytes - answer.bytes!.length)).toBeLessThan(100);
+  const { kvs, count } = RangeResponse.decode(response.bytes!);
+  expect(responded).toMatchObject([{ client: '10.0.0.9:5123', keys: keyCount }]);
+  expect(Math.abs(responded[0]!.bytes - response.bytes!.length)).toBeLessThan(100);
   expect(count).toBe(keyCount);
   expect(new Set(kvs.map((kv) => kv.key.toString())).size).toBe(keyCount);
   expect(kvs).toHaveLength(keyCount);
@@ -143,26 +143,26 @@ test.each([
 });
 
 test('a multi-range transaction reads at most two slices per turn, all at one revision', () => {
-  let answer: TxnResponse | undefined;
-  const reply = { encoded: (bytes: Buffer) => (answer = TxnResponse.decode(bytes)) } as unknown as Reply<TxnResponse>;
+  let response: TxnResponse | undefined;
+  const reply = { encoded: (bytes: Buffer) => (response = TxnResponse.decode(bytes)) } as unknown as Reply<TxnResponse>;
   const requestRange = RangeRequest.create(all);
   const request = TxnRequest.create({ success: [1, 2, 3].map(() => RequestOp.create({ requestRange })) });
   server.txn(request, reply);
-  expect(answer).toBeUndefined();
+  expect(response).toBeUndefined();
   while (turn());
-  expect(answer!.responses.map(({ responseRange }) => responseRange!.kvs.length)).toEqual(
+  expect(response!.responses.map(({ responseRange }) => responseRange!.kvs.length)).toEqual(
     [1, 2, 3].map(() => keyCount),
   );
   expect(Math.max(...rowsRead)).toBeLessThanOrEqual(2 * rowsPerTurnMax);
 });
 
 test('ten concurrent large ranges read no more per turn than one', () => {
-  const answers = Array.from({ length: 10 }, () => ask({}));
+  const responses = Array.from({ length: 10 }, () => send({}));
   // Each range reads its first slice on arrival, so that small ranges never wait for large ones.
   rowsRead = [0];
   while (turn());
   expect(Math.max(...rowsRead)).toBeLessThanOrEqual(rowsPerTurnMax);
-  for (const { bytes } of answers) expect(RangeResponse.decode(bytes!).kvs).toHaveLength(keyCount);
+  for (const { bytes } of responses) expect(RangeResponse.decode(bytes!).kvs).toHaveLength(keyCount);
 });
 
 test('a stream pauses until the client has consumed what was sent', () => {
@@ -208,8 +208,8 @@ test.each([
     'RangeStream does not support custom sort orders',
   ],
   ['with a revision filter', { minModRevision: 1 }, 'RangeStream does not support revision filters'],
-])('rejects a stream %s, as etcd does', (_name, more, refusal) => {
-  expect(() => mustBeStreamable(RangeRequest.create({ ...all, ...more }))).toThrow(refusal);
+])('rejects a stream %s, as etcd does', (_name, more, rejection) => {
+  expect(() => mustBeStreamable(RangeRequest.create({ ...all, ...more }))).toThrow(rejection);
 });
 
 test.each([
@@ -229,10 +229,10 @@ test.each([
   mustBeStreamable(request);
   server.stream(request, call, stream);
   while (turn());
-  const answer = ask(more);
+  const response = send(more);
   while (turn());
   const last = sent.pop()!;
   for (const { header, count, more: hasMore } of sent) expect([header, count, hasMore]).toEqual([undefined, 0, false]);
   const kvs = [...sent, last].flatMap((part) => part.kvs);
-  expect({ ...last, kvs }).toEqual(RangeResponse.decode(answer.bytes!));
+  expect({ ...last, kvs }).toEqual(RangeResponse.decode(response.bytes!));
 });

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
-import { CorruptionError, type Facts, FatalError, silentLogger } from '@quorate/base';
+import { CorruptionError, FatalError, type LogFields, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { KvError, type SnapshotResponse, Status } from '@quorate/proto';
 import type { ServerCall, ServerStream } from '@quorate/rpc';
@@ -177,9 +177,9 @@ test('applies backpressure and sends the state as of the start of the backup', a
 
 test('aborts the backup and reports a fatal error when a key version is corrupt', async () => {
   const backend = await filled(2_000);
-  const damaged = backend.get(buckets.key, 'key001500')!;
-  damaged[damaged.length - 1]! ^= 1;
-  backend.put(buckets.key, 'key001500', damaged);
+  const corrupted = backend.get(buckets.key, 'key001500')!;
+  corrupted[corrupted.length - 1]! ^= 1;
+  backend.put(buckets.key, 'key001500', corrupted);
   const caller = new Caller();
   const fatal: unknown[] = [];
   await sendBackup(
@@ -215,7 +215,10 @@ test('aborts a backup after a minute without reads, but not while the client rea
   const caller = new Caller(3);
   const clock = new ManualClock();
   const reasons: unknown[] = [];
-  const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => void reasons.push(facts?.['reason']) };
+  const logger = {
+    ...silentLogger,
+    warn: (_message: string, fields?: LogFields) => void reasons.push(fields?.['reason']),
+  };
   const unfinished = new UnfinishedBackups({ clock, logger });
   const options = { ...optionsOf(() => backend), clock, unfinished };
   const done = sendBackup(options, caller.call, caller.stream);

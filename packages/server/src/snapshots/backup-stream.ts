@@ -9,7 +9,7 @@ import type { Clock, Timer } from '@quorate/base';
 import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { type BoltLayout, PagePacker, SnapshotWriter } from '@quorate/snapshot';
-import { isStoreDamage } from '../common/corruption-marker.ts';
+import { isStoreCorruption } from '../common/corruption-marker.ts';
 import { exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
 import type { UnfinishedBackups } from './unfinished-backups.ts';
@@ -51,11 +51,11 @@ export async function sendBackup(
   call: ServerCall,
   stream: ServerStream<SnapshotResponse>,
 ): Promise<void> {
-  const pace = new Pace(options.clock, call, stream);
+  const flow = new FlowControl(options.clock, call, stream);
   let backend: Backend | undefined;
   try {
     backend = options.backend();
-    if (!(await sendState(options, backend, pace))) return;
+    if (!(await sendState(options, backend, flow))) return;
     stream.end();
     options.unfinished.finished();
   } catch (error) {
@@ -67,34 +67,39 @@ export async function sendBackup(
 }
 
 /** Returns true once everything is sent, or false if the client disconnected. */
-async function sendState(options: BackupOptions, backend: Backend, pace: Pace): Promise<boolean> {
+async function sendState(options: BackupOptions, backend: Backend, flow: FlowControl): Promise<boolean> {
   const view = await backend.openView();
   try {
-    const layout = await planFile(view, options, pace);
-    return layout !== undefined && (await sendFile(verifiedView(view, options), layout, options, pace));
+    const layout = await planFile(view, options, flow);
+    return layout !== undefined && (await sendFile(verifiedView(view, options), layout, options, flow));
   } finally {
     view.close();
   }
 }
 
 /** Computes the file layout from the row sizes. Returns undefined if the client disconnected. */
-async function planFile(view: BackendView, options: BackupOptions, pace: Pace): Promise<BoltLayout | undefined> {
+async function planFile(view: BackendView, options: BackupOptions, flow: FlowControl): Promise<BoltLayout | undefined> {
   const packer = new PagePacker();
   try {
     for (const _ of exportSizes(view, options, packer)) {
       await options.pause();
-      if (pace.isOver) return undefined;
+      if (flow.isOver) return undefined;
     }
   } catch (error) {
-    if (isStoreDamage(error)) options.onFatal(error);
+    if (isStoreCorruption(error)) options.onFatal(error);
     throw error;
   }
   return packer.finish();
 }
 
-async function sendFile(view: BackendView, layout: BoltLayout, options: BackupOptions, pace: Pace): Promise<boolean> {
+async function sendFile(
+  view: BackendView,
+  layout: BoltLayout,
+  options: BackupOptions,
+  flow: FlowControl,
+): Promise<boolean> {
   const writer = new SnapshotWriter(layout);
-  const file = new BackupFile(pace, options.storageVersion, writer.sizeBytes);
+  const file = new BackupFile(flow, options.storageVersion, writer.sizeBytes);
   for (const _ of exportSteps(view, options, writer)) {
     if (!(await file.append(writer.take()))) return false;
     await options.pause();
@@ -105,12 +110,12 @@ async function sendFile(view: BackendView, layout: BoltLayout, options: BackupOp
 
 /** Splits the file into messages, and counts the remaining bytes. */
 class BackupFile {
-  readonly #pace: Pace;
+  readonly #pace: FlowControl;
   readonly #version: string;
   #remainingBytes: number;
 
-  constructor(pace: Pace, version: string, sizeBytes: number) {
-    this.#pace = pace;
+  constructor(flow: FlowControl, version: string, sizeBytes: number) {
+    this.#pace = flow;
     this.#version = version;
     this.#remainingBytes = sizeBytes;
   }
@@ -138,7 +143,7 @@ class BackupFile {
 }
 
 /** Sends messages no faster than the client reads them. */
-class Pace {
+class FlowControl {
   readonly #clock: Clock;
   readonly #call: ServerCall;
   readonly #stream: ServerStream<SnapshotResponse>;

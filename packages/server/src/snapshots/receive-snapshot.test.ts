@@ -130,11 +130,11 @@ describe('a received snapshot', () => {
   });
 
   test('keeps an accepted snapshot for the next startup when the member stops', async () => {
-    const answer = new Deferred<boolean>();
-    const receiving = receive(5, () => answer.promise);
+    const response = new Deferred<boolean>();
+    const receiving = receive(5, () => response.promise);
     await expect.poll(() => snapshotter.receivedIndex()).toBe(5);
     const stopped = snapshotter.stop();
-    answer.resolve(true);
+    response.resolve(true);
     await Promise.all([receiving, stopped]);
     expect(await snapshotter.receivedIndex()).toBe(5);
     await expect(receive(6)).rejects.toThrow('the member is stopping');

@@ -63,9 +63,9 @@ test('rejects a snapshot with any byte changed or any part missing', async () =>
   const bytes = await encoded(await sample(60));
   await fc.assert(
     fc.asyncProperty(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), fc.boolean(), (at, flip, cut) => {
-      const damaged = cut ? bytes.subarray(0, at) : Buffer.from(bytes);
-      if (!cut) damaged[at] = damaged[at]! ^ flip;
-      expect(() => decoded(damaged, 512)).toThrow(CorruptionError);
+      const corrupted = cut ? bytes.subarray(0, at) : Buffer.from(bytes);
+      if (!cut) corrupted[at] = corrupted[at]! ^ flip;
+      expect(() => decoded(corrupted, 512)).toThrow(CorruptionError);
       return Promise.resolve();
     }),
     { numRuns: 300 },

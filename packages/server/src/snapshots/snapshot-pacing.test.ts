@@ -1,5 +1,5 @@
 import type { Backend } from '@quorate/backend';
-import { type Facts, type Logger, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
+import { type LogFields, type Logger, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Message } from '@quorate/proto';
 import { expect, test } from 'vitest';
@@ -17,7 +17,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
   const arrived: { atMs: number; bytes: number }[] = [];
   const counts = new Map<string, number>();
   const gauges = new Map<string, () => number>();
-  const lines: Facts[] = [];
+  const lines: LogFields[] = [];
   const labelOf = ({ name, labels }: MetricSpec): string => `${name} ${JSON.stringify(labels)}`;
   const add = (spec: MetricSpec) => ({
     add: () => void counts.set(labelOf(spec), (counts.get(labelOf(spec)) ?? 0) + 1),
@@ -29,7 +29,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
     histogram: add,
     observedGauge: (spec: MetricSpec, read: () => number) => void gauges.set(labelOf(spec), read),
   };
-  const logger: Logger = { ...silentLogger, info: (text, facts) => void lines.push({ text, ...facts }) };
+  const logger: Logger = { ...silentLogger, info: (text, fields) => void lines.push({ text, ...fields }) };
   const take = async (chunks: SnapshotChunks): Promise<void> => {
     for await (const chunk of chunks) arrived.push({ atMs: clock.nowMs() - 1_000, bytes: chunk.length });
   };

@@ -109,8 +109,8 @@ export class SnapshotPacing {
       await transfer(progress);
       series.success.add();
       series.seconds.observe((clock.nowMs() - startedMs) / 1_000);
-      const facts = { peer: formatId(peer), bytes: progress.bytes, tookMs: Math.round(clock.nowMs() - startedMs) };
-      logger.info(direction === 'send' ? 'sent a snapshot' : 'finished receiving a snapshot', facts);
+      const fields = { peer: formatId(peer), bytes: progress.bytes, tookMs: Math.round(clock.nowMs() - startedMs) };
+      logger.info(direction === 'send' ? 'sent a snapshot' : 'finished receiving a snapshot', fields);
     } catch (error) {
       series.failures.add();
       throw error;
@@ -128,8 +128,8 @@ export class SnapshotPacing {
         progress.loggedMs = nowMs;
         const { peer, bytes, totalBytes, startedMs } = progress;
         const of = totalBytes === 0 ? {} : { ofAbout: totalBytes };
-        const facts = { peer: formatId(peer), bytes, ...of, sinceMs: Math.round(nowMs - startedMs) };
-        logger.info(direction === 'send' ? 'sending a snapshot' : 'receiving a snapshot', facts);
+        const fields = { peer: formatId(peer), bytes, ...of, sinceMs: Math.round(nowMs - startedMs) };
+        logger.info(direction === 'send' ? 'sending a snapshot' : 'receiving a snapshot', fields);
       }
       yield chunk;
     }

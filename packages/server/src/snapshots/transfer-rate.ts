@@ -3,7 +3,7 @@
  * writes stay near their usual latency. The receiver may share a disk, network or CPU with members
  * that serve clients.
  */
-import type { Pace } from '@quorate/wal';
+import type { WriteStats } from '@quorate/wal';
 
 /** Minimum rate in bytes/s. The receiver must outpace ongoing writes even on slow disks. */
 export const slowestRate: number = 20 * 1024 * 1024;
@@ -24,7 +24,7 @@ export class TransferRate {
   #isStrained = false;
 
   /** `usual` holds the WAL write statistics from before the transfer. */
-  constructor(nowMs: number, usual: Pick<Pace, 'writes' | 'tookMs'>) {
+  constructor(nowMs: number, usual: Pick<WriteStats, 'writes' | 'tookMs'>) {
     const { timesUsual, msMin, msMax } = slowSync;
     const slowMs = usual.writes === 0 ? msMax : (timesUsual * usual.tookMs) / usual.writes;
     this.#slowSyncMs = Math.min(msMax, Math.max(msMin, slowMs));

@@ -1,5 +1,5 @@
 /** Tracks the most recent failed backup for the list of health problems. */
-import type { Clock, Facts, Logger, Problem } from '@quorate/base';
+import type { Clock, LogFields, Logger, Problem } from '@quorate/base';
 
 export interface UnfinishedBackupsOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -12,7 +12,7 @@ const message = 'a backup did not complete';
 
 export class UnfinishedBackups {
   readonly #options: UnfinishedBackupsOptions;
-  #last: { readonly facts: Facts; readonly atMs: number } | undefined;
+  #last: { readonly facts: LogFields; readonly atMs: number } | undefined;
 
   constructor(options: UnfinishedBackupsOptions) {
     this.#options = options;
@@ -24,7 +24,7 @@ export class UnfinishedBackups {
     return { level: 'warn', message, facts: this.#last.facts, isLogged: true };
   }
 
-  failed(facts: Facts): void {
+  failed(facts: LogFields): void {
     const { clock, logger } = this.#options;
     logger.warn(message, facts);
     this.#last = { facts, atMs: clock.nowMs() };

@@ -4,7 +4,7 @@
  */
 import { type BackendView, buckets } from '@quorate/backend';
 import { verifyChecksum } from '@quorate/mvcc';
-import { isStoreDamage } from '../common/corruption-marker.ts';
+import { isStoreCorruption } from '../common/corruption-marker.ts';
 import type { Checksum } from './snapshot-codec.ts';
 
 /**
@@ -21,7 +21,7 @@ export function verifiedView(view: BackendView, { checksum, onFatal }: VerifiedV
     try {
       return read();
     } catch (error) {
-      if (isStoreDamage(error)) onFatal(error);
+      if (isStoreCorruption(error)) onFatal(error);
       throw error;
     }
   };

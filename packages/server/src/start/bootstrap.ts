@@ -27,7 +27,7 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
-import { damageNote, hasCorruptionMarker, rebuildAdvice } from '../common/corruption-marker.ts';
+import { corruptionMarkerName, hasCorruptionMarker, rebuildAdvice } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
@@ -75,10 +75,10 @@ export async function boot(config: MemberConfig, runtime: Runtime): Promise<Boot
 
 async function bootFromData(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
   if (await mustRebuild(config, runtime)) await rebuild(await withPeers(config, runtime), runtime, walOptions);
-  const founders = (await readDiscoveryFile(runtime.disk))?.promised?.founding.founders;
-  if (founders === undefined) return restartMember(config, runtime, walOptions);
+  const initialMembers = (await readDiscoveryFile(runtime.disk))?.promised?.founding.founders;
+  if (initialMembers === undefined) return restartMember(config, runtime, walOptions);
   // The previous process crashed while bootstrapping a cluster with these members.
-  return restartMember({ ...config, initialCluster: founders, initialClusterState: 'new' }, runtime, walOptions);
+  return restartMember({ ...config, initialCluster: initialMembers, initialClusterState: 'new' }, runtime, walOptions);
 }
 
 /** Returns the IDs of the initial members by name, in configuration order. */
@@ -104,13 +104,18 @@ function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
 
 async function createMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
   await refuseOrphanStore(runtime);
-  const { identity, founders } = await (config.forming === undefined ? firstStart : discover)(config, runtime);
+  const { identity, founders: initialMembers } = await (config.discovery === undefined ? firstStart : discover)(
+    config,
+    runtime,
+  );
   const { memberId, clusterId } = identity;
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
   // A joining member starts empty and receives the log or a snapshot from the leader.
   const { entries, hardState } =
-    founders === undefined ? emptyLog : initialLog(founders, initialMemberIds({ ...config, initialCluster: founders }));
+    initialMembers === undefined
+      ? emptyLog
+      : initialLog(initialMembers, initialMemberIds({ ...config, initialCluster: initialMembers }));
   if (entries.length > 0) {
     wal.append(hardState, entries);
     await wal.sync();
@@ -223,7 +228,9 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runti
     await mustBeOfKnownFormat(file).finally(() => file.close());
   }
   if (when === 'damaged') return true;
-  throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, { note: damageNote });
+  throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, {
+    note: corruptionMarkerName,
+  });
 }
 
 /** Adds the discovered peer URLs as sources for the rebuild. */
@@ -300,7 +307,7 @@ async function restartOn(
     const { version } = runtime.release ?? release;
     const members = MembershipStore.open(store, version).list();
     mustBeOwnData(config, members, metadata.memberId);
-    if (config.forming !== undefined && members.some(({ id }) => id === metadata.memberId)) {
+    if (config.discovery !== undefined && members.some(({ id }) => id === metadata.memberId)) {
       await checkStillMember(runtime, { ...metadata, appliedIndex: stored });
     }
   }
@@ -318,8 +325,8 @@ async function restartOn(
   } else if (received !== undefined) await snapshotter.discardReceived();
   const backend = isReplaced || store === undefined ? await runtime.backends.open(storeName) : store;
   const { index: appliedIndex, confState } = readConsistentIndex(backend);
-  const founding = await resumeBootstrap(config, wal, recovery, clusterId);
-  const before = { ...(founding ?? recovery), appliedIndex, confState };
+  const proposal = await resumeBootstrap(config, wal, recovery, clusterId);
+  const before = { ...(proposal ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
     ? await forceNewCluster({ ...before, memberId: metadata.memberId, wal, logger: runtime.logger })
     : before;

@@ -29,12 +29,12 @@ const info = (more: Partial<RemoteInfo> = {}): RemoteInfo => ({
 });
 
 /** A fake network in which only the given URLs respond. */
-function world(answers: Readonly<Record<string, RemoteInfo>>): { runtime: Runtime; asked: string[] } {
+function world(responses: Readonly<Record<string, RemoteInfo>>): { runtime: Runtime; asked: string[] } {
   const asked: string[] = [];
   const fetchInfo = (url: string): Promise<RemoteInfo> => {
     asked.push(url);
-    const answer = answers[url];
-    return answer === undefined ? Promise.reject(new Error('refused')) : Promise.resolve(answer);
+    const response = responses[url];
+    return response === undefined ? Promise.reject(new Error('refused')) : Promise.resolve(response);
   };
   return { runtime: { logger: silentLogger, peers: { fetchInfo } } as unknown as Runtime, asked };
 }
@@ -47,7 +47,7 @@ describe('a joining member', () => {
     expect(asked.sort()).toEqual(['http://a:1', 'http://b:1']);
   });
 
-  const refusals: [string, Record<string, RemoteInfo>, RegExp][] = [
+  const rejections: [string, Record<string, RemoteInfo>, RegExp][] = [
     [
       'no peer responds',
       {},
@@ -74,15 +74,15 @@ describe('a joining member', () => {
       /^member 3 has already been bootstrapped from another data directory/,
     ],
   ];
-  test.each(refusals)('refuses to join when %s', async (_name, answers, words) => {
-    await expect(findCluster(config, world(answers).runtime)).rejects.toThrow(words);
+  test.each(rejections)('refuses to join when %s', async (_name, responses, words) => {
+    await expect(findCluster(config, world(responses).runtime)).rejects.toThrow(words);
   });
 });
 
 describe('an initial member', () => {
   const own = { clusterId: 7n, memberId: 3n };
-  const found = (answers: Record<string, RemoteInfo>): Promise<void> =>
-    checkPeersBeforeBootstrap(config, world(answers).runtime, own);
+  const found = (responses: Record<string, RemoteInfo>): Promise<void> =>
+    checkPeersBeforeBootstrap(config, world(responses).runtime, own);
 
   test('bootstraps while the other members are down or have also just started', async () => {
     await found({});
@@ -101,8 +101,8 @@ describe('an initial member', () => {
 
 test('refuses to restart if the configured peers all belong to another cluster', async () => {
   const own = { clusterId: 7n, memberId: 3n };
-  const restart = (answers: Record<string, RemoteInfo>): Promise<void> =>
-    checkPeersBeforeRestart(config, world(answers).runtime, own);
+  const restart = (responses: Record<string, RemoteInfo>): Promise<void> =>
+    checkPeersBeforeRestart(config, world(responses).runtime, own);
   await restart({});
   await restart({ 'http://a:1': info() });
   await restart({ 'http://a:1': info({ clusterId: 8n }), 'http://b:1': info() });
@@ -113,8 +113,8 @@ test('refuses to restart if the configured peers all belong to another cluster',
 
 test('refuses to restart if and only if the cluster has removed the member', async () => {
   const urls = ['http://a:1', 'http://b:1'];
-  const restart = (answers: Record<string, RemoteInfo>): Promise<void> => {
-    const runtime = { ...world(answers).runtime, findPeers: () => Promise.resolve(urls) };
+  const restart = (responses: Record<string, RemoteInfo>): Promise<void> => {
+    const runtime = { ...world(responses).runtime, findPeers: () => Promise.resolve(urls) };
     return checkStillMember(runtime, { clusterId: 7n, memberId: 3n, appliedIndex: 10 });
   };
   const without = all.slice(0, 2);

@@ -30,7 +30,7 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   const names = settingNamesOf(runtime);
   const own = mustHaveOwn(config);
   const reasons: string[] = [];
-  const responses = await askOthers(config, runtime, reasons);
+  const responses = await fetchPeerInfos(config, runtime, reasons);
   const newest = responses.reduce<PeerResponse | undefined>(
     (best, response) => (best === undefined || response.info.appliedIndex > best.info.appliedIndex ? response : best),
     undefined,
@@ -68,7 +68,7 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  */
 export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
-  for (const { url, info } of await askOthers(config, runtime)) {
+  for (const { url, info } of await fetchPeerInfos(config, runtime)) {
     if (info.clusterId !== own.clusterId) throw otherCluster(url, info.clusterId, own.clusterId, names);
     const record = info.members.find((member) => member.id === own.memberId);
     if (record !== undefined && record.incarnation !== 0n)
@@ -85,7 +85,7 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
  */
 export async function checkPeersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
-  const responses = await askOthers(config, runtime);
+  const responses = await fetchPeerInfos(config, runtime);
   const foreign = responses.find(({ info }) => info.clusterId !== own.clusterId);
   if (foreign === undefined || responses.some(({ info }) => info.clusterId === own.clusterId)) return;
   throw new StartError(
@@ -106,7 +106,7 @@ export async function checkStillMember(
 ): Promise<void> {
   const names = settingNamesOf(runtime);
   const urls = await runtime.findPeers?.().catch(() => []);
-  for (const { info } of await askAt(urls ?? [], runtime)) {
+  for (const { info } of await fetchInfosAt(urls ?? [], runtime)) {
     const isLater = info.clusterId === clusterId && info.appliedIndex >= appliedIndex && info.members.length > 0;
     if (isLater && !info.members.some(({ id }) => id === memberId))
       throw rejectedMemberError(memberId, PeerRejection.removed, names);
@@ -128,17 +128,21 @@ interface PeerResponse {
 }
 
 /** Fetches cluster information from the configured peers, and appends each failure to `reasons`. */
-function askOthers(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
+function fetchPeerInfos(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
   const others = config.initialCluster.filter((member) => member.name !== config.name);
-  return askAt(
+  return fetchInfosAt(
     others.flatMap((member) => member.peerUrls),
     runtime,
     reasons,
   );
 }
 
-async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
-  const ask = (url: string): Promise<PeerResponse | undefined> =>
+async function fetchInfosAt(
+  urls: readonly string[],
+  runtime: Runtime,
+  reasons: string[] = [],
+): Promise<PeerResponse[]> {
+  const send = (url: string): Promise<PeerResponse | undefined> =>
     runtime.peers.fetchInfo(url, responseTimeoutMs).then(
       (info) => ({ url, info }),
       (error: unknown) => {
@@ -148,7 +152,7 @@ async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[
         return undefined;
       },
     );
-  const responses = await Promise.all(urls.map(ask));
+  const responses = await Promise.all(urls.map(send));
   return responses.filter((response) => response !== undefined);
 }
 

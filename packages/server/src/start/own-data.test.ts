@@ -7,11 +7,11 @@ const urlOf = (name: string): string => `http://${name}:2380`;
 const members = ['m1', 'm2', 'm3'].map((name, i) =>
   Member.create({ id: BigInt(i + 1), name, peerURLs: [urlOf(name)] }),
 );
-const founders = members.map(({ name, peerURLs }): InitialMember => ({ name, peerUrls: peerURLs }));
+const initialMembers = members.map(({ name, peerURLs }): InitialMember => ({ name, peerUrls: peerURLs }));
 
 /** Starts a member on the data directory of m3. */
 function start(name: string, more: Partial<MemberConfig> = {}, list: readonly Member[] = members): void {
-  const config = { ...memberDefaults, name, initialCluster: founders, advertiseClientUrls: [], ...more };
+  const config = { ...memberDefaults, name, initialCluster: initialMembers, advertiseClientUrls: [], ...more };
   mustBeOwnData(config, list, 3n);
 }
 

@@ -19,7 +19,7 @@ const defaultPeerUrl = 'http://localhost:2380';
  */
 export function mustBeOwnData(config: MemberConfig, members: readonly Member[], memberId: MemberId): void {
   const { name, initialCluster, forceNewCluster } = config;
-  const urls = initialCluster.find((founder) => founder.name === name)?.peerUrls ?? [];
+  const urls = initialCluster.find((initialMember) => initialMember.name === name)?.peerUrls ?? [];
   const isMeant = (member: Member): boolean =>
     (name !== defaultName && member.name === name) ||
     member.peerURLs.some((url) => url !== defaultPeerUrl && urls.includes(url));

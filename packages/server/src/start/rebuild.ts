@@ -121,7 +121,7 @@ class Search {
   /** Returns the peers that are sufficiently caught up: the leader first, then by applied index. */
   async #candidates(): Promise<Candidate[]> {
     const { clusterId, memberId } = this.#parts.recovery.metadata;
-    const responses = await Promise.all([...this.#urls].map((url) => this.#ask(url)));
+    const responses = await Promise.all([...this.#urls].map((url) => this.#probe(url)));
     const known = responses.filter((response) => response !== undefined);
     for (const { info } of known) this.#learn(info, clusterId);
     const rank = ({ info }: Candidate): number => (info.leader === info.memberId ? Infinity : info.appliedIndex);
@@ -140,7 +140,7 @@ class Search {
     }
   }
 
-  #ask(url: string): Promise<Candidate | undefined> {
+  #probe(url: string): Promise<Candidate | undefined> {
     const { peers, logger } = this.#parts.runtime;
     return peers.fetchInfo(url, responseTimeoutMs).then(
       (info) => ({ url, info }),

@@ -12,7 +12,7 @@ let clock: ManualClock;
 let startedMs: number;
 let revision: number;
 let isLeader: boolean;
-let refusal: KvError | undefined;
+let rejection: KvError | undefined;
 /** The minute and revision of each proposed compaction. */
 let proposed: [minute: number, revision: number][];
 
@@ -21,7 +21,7 @@ beforeEach(() => {
   startedMs = clock.nowMs();
   revision = 1;
   isLeader = true;
-  refusal = undefined;
+  rejection = undefined;
   proposed = [];
 });
 
@@ -33,8 +33,8 @@ function start(retention: AutoCompaction): () => void {
     currentRevision: () => revision,
     compact: (request, reply) => {
       proposed.push([Math.round((clock.nowMs() - startedMs) / minuteMs), request.revision]);
-      if (refusal === undefined) reply.encoded(Buffer.alloc(0));
-      else reply.fail(refusal);
+      if (rejection === undefined) reply.encoded(Buffer.alloc(0));
+      else reply.fail(rejection);
     },
   });
 }
@@ -86,9 +86,9 @@ describe('periodic mode', () => {
 
   test('retries a failure after 10% of the period, with the oldest sample at that time', () => {
     start({ mode: 'periodic', periodMs: hourMs });
-    refusal = new KvError('timeout');
+    rejection = new KvError('timeout');
     pass(66);
-    refusal = undefined;
+    rejection = undefined;
     pass(66);
     expect(proposed).toEqual([
       [60, 1],
@@ -100,7 +100,7 @@ describe('periodic mode', () => {
 
   test('treats an already compacted revision as success', () => {
     start({ mode: 'periodic', periodMs: hourMs });
-    refusal = new KvError('compacted');
+    rejection = new KvError('compacted');
     pass(120);
     expect(proposed).toEqual([
       [60, 1],
@@ -143,9 +143,9 @@ describe('revision mode', () => {
 
   test('retries a failure after 5 min, and proposes nothing on a follower', () => {
     start({ mode: 'revision', revisions: 3 });
-    refusal = new KvError('timeout');
+    rejection = new KvError('timeout');
     pass(5);
-    refusal = undefined;
+    rejection = undefined;
     isLeader = false;
     pass(5);
     isLeader = true;

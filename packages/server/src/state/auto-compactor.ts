@@ -7,7 +7,7 @@
  *   sample earlier.
  * - `revision` compacts every five minutes, keeping the configured number of revisions.
  */
-import type { Clock, Facts, Logger, Timer } from '@quorate/base';
+import type { Clock, LogFields, Logger, Timer } from '@quorate/base';
 import { CompactionRequest, type CompactionResponse, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { AutoCompaction } from '../config.ts';
@@ -99,8 +99,8 @@ abstract class Schedule {
         return;
       }
       this.#isProposing = false;
-      const facts: Facts = { revision, reason: String(error), retryMs: this.#intervalMs };
-      logger.warn('automatic compaction failed', facts);
+      const fields: LogFields = { revision, reason: String(error), retryMs: this.#intervalMs };
+      logger.warn('automatic compaction failed', fields);
     };
     compact(CompactionRequest.create({ revision }), { ok: done, encoded: done, pieces: done, fail });
   }

@@ -170,9 +170,9 @@ test('ignores a file that is truncated or modified anywhere', async () => {
   // Covers every section of the file and many offsets within the version blocks.
   for (let at = 0; at < whole.length; at += at < 500 || at > whole.length - 5_000 ? 97 : 9_973) {
     expect(await taken(whole.subarray(0, at)), `cut off at ${at}`).toBeUndefined();
-    const damaged = Buffer.from(whole);
-    damaged[at]! ^= 4;
-    expect(await taken(damaged), `changed at ${at}`).toBeUndefined();
+    const corrupted = Buffer.from(whole);
+    corrupted[at]! ^= 4;
+    expect(await taken(corrupted), `changed at ${at}`).toBeUndefined();
   }
 });
 

@@ -21,15 +21,15 @@ test('pauses applying while backend commits are far behind, and resumes when the
   await until(member.published());
   held = [];
   const value = Buffer.alloc(mebibyte);
-  let answered = 0;
+  let responded = 0;
   const writing = (async () => {
-    for (; answered < 140; answered++) {
-      await member.local.unary(kvService.methods.put, { key: Buffer.from(`key ${answered}`), value });
+    for (; responded < 140; responded++) {
+      await member.local.unary(kvService.methods.put, { key: Buffer.from(`key ${responded}`), value });
     }
   })();
   await until(sleep(clock, 2_000));
   expect(Math.floor(member.state.backend.stagedBytes / mebibyte)).toBe(128);
-  expect(answered).toBeLessThan(140);
+  expect(responded).toBeLessThan(140);
   const waiting = held;
   held = undefined;
   for (const run of waiting) run();

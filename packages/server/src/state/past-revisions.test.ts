@@ -65,8 +65,8 @@ test('keeps samples across a restart, but drops them if the clock or revision go
   expect(gauges).toContain('86400');
   next.note((20 * dayMs) / 24, 10);
   expect([next.before(0), next.before(12 * 3_600)]).toEqual([10, 8]);
-  for (const damaged of ['[[1', '{}', '[["a",1]]']) {
-    const fresh = new PastRevisions(silentMeter, keeperOf(damaged));
+  for (const corrupted of ['[[1', '{}', '[["a",1]]']) {
+    const fresh = new PastRevisions(silentMeter, keeperOf(corrupted));
     fresh.note(dayMs, 3);
     expect(fresh.before(0)).toBe(3);
   }

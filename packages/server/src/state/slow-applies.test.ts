@@ -1,4 +1,4 @@
-import { type Facts, type Meter, silentLogger, silentMeter } from '@quorate/base';
+import { type LogFields, type Meter, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Entry, InternalRaftRequest, PutRequest } from '@quorate/proto';
 import { expect, test } from 'vitest';
@@ -9,12 +9,12 @@ const entries = [Entry.create({ data: InternalRaftRequest.encode(InternalRaftReq
 
 function setUp() {
   const clock = new ManualClock();
-  const warnings: (Facts | undefined)[] = [];
+  const warnings: (LogFields | undefined)[] = [];
   let count = 0;
   const counter: Meter['counter'] = () => ({ add: (by = 1) => (count += by) });
   const applies = new SlowApplies({
     clock,
-    logger: { ...silentLogger, warn: (_, facts) => warnings.push(facts) },
+    logger: { ...silentLogger, warn: (_, fields) => warnings.push(fields) },
     meter: { ...silentMeter, counter },
     warningApplyMs: 100,
   });

@@ -1,12 +1,12 @@
-import { type Facts, type Logger, type Meter, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
+import { type LogFields, type Logger, type Meter, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
 import { Quota } from '@quorate/quota';
 import { beforeEach, expect, test } from 'vitest';
-import { kvdAdvice, SpaceWatch, type StoreFacts } from './space-watch.ts';
+import { kvdAdvice, type SpaceUsage, SpaceWatch } from './space-watch.ts';
 
 const quota = new Quota({ limitBytes: 1_000, logger: silentLogger, meter: silentMeter });
 const logger: Logger = {
   ...silentLogger,
-  warn: (message: string, facts?: Facts) => void said.push({ message, ...facts }),
+  warn: (message: string, fields?: LogFields) => void said.push({ message, ...fields }),
 };
 const meter: Meter = {
   ...silentMeter,
@@ -16,14 +16,14 @@ const meter: Meter = {
     },
   }),
 };
-let said: Facts[];
+let said: LogFields[];
 let levels: number[];
 beforeEach(() => {
   said = [];
   levels = [];
 });
 
-function facts(inUseBytes: number, revision: number, more: Partial<StoreFacts> = {}): StoreFacts {
+function facts(inUseBytes: number, revision: number, more: Partial<SpaceUsage> = {}): SpaceUsage {
   return { inUseBytes, revision, historyBytes: 50, isAlarmed: false, isCompacting: false, ...more };
 }
 

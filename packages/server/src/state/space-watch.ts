@@ -36,7 +36,7 @@ export interface SpaceWatchOptions {
 }
 
 /** Current space usage of the store. */
-export interface StoreFacts {
+export interface SpaceUsage {
   readonly inUseBytes: number;
   readonly historyBytes: number;
   readonly revision: number;
@@ -86,25 +86,25 @@ export class SpaceWatch {
   }
 
   /** Updates the report and warns if the level has risen. Cheap enough to call on every tick. */
-  check(facts: StoreFacts): void {
+  check(fields: SpaceUsage): void {
     const { quota } = this.#options;
-    const { inUseBytes } = facts;
+    const { inUseBytes } = fields;
     const pressure = quota.pressure(inUseBytes);
     if (pressure !== this.#pressure) this.#gauge.set(levels[pressure]);
     this.#pressure = pressure;
-    const run = pressure === 'none' ? this.#disarmFor(facts) : this.#commandFor(facts);
+    const run = pressure === 'none' ? this.#disarmFor(fields) : this.#commandFor(fields);
     this.#report = { pressure, inUseBytes, quotaBytes: quota.limitBytes, run };
-    if (facts.isCompacting) return;
-    const level = this.#levelOf(facts);
-    if (level > this.#level) this.#warn(level, facts);
+    if (fields.isCompacting) return;
+    const level = this.#levelOf(fields);
+    if (level > this.#level) this.#warn(level, fields);
     this.#level = level;
   }
 
-  #disarmFor({ isAlarmed }: StoreFacts): string {
+  #disarmFor({ isAlarmed }: SpaceUsage): string {
     return isAlarmed ? this.#options.advice.disarm : '';
   }
 
-  #levelOf({ inUseBytes, historyBytes }: StoreFacts): number {
+  #levelOf({ inUseBytes, historyBytes }: SpaceUsage): number {
     const { compactsOnNoSpace, quota } = this.#options;
     if (compactsOnNoSpace) return levels[quota.pressure(inUseBytes - historyBytes)];
     const level = levels[quota.pressure(inUseBytes)];
@@ -113,16 +113,16 @@ export class SpaceWatch {
   }
 
   /** Returns the compaction command, or an empty string if compacting would not free space. */
-  #commandFor({ historyBytes, revision, isAlarmed }: StoreFacts): string {
+  #commandFor({ historyBytes, revision, isAlarmed }: SpaceUsage): string {
     const { advice, compactsOnNoSpace, quota } = this.#options;
     if (compactsOnNoSpace) return '';
     return historyBytes < worthwhile * quota.limitBytes ? '' : advice.compact(revision, isAlarmed);
   }
 
-  #warn(level: number, facts: StoreFacts): void {
-    const { inUseBytes, historyBytes } = facts;
+  #warn(level: number, fields: SpaceUsage): void {
+    const { inUseBytes, historyBytes } = fields;
     const { advice, logger, quota } = this.#options;
-    const run = this.#commandFor(facts);
+    const run = this.#commandFor(fields);
     const quotaBytes = quota.limitBytes;
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
     const sizes = { share, inUseBytes, historyBytes, quotaBytes };

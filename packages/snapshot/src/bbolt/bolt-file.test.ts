@@ -101,9 +101,9 @@ describe('bbolt file', () => {
   test('is read through its newer meta page, or through the older one if that is corrupt', async () => {
     const bytes = boltFileOf({ a: { x: Buffer.from('1') } });
     for (const page of [0, 1]) {
-      const damaged = Buffer.from(bytes);
-      damaged[page * 4096 + 50]! ^= 1;
-      expect(await read(damaged)).toEqual({ a: { x: Buffer.from('1') } });
+      const corrupted = Buffer.from(bytes);
+      corrupted[page * 4096 + 50]! ^= 1;
+      expect(await read(corrupted)).toEqual({ a: { x: Buffer.from('1') } });
     }
   });
 });

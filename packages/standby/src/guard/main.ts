@@ -3,7 +3,7 @@
  * can expire, even if the runner is dead, frozen or busy. To start quickly, it imports only
  * Node.js, the clock and this directory.
  */
-import { machineClock } from '@quorate/base/node';
+import { hostClock } from '@quorate/base/node';
 import { DeadManSwitch } from './dead-man-switch.ts';
 import { launchCommand } from './launch-command.ts';
 import { logLine } from './log-line.ts';
@@ -53,7 +53,7 @@ report({ kind: 'ready', ...(lastResort.session === undefined ? {} : { lastResort
 
 function begin(plan: Plan, limits: LeaseLimits): void {
   try {
-    if (plan.watchdog !== undefined) watchdog = new Watchdog(plan.watchdog, limits, machineClock);
+    if (plan.watchdog !== undefined) watchdog = new Watchdog(plan.watchdog, limits, hostClock);
   } catch (error) {
     const end = { at: 'start', reason: (error as Error).message } as const;
     report({ kind: 'stopped', reason: { why: 'ended', step: 'the watchdog', end } });
@@ -63,7 +63,7 @@ function begin(plan: Plan, limits: LeaseLimits): void {
   const setPendingUndos = (undos: readonly Argv[]): void => lastResort.setPendingUndos([...undos, ...disarm]);
   setPendingUndos([]);
   if (watchdog !== undefined) report({ kind: 'armed', holder: watchdog.holderPid });
-  supervisor = new Supervisor(plan, limits, { clock: machineClock, launch, report, setPendingUndos });
+  supervisor = new Supervisor(plan, limits, { clock: hostClock, launch, report, setPendingUndos });
 }
 
 function report(message: FromGuard): void {

@@ -1,6 +1,6 @@
 /**
  * JSON messages between the runner and its guard, sent over the Node.js IPC channel. Times are
- * milliseconds on the host's monotonic clock (`machineClock`), which all processes share.
+ * milliseconds on the host's monotonic clock (`hostClock`), which all processes share.
  *
  * A runner that keeps running through an upgrade starts the newer guard, so these messages and
  * their field names must stay backward compatible.

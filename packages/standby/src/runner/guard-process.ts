@@ -3,7 +3,7 @@
  * events.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { machineClock } from '@quorate/base/node';
+import { hostClock } from '@quorate/base/node';
 import { isSessionAlive, signalProcess, signalSession } from '../guard/process-session.ts';
 import type { FromGuard, LeaseLimits, Plan, StopReason, ToGuard } from '../guard/protocol.ts';
 
@@ -141,7 +141,7 @@ export class GuardProcess {
   #watchGuard(run: Run, { killAtMs, endsAtMs }: LeaseLimits): void {
     run.watch?.cancel();
     const lateMs = (killAtMs + endsAtMs) / 2;
-    run.watch = machineClock.after(lateMs - machineClock.nowMs(), () => {
+    run.watch = hostClock.after(lateMs - hostClock.nowMs(), () => {
       run.isOverdue = true;
       this.#child.kill('SIGKILL');
     });
@@ -155,7 +155,7 @@ export class GuardProcess {
     const left = [...run.sessions].filter(isSessionAlive);
     for (const session of left) signalSession(session, 'SIGKILL');
     if (left.length > 0 || this.#isUndoing(run) || this.#isDisarming(run))
-      machineClock.after(pollIntervalMs, () => this.#lost());
+      hostClock.after(pollIntervalMs, () => this.#lost());
     else this.#finish({ why: run.isOverdue ? 'lease' : 'guard' });
   }
 
@@ -164,8 +164,8 @@ export class GuardProcess {
     if (this.#lastResort === undefined || !isSessionAlive(this.#lastResort)) return false;
     const { steps, stopTimeoutMs, watchdog } = run.task.plan;
     const undoCount = steps.filter(({ undo }) => undo !== undefined).length + (watchdog === undefined ? 0 : 1);
-    run.undoneByMs ??= machineClock.nowMs() + undoCount * stopTimeoutMs;
-    if (machineClock.nowMs() >= run.undoneByMs) signalSession(this.#lastResort, 'SIGKILL');
+    run.undoneByMs ??= hostClock.nowMs() + undoCount * stopTimeoutMs;
+    if (hostClock.nowMs() >= run.undoneByMs) signalSession(this.#lastResort, 'SIGKILL');
     return true;
   }
 

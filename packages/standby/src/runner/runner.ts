@@ -2,7 +2,7 @@
  * Keeps a member in its group, and runs its program through the guard while it is active. The role
  * is released only after the program has stopped.
  */
-import { machineClock } from '@quorate/base/node';
+import { hostClock } from '@quorate/base/node';
 import type { Space } from '@quorate/client';
 import { errorText } from '@quorate/client/internal';
 import type { FromGuard, LeaseLimits, StopReason } from '../guard/protocol.ts';
@@ -188,7 +188,7 @@ export class Runner {
     const { clock } = this.#world;
     const { failoverDelay } = this.member.status?.settings ?? defaultSettings;
     // The clocks are read in this order so that a pause between them cannot extend the deadline.
-    const nowMs = machineClock.nowMs();
+    const nowMs = hostClock.nowMs();
     const leftMs = deadlineMs - clock.nowMs();
     const endsAtMs = nowMs + leftMs;
     // Right after the failover delay was increased, the current lease may still have the old TTL.

@@ -1,5 +1,5 @@
 /** Notifies the service manager when a runner has joined its group and when it stops. */
-import { type Facts, silentLogger } from '@quorate/base';
+import { type LogFields, silentLogger } from '@quorate/base';
 
 type ServiceState = 'READY=1' | 'STOPPING=1';
 
@@ -9,7 +9,7 @@ export function serviceNotifier(
   log: (text: string) => void,
 ): (state: ServiceState) => void {
   const reported = new Set<ServiceState>();
-  const warn = (message: string, { address }: Facts = {}): void => log(`${message} (${String(address)})`);
+  const warn = (message: string, { address }: LogFields = {}): void => log(`${message} (${String(address)})`);
   return (state) => {
     if ((environment['NOTIFY_SOCKET'] ?? '') === '' || reported.has(state)) return;
     reported.add(state);

@@ -16,7 +16,7 @@ export interface Line {
   readonly client: Client;
   /** Drops all responses and refuses connections until the link is repaired. */
   cut(): void;
-  mend(): void;
+  reconnect(): void;
   /** Applies the next write, then cuts the link before the response. */
   cutAfterWrite(): void;
   /** Drops the next write without a response, as a leader failure does. */
@@ -60,8 +60,8 @@ export class World {
     };
     network.serveUnary = (endpoint, path, request) => {
       if (rejection === undefined) {
-        const answer = cluster.network.serveUnary(endpoint, path, request);
-        if (!isToCut || path !== kvService.methods.txn.path) return answer;
+        const response = cluster.network.serveUnary(endpoint, path, request);
+        if (!isToCut || path !== kvService.methods.txn.path) return response;
         isToCut = false;
         cut();
         throw new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint, sent: true });
@@ -84,7 +84,7 @@ export class World {
       loseWrite: () => {
         isToLose = true;
       },
-      mend: () => {
+      reconnect: () => {
         isToCut = false;
         set('serves');
       },

@@ -30,7 +30,7 @@ function openStore(): Promise<Backend> {
 }
 
 /** Corrupts the page count in the overflow header of row `i`. */
-async function damageValue(i: number): Promise<void> {
+async function corruptValue(i: number): Promise<void> {
   const file = await open(join(directory, 'db'), 'r+');
   const { buffer: bytes } = await file.read(Buffer.alloc((await file.stat()).size), 0, undefined, 0);
   const start = valueAt(i).subarray(0, 200);
@@ -54,7 +54,7 @@ test('removes small and large rows that existed at startup', async () => {
 });
 
 test('detects corrupt overflow pages when their row is removed, and changes nothing', async () => {
-  await damageValue(1_000);
+  await corruptValue(1_000);
   const store = await openStore();
   store.remove(buckets.key, keyOf(999));
   await store.commit().durable;
@@ -72,14 +72,14 @@ test('detects corrupt overflow pages of a value written after startup', async ()
   const store = await openStore();
   store.put(buckets.key, keyOf(count + 1), valueAt(count + 1));
   await store.commit().durable;
-  await damageValue(count + 1);
+  await corruptValue(count + 1);
   store.remove(buckets.key, keyOf(count + 1));
   await expect(store.commit().durable).rejects.toThrow('the overflow page of a large value is corrupt');
   await store.close().catch(() => {});
 });
 
 test('startup reads only the large values from wantedFrom on', async () => {
-  await damageValue(1_000);
+  await corruptValue(1_000);
   await (await quietFactory(directory).open('db', { wantedFrom: keyOf(1_001) })).close();
   await expect(quietFactory(directory).open('db', { wantedFrom: keyOf(1_000) })).rejects.toThrow(
     'the overflow page count of a large value does not match its key',

@@ -77,9 +77,9 @@ function freeLists(bytes: Buffer): { readonly at: number; readonly count: number
 }
 
 /** Allow extra time on a busy host. */
-const patience = { timeout: 60_000 };
+const slow = { timeout: 60_000 };
 
-describe('walking a data file without lmdb', patience, () => {
+describe('walking a data file without lmdb', slow, () => {
   test('finds every row in bucket and key order, and reports no problems', async () => {
     const { rows, problems } = await walk(whole);
     expect(problems).toEqual([]);
@@ -145,9 +145,9 @@ describe('walking a data file without lmdb', patience, () => {
         fc.integer({ min: 8_192, max: whole.length - 1 }),
         fc.integer({ min: 1, max: 255 }),
         async (at, change) => {
-          const damaged = Buffer.from(whole);
-          damaged[at]! ^= change;
-          const { rows, problems } = await walk(damaged);
+          const corrupted = Buffer.from(whole);
+          corrupted[at]! ^= change;
+          const { rows, problems } = await walk(corrupted);
           if (problems.length > 0) return;
           // The changed byte is in a value, or in a key that stays in order. The row's checksum
           // detects that.
@@ -165,9 +165,9 @@ describe('walking a data file without lmdb', patience, () => {
     expect(entries).toContain(written.size);
     for (const base of [0, 4_096]) {
       for (let bit = 18 * 8 + (base % 5); bit < 160 * 8; bit += 5) {
-        const damaged = Buffer.from(whole);
-        damaged[base + (bit >> 3)]! ^= 1 << (bit & 7);
-        const { rows, problems } = await walk(damaged);
+        const corrupted = Buffer.from(whole);
+        corrupted[base + (bit >> 3)]! ^= 1 << (bit & 7);
+        const { rows, problems } = await walk(corrupted);
         if (problems.length === 0) expect(entries).toContain(rows.length);
       }
     }
@@ -184,9 +184,9 @@ describe('walking a data file without lmdb', patience, () => {
           const turned = BigInt.asIntN(64, number ^ (1n << BigInt(bit)));
           // The entry became an empty slot, which only leaks the page.
           if (turned === 0n) continue;
-          const damaged = Buffer.from(whole);
-          damaged.writeBigInt64LE(turned, at + 8 * i);
-          expect((await walk(damaged)).problems.length, `${number}, bit ${bit}`).toBeGreaterThan(0);
+          const corrupted = Buffer.from(whole);
+          corrupted.writeBigInt64LE(turned, at + 8 * i);
+          expect((await walk(corrupted)).problems.length, `${number}, bit ${bit}`).toBeGreaterThan(0);
         }
       }
     }
@@ -204,9 +204,9 @@ describe('walking a data file without lmdb', patience, () => {
         Buffer.alloc(4096, 0xa5),
       ]) {
         if (page === pages - 1) continue;
-        const damaged = Buffer.from(whole);
-        other.copy(damaged, page * 4096);
-        const { problems } = await walk(damaged);
+        const corrupted = Buffer.from(whole);
+        other.copy(corrupted, page * 4096);
+        const { problems } = await walk(corrupted);
         expect(problems[0]?.offset).toBe(page * 4096);
       }
     }
@@ -216,10 +216,10 @@ describe('walking a data file without lmdb', patience, () => {
     const { rows } = await walk(whole);
     const large = rows.filter(({ value }) => value.length > 4_096);
     const [one, other] = large as [WalkedRow, WalkedRow];
-    const damaged = Buffer.from(whole);
+    const corrupted = Buffer.from(whole);
     const pagesAt = ({ offset, key }: WalkedRow): number => offset + 8 + 1 + key.length;
-    whole.copy(damaged, pagesAt(one), pagesAt(other), pagesAt(other) + 24);
-    const { problems } = await walk(damaged);
+    whole.copy(corrupted, pagesAt(one), pagesAt(other), pagesAt(other) + 24);
+    const { problems } = await walk(corrupted);
     expect(problems.length).toBeGreaterThan(0);
   });
 });

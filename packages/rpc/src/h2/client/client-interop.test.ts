@@ -73,9 +73,9 @@ async function serveGrpcJs(): Promise<number> {
   const server = new Server({ 'grpc.max_receive_message_length': 1 << 24 });
   const { put } = services.kv.methods;
   const { watch } = services.watch.methods;
-  const answerPut = (_call: unknown, done: sendUnaryData<Buffer>): void =>
+  const respondToPut = (_call: unknown, done: sendUnaryData<Buffer>): void =>
     done(null, PutResponse.encode(PutResponse.create()));
-  const answerWatch = (call: ServerDuplexStream<Buffer, Buffer>): void => {
+  const respondToWatch = (call: ServerDuplexStream<Buffer, Buffer>): void => {
     call.on('data', (bytes: Buffer) => {
       const watchId = WatchRequest.decode(bytes).cancelRequest?.watchId ?? 0n;
       call.write(WatchResponse.encode(WatchResponse.create({ watchId })));
@@ -89,8 +89,8 @@ async function serveGrpcJs(): Promise<number> {
     });
     call.on('end', () => done(notFound(bytes)));
   };
-  server.register(put.path, answerPut, same, same, 'unary');
-  server.register(watch.path, answerWatch, same, same, 'bidi');
+  server.register(put.path, respondToPut, same, same, 'unary');
+  server.register(watch.path, respondToWatch, same, same, 'bidi');
   server.register(countPath, count, same, same, 'clientStream');
   open.push({ close: () => server.forceShutdown() });
   return new Promise((resolve, reject) => {
@@ -107,8 +107,8 @@ test.each([
 ])('makes every type of call against %s', async (_name, serve) => {
   const connection = connect(await serve());
   const put = PutRequest.encode(PutRequest.create({ value: Buffer.alloc(500_000) }));
-  const answer = await connection.unary(services.kv.methods.put.path, put, 30_000);
-  expect(PutResponse.decode(answer)).toEqual(PutResponse.create());
+  const response = await connection.unary(services.kv.methods.put.path, put, 30_000);
+  expect(PutResponse.decode(response)).toEqual(PutResponse.create());
   await expect(connection.unary('/no/where', put, 30_000)).rejects.toMatchObject({ status: Status.UNIMPLEMENTED });
 
   const ids: bigint[] = [];

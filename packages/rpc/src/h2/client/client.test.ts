@@ -289,10 +289,10 @@ describe('call status', () => {
   test('sends the deadline to the server and fails the call when it passes', async () => {
     const clock = new ManualClock();
     const { server } = await calling({ clock });
-    const answer = server.connection.unary('/a/c', nothing, 1_500).catch((error: unknown) => error);
+    const response = server.connection.unary('/a/c', nothing, 1_500).catch((error: unknown) => error);
     await server.next(({ type, streamId }) => type === FrameType.data && streamId === 3);
     clock.advance(1_500);
-    expect(await answer).toMatchObject({ status: Status.DEADLINE_EXCEEDED });
+    expect(await response).toMatchObject({ status: Status.DEADLINE_EXCEEDED });
     expect(await server.resetCode(3)).toBe(ErrorCode.cancel);
   });
 });

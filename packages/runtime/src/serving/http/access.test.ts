@@ -18,13 +18,13 @@ async function listen(access: HttpAccess): Promise<number> {
   return port.number;
 }
 
-interface Answer {
+interface Result {
   readonly status: number | undefined;
   readonly origin: string | undefined;
   readonly text: string;
 }
 
-function ask(to: number, headers: IncomingHttpHeaders, method = 'GET'): Promise<Answer> {
+function send(to: number, headers: IncomingHttpHeaders, method = 'GET'): Promise<Result> {
   return new Promise((resolve, reject) => {
     const call = request({ host: '127.0.0.1', port: to, headers, method, agent: false }, async (response) => {
       const text = (await response.setEncoding('utf8').toArray()).join('');
@@ -39,13 +39,13 @@ const refused = { status: 421, origin: undefined, text: expect.stringContaining(
 
 test('allows every origin and host name by default', async () => {
   const to = await listen({ origins: ['*'], hosts: ['*'] });
-  expect(await ask(to, { host: 'any', origin: 'http://a.example' })).toEqual({ ...served, origin: '*' });
-  expect(await ask(to, { origin: 'http://a.example' }, 'OPTIONS')).toEqual({ status: 200, origin: '*', text: '' });
+  expect(await send(to, { host: 'any', origin: 'http://a.example' })).toEqual({ ...served, origin: '*' });
+  expect(await send(to, { origin: 'http://a.example' }, 'OPTIONS')).toEqual({ status: 200, origin: '*', text: '' });
 });
 
 test('sends CORS headers only to the listed origins', async () => {
   const to = await listen({ origins: ['http://a.example:80', 'https://b.example:8443'], hosts: [] });
-  const originFor = async (origin: string): Promise<unknown> => (await ask(to, { origin })).origin;
+  const originFor = async (origin: string): Promise<unknown> => (await send(to, { origin })).origin;
   expect(await Promise.all(['http://a.example', 'https://b.example:8443', 'http://c.example'].map(originFor))).toEqual([
     'http://a.example',
     'https://b.example:8443',
@@ -72,17 +72,17 @@ test.each([
 ])('with a list of origins, a POST from %s', async (_name, headers, status) => {
   const to = await listen({ origins: ['http://a.example', 'chrome-extension://listed'], hosts: [] });
   const text = status === 200 ? 'served' : 'origin not allowed: add it to --cors\n';
-  expect(await ask(to, headers, 'POST')).toMatchObject({ status, text });
-  expect(await ask(to, headers, 'OPTIONS')).toMatchObject({ status });
+  expect(await send(to, headers, 'POST')).toMatchObject({ status, text });
+  expect(await send(to, headers, 'OPTIONS')).toMatchObject({ status });
 });
 
 test('on loopback, auto accepts only hosts that DNS rebinding cannot produce', async () => {
   const to = await listen({ origins: [], hosts: ['auto', 'proxy.example'], ownHosts: ['kv.example'] });
   for (const host of ['localhost:1', 'kv.localhost', '127.0.0.1:1', '[::1]:1', 'KV.example', 'proxy.example']) {
-    expect(await ask(to, { host }), host).toMatchObject(served);
+    expect(await send(to, { host }), host).toMatchObject(served);
   }
   for (const host of ['bad.example', 'localhost.bad.example', '127.0.0.1.bad.example', 'notlocalhost', 'auto']) {
-    expect(await ask(to, { host }), host).toEqual(refused);
+    expect(await send(to, { host }), host).toEqual(refused);
   }
 });
 
@@ -100,10 +100,10 @@ test('auto accepts any host on a connection that is not loopback', () => {
 test('rejects requests for host names that are not listed', async () => {
   const to = await listen({ origins: [], hosts: ['good.example', '::1'] });
   for (const host of ['good.example', 'good.example:2379', '[::1]:2379', '[::1]', '::1']) {
-    expect(await ask(to, { host }), host).toMatchObject(served);
+    expect(await send(to, { host }), host).toMatchObject(served);
   }
   for (const host of ['bad.example', 'good.example.bad:80', '127.0.0.1', '']) {
-    expect(await ask(to, { host }), host).toEqual(refused);
+    expect(await send(to, { host }), host).toEqual(refused);
   }
 });
 

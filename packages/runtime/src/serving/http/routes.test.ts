@@ -19,7 +19,7 @@ const healthy: HealthSource = {
   versions: () => ({ server: '3.6.14', cluster: '3.6.0', storage: '3.6.0' }),
 };
 
-interface Answer {
+interface Result {
   readonly status: number | undefined;
   readonly headers: IncomingHttpHeaders;
   readonly body: string;
@@ -39,7 +39,7 @@ function get(
     meter?: PromMeter;
     dashboard?: RouteOptions['dashboard'];
   } = {},
-): Promise<Answer> {
+): Promise<Result> {
   const routes = makeRoutes({
     health: { ...healthy, ...source },
     metrics: { contentType: 'text/plain; version=0.0.4', text: async () => options.meter?.text() ?? 'a_metric 1\n' },
@@ -253,9 +253,9 @@ describe('other paths', () => {
   test('serves the dashboard and its gateway only on the configured kind of port', async () => {
     const gateway: HttpListener = ({ url }, response) => response.end(`gateway ${url}`);
     const statuses = async (at: 'client' | 'metrics'): Promise<(number | undefined)[]> => {
-      const ask = (path: string, port: 'client' | 'metrics') => get(path, {}, { port, dashboard: { at, gateway } });
-      const answers = [ask('/dashboard/', 'client'), ask('/dashboard/', 'metrics'), ask('/v3/a', 'metrics')];
-      return (await Promise.all(answers)).map(({ status }) => status);
+      const send = (path: string, port: 'client' | 'metrics') => get(path, {}, { port, dashboard: { at, gateway } });
+      const responses = [send('/dashboard/', 'client'), send('/dashboard/', 'metrics'), send('/v3/a', 'metrics')];
+      return (await Promise.all(responses)).map(({ status }) => status);
     };
     expect(await statuses('client')).toEqual([308, 404, 404]);
     expect(await statuses('metrics')).toEqual([404, 308, 200]);

@@ -4,13 +4,13 @@
  * the seed.
  */
 import { expect, test } from 'vitest';
-import { openDamaged } from '../support/store-damage.ts';
+import { openCorrupted } from '../support/store-corruption.ts';
 
 const copies = Number(process.env['QUORATE_STORE_DAMAGE'] ?? 100);
 const seed = Number(process.env['QUORATE_STORE_DAMAGE_SEED'] ?? 1);
 
 test('a corrupt store either returns the written data or is rejected', { timeout: 600_000 }, async () => {
-  const { wrong, same, before, found } = await openDamaged('read', { from: seed, to: seed + copies, lanes: 2 });
+  const { wrong, same, before, found } = await openCorrupted('read', { from: seed, to: seed + copies, lanes: 2 });
   expect(wrong).toEqual([]);
   expect(same + before + found).toBe(copies);
   expect(found).toBeGreaterThan(copies / 4);

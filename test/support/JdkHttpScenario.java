@@ -2,7 +2,7 @@
 // client (java.net.http), which is independent of Netty and nghttp2. Prints one JSON result per
 // line.
 //
-//   java JdkHttpStory.java host:port ca.pem cert.pem key.pem
+//   java JdkHttpScenario.java host:port ca.pem cert.pem key.pem
 
 import java.io.ByteArrayInputStream;
 import java.net.URI;
@@ -26,13 +26,13 @@ import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
 
-public final class JdkHttpStory {
+public final class JdkHttpScenario {
   private static final char[] NO_PASSWORD = {};
 
   private final HttpClient client;
   private final String origin;
 
-  private JdkHttpStory(HttpClient client, String origin) {
+  private JdkHttpScenario(HttpClient client, String origin) {
     this.client = client;
     this.origin = origin;
   }
@@ -40,11 +40,11 @@ public final class JdkHttpStory {
   public static void main(String[] args) throws Exception {
     SSLContext tls = tls(args[1], args[2], args[3]);
     HttpClient client = HttpClient.newBuilder().version(HttpClient.Version.HTTP_2).sslContext(tls).build();
-    new JdkHttpStory(client, "https://" + args[0]).tell();
+    new JdkHttpScenario(client, "https://" + args[0]).runAll();
     System.exit(0);
   }
 
-  private void tell() {
+  private void runAll() {
     HttpResponse<byte[]> first = call("KV/Put", put("jdk", "1")).join();
     say("put", first.version() + " " + first.statusCode() + " " + first.headers().firstValue("content-type").orElse(""));
     call("KV/Put", put("jdk", "2")).join();

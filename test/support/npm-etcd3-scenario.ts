@@ -5,11 +5,11 @@
 import { once } from 'node:events';
 import { Etcd3, type IKeyValue } from 'etcd3';
 
-type Tell = (step: string, ...facts: unknown[]) => void;
+type Report = (step: string, ...fields: unknown[]) => void;
 
 interface Scene {
   readonly client: Etcd3;
-  readonly tell: Tell;
+  readonly tell: Report;
   /** Converts a revision to its offset from the scenario's first revision. */
   readonly ago: (revision: string | number) => number;
 }
@@ -18,22 +18,22 @@ interface Scene {
  * Runs the scenario against the cluster at `hosts` and returns the results. The password of `user`
  * is its name.
  */
-export async function npmEtcd3Story(hosts: readonly string[], user?: string): Promise<unknown[]> {
-  const told: unknown[] = [];
+export async function npmEtcd3Scenario(hosts: readonly string[], user?: string): Promise<unknown[]> {
+  const reported: unknown[] = [];
   const auth = user === undefined ? {} : { auth: { username: user, password: user } };
   const client = new Etcd3({ hosts: hosts.map((host) => `http://${host}`), ...auth });
   try {
     const base = Number((await client.put('base').value('0')).header.revision);
     const scene: Scene = {
       client,
-      tell: (...facts) => told.push(facts),
+      tell: (...fields) => reported.push(fields),
       ago: (revision) => Number(revision) - base,
     };
     for (const act of [keys, transactions, leases, watches, locks, elections, namespaces]) await act(scene);
   } finally {
     client.close();
   }
-  return told;
+  return reported;
 }
 
 function plain({ ago }: Scene, { key, value, mod_revision: modified, version }: IKeyValue): unknown[] {

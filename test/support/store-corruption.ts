@@ -10,15 +10,15 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
-const child = join(root, 'packages/server/dist/testing/store-damage-child.js');
+const child = join(root, 'packages/server/dist/testing/store-corruption-child.js');
 /** A child that prints nothing for this long is considered hung. */
 const silenceMs = 60_000;
 
 /** When a copy is corrupted: before it is opened (`read`) or while it is open (`live`). */
-export type DamageTime = 'read' | 'live';
+export type CorruptionTime = 'read' | 'live';
 
-/** Number of copies per outcome. See packages/server/src/testing/store-damage-child.ts. */
-export interface DamageSums {
+/** Number of copies per outcome. See packages/server/src/testing/store-corruption-child.ts. */
+export interface CorruptionTotals {
   same: number;
   before: number;
   found: number;
@@ -30,12 +30,12 @@ export interface DamageSums {
 }
 
 /** Corrupts one copy of a store for each seed in [from, to), using `lanes` parallel processes. */
-export async function openDamaged(
-  time: DamageTime,
+export async function openCorrupted(
+  time: CorruptionTime,
   { from, to, lanes }: { readonly from: number; readonly to: number; readonly lanes: number },
-): Promise<DamageSums> {
+): Promise<CorruptionTotals> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-store-damage-'));
-  const sums: DamageSums = { same: 0, before: 0, found: 0, later: 0, killed: 0, wrong: [] };
+  const sums: CorruptionTotals = { same: 0, before: 0, found: 0, later: 0, killed: 0, wrong: [] };
   try {
     const built = await run(['build', directory], () => {});
     if (built !== 'ended with 0') throw new Error(`the store could not be built: ${built}`);
@@ -52,11 +52,11 @@ export async function openDamaged(
 }
 
 class Lane {
-  readonly #time: DamageTime;
+  readonly #time: CorruptionTime;
   readonly #directory: string;
-  readonly #sums: DamageSums;
+  readonly #sums: CorruptionTotals;
 
-  constructor(time: DamageTime, directory: string, sums: DamageSums) {
+  constructor(time: CorruptionTime, directory: string, sums: CorruptionTotals) {
     this.#time = time;
     this.#directory = directory;
     this.#sums = sums;

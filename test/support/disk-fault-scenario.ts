@@ -32,57 +32,57 @@ for size in 4M 64K 4K; do
   for ((n = 0; ; n++)); do fallocate -l $size "$0/filler/$size-$n" 2>/dev/null || break; done
 done`;
 
-export interface DiskLifeOptions {
+export interface DiskFaultOptions {
   readonly seed: number;
   readonly fileSystem?: FileSystem | undefined;
   /** Environment variables for the member's process. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
-export class DiskLife {
+export class DiskFaultScenario {
   readonly ledger: Ledger = new Ledger();
   /** Violations found so far. Must stay empty. */
   readonly problems: string[] = [];
   readonly #directory: string;
-  readonly #machine: PoweredMember;
+  readonly #host: PoweredMember;
   readonly #random: Random;
   readonly #env: Readonly<Record<string, string>>;
 
-  private constructor(directory: string, member: KvdProcess, { seed, fileSystem, env }: DiskLifeOptions) {
+  private constructor(directory: string, member: KvdProcess, { seed, fileSystem, env }: DiskFaultOptions) {
     this.#directory = directory;
     this.#random = new SeededRandom(seed);
-    this.#machine = new PoweredMember(member, this.#random, fileSystem);
+    this.#host = new PoweredMember(member, this.#random, fileSystem);
     this.#env = env ?? {};
   }
 
-  static async begin(options: DiskLifeOptions): Promise<DiskLife> {
+  static async begin(options: DiskFaultOptions): Promise<DiskFaultScenario> {
     const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
     const directory = mkdtempSync(join(tmpdir(), 'kvd-disk-life-'));
     const initialCluster = `m1=http://127.0.0.1:${peerPort}`;
     const member = { name: 'm1', directory: join(directory, 'm1'), clientPort, peerPort, initialCluster, flags };
-    return new DiskLife(directory, new KvdProcess(member), options);
+    return new DiskFaultScenario(directory, new KvdProcess(member), options);
   }
 
   /** Starts the member and cuts the power at a random moment. */
   async failPower(): Promise<void> {
     await this.#start();
-    const ended = this.#machine.failAfter(1 + this.#random.below(requestsMax));
+    const ended = this.#host.failAfter(1 + this.#random.below(requestsMax));
     await this.#write();
     this.#expectEnd(await ended);
   }
 
   /** Fills the disk under write load until the member exits, then frees the space. */
   async fill(): Promise<void> {
-    const { directory } = this.#machine.member.options;
+    const { directory } = this.#host.member.options;
     await this.#start();
-    const ended = this.#machine.member.exited();
+    const ended = this.#host.member.exited();
     const writes = this.#write();
     await this.#acknowledged(10);
     await runOrThrow(fillScript, directory);
     await writes;
     this.#expectEnd(await ended);
     await runOrThrow('rm -r "$0/filler" && sync -f "$0"', directory);
-    await this.#machine.close();
+    await this.#host.close();
   }
 
   /** Stalls the disk for `ms` under write load. Writes must block and then resume. */
@@ -90,31 +90,31 @@ export class DiskLife {
     await this.#start();
     const writes = this.#write();
     await this.#acknowledged(10);
-    this.#machine.disk.stall(ms);
+    this.#host.disk.stall(ms);
     await this.#acknowledged(callers + 10);
-    await this.#machine.fail();
+    await this.#host.fail();
     await writes;
   }
 
   /** Starts the member one last time and checks that it has every acknowledged write. */
-  async judge(): Promise<void> {
+  async verify(): Promise<void> {
     await this.#start();
-    await this.#machine.member.healthy();
+    await this.#host.member.healthy();
     await this.#compare();
   }
 
   async close(): Promise<void> {
-    await this.#machine.close();
+    await this.#host.close();
     rmSync(this.#directory, { recursive: true });
   }
 
   async #start(): Promise<void> {
-    await this.#machine.powerOn();
+    await this.#host.powerOn();
     if (this.ledger.acknowledgedCount > 0) {
-      const damage = await this.#machine.verify();
-      if (damage !== '') this.problems.push(`kvctl verify: ${damage}`);
+      const corruption = await this.#host.verify();
+      if (corruption !== '') this.problems.push(`kvctl verify: ${corruption}`);
     }
-    this.#machine.member.start({ env: this.#env });
+    this.#host.member.start({ env: this.#env });
   }
 
   /**
@@ -122,7 +122,7 @@ export class DiskLife {
    * and one that cannot open its data directory must log a startup failure.
    */
   #expectEnd(how: number | string): void {
-    const { member } = this.#machine;
+    const { member } = this.#host;
     if (how === 'SIGKILL' || (how === 1 && member.log().endsWith('"msg":"failed to start"}\n'))) return;
     this.problems.push(`the member exited with ${how} when its disk failed: ${member.log().slice(-1_000)}`);
   }
@@ -137,7 +137,7 @@ export class DiskLife {
 
   /** Checks the stored data against the ledger, then writes until the process exits. */
   async #write(): Promise<void> {
-    const { disk, member } = this.#machine;
+    const { disk, member } = this.#host;
     try {
       await member.healthy();
       await this.#compare();
@@ -150,7 +150,7 @@ export class DiskLife {
   }
 
   async #compare(): Promise<void> {
-    const client = new RawClient(this.#machine.member.endpoint);
+    const client = new RawClient(this.#host.member.endpoint);
     try {
       this.problems.push(...this.ledger.problems(await client.everything()));
     } finally {
@@ -159,7 +159,7 @@ export class DiskLife {
   }
 
   async #call(client: RawClient, id: number): Promise<void> {
-    for (let n = 0; this.#machine.member.running; n++) {
+    for (let n = 0; this.#host.member.running; n++) {
       try {
         if (n % 50 === 49) await this.#maintain(client, id);
         await this.#writeOnce(client, `c${id}-${n % 20}`, n % 7 === 6);

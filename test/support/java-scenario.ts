@@ -1,6 +1,6 @@
 /**
- * Compiles and runs the Java scenarios: JavaStory.java uses Debian's gRPC, JetcdStory.java uses
- * etcd's Java client, and JdkHttpStory.java uses only the JDK. Tests are skipped if their
+ * Compiles and runs the Java scenarios: JavaScenario.java uses Debian's gRPC, JetcdScenario.java uses
+ * etcd's Java client, and JdkHttpScenario.java uses only the JDK. Tests are skipped if their
  * dependencies are not installed.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -44,38 +44,38 @@ export interface JavaSource {
 }
 
 const hasCompiler = findProgram('javac') !== undefined;
-export const grpcStory: JavaSource = {
-  name: 'JavaStory',
+export const grpcScenario: JavaSource = {
+  name: 'JavaScenario',
   classPath: [...required, ...optional].map(pathOf).filter((path) => existsSync(path)),
   canRun: hasCompiler && required.every((jar) => existsSync(pathOf(jar))),
 };
-export const jetcdStory: JavaSource = {
-  name: 'JetcdStory',
+export const jetcdScenario: JavaSource = {
+  name: 'JetcdScenario',
   classPath: [join(jetcd, '*')],
   canRun: hasCompiler && existsSync(jetcd),
 };
 
-/** Runs JdkHttpStory.java against `endpoint` over TLS and returns its results. */
-export function jdkHttpStory(
+/** Runs JdkHttpScenario.java against `endpoint` over TLS and returns its results. */
+export function jdkHttpScenario(
   endpoint: string,
   files: readonly [ca: string, cert: string, key: string],
 ): Promise<unknown[]> {
-  return run([join(directory, 'JdkHttpStory.java'), endpoint, ...files]);
+  return run([join(directory, 'JdkHttpScenario.java'), endpoint, ...files]);
 }
 
-export class JavaStory {
+export class JavaScenario {
   readonly #name: string;
   readonly #directory: string;
   readonly #classPath: string;
 
   /** Compiles a scenario. close() removes the class files. */
-  static async compile(source: JavaSource): Promise<JavaStory> {
-    const story = new JavaStory(source);
+  static async compile(source: JavaSource): Promise<JavaScenario> {
+    const scenario = new JavaScenario(source);
     const file = join(directory, `${source.name}.java`);
-    const args = ['-proc:none', '-d', story.#directory, '-cp', story.#classPath, file];
+    const args = ['-proc:none', '-d', scenario.#directory, '-cp', scenario.#classPath, file];
     const { code, stderr } = await runCommand('javac', args, { limitMs: 120_000 });
     if (code !== 0) throw new Error(`javac: ${stderr}`);
-    return story;
+    return scenario;
   }
 
   private constructor({ name, classPath }: JavaSource) {

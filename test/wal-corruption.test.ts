@@ -119,12 +119,12 @@ function verdictFor(file: string, from: number, to: number): Verdict {
   return 'refused';
 }
 
-interface Damage {
+interface Corruption {
   readonly what: string;
   readonly verdict: Verdict;
 }
 
-function damage(directory: string, kind: number): Damage {
+function corrupt(directory: string, kind: number): Corruption {
   const file = files[random.below(files.length)]!;
   const path = join(directory, 'wal', file);
   const bytes = readFileSync(path);
@@ -182,7 +182,7 @@ test(`${copies} corrupt copies each have the expected outcome and lose no acknow
     const directory = join(root, `copy-${i}`);
     cpSync(original, directory, { recursive: true });
     // Most copies get flipped bits or zeroed sectors, since those have the most varied outcomes.
-    const { what, verdict } = damage(directory, random.below(4) === 0 ? 2 + random.below(4) : random.below(2));
+    const { what, verdict } = corrupt(directory, random.below(4) === 0 ? 2 + random.below(4) : random.below(2));
     const before = contentsOf(directory);
     const options = optionsFor(directory);
     if (verdict === 'refused') {

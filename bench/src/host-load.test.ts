@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { othersShare, ticksOf } from './machine-use.ts';
+import { othersShare, ticksOf } from './host-load.ts';
 
 const stat = (user: number, idle: number): string => `cpu  ${user} 20 30 ${idle} 40 5 6 10 0 0\ncpu0 1 2 3 4\n`;
 /** utime, stime, cutime and cstime are fields 14 to 17. */

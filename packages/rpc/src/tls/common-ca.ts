@@ -3,14 +3,14 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 
 /** Returns whether two PEM files have a CA in common. Returns false if either is unreadable. */
-export function shareAuthority(a: string, b: string): boolean {
+export function haveCommonCa(a: string, b: string): boolean {
   if (a === '' || b === '') return false;
-  const others = authoritiesIn(b);
-  return [...authoritiesIn(a)].some((authority) => others.has(authority));
+  const others = caCertificatesIn(b);
+  return [...caCertificatesIn(a)].some((authority) => others.has(authority));
 }
 
 /** Returns the public keys of the CAs, which stay the same when a CA certificate is renewed. */
-function authoritiesIn(path: string): Set<string> {
+function caCertificatesIn(path: string): Set<string> {
   try {
     const certificates =
       readFileSync(path, 'latin1').match(/-----BEGIN CERTIFICATE-----[^-]*-----END[^-]*-----/g) ?? [];

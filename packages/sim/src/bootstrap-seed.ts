@@ -17,7 +17,7 @@ import { SimCluster } from './sim-cluster.ts';
 import { SimMember } from './sim-member.ts';
 import { Client } from './workload.ts';
 
-export interface FormingReport {
+export interface BootstrapReport {
   readonly crashCount: number;
   /** Number of lost disks. */
   readonly lostCount: number;
@@ -29,14 +29,14 @@ export interface FormingReport {
 }
 
 /** Durations in virtual milliseconds. */
-const formingMs = 15_000;
+const bootstrapMs = 15_000;
 const limitMs = 180_000;
 const clientCount = 3;
 /** Number of disk losses after the bootstrap. */
 const losses = 4;
 
 /** Runs a seed. On failure, throws an error with the seed, the violation and the last events. */
-export async function runFormingSeed(seed: number): Promise<FormingReport> {
+export async function runBootstrapSeed(seed: number): Promise<BootstrapReport> {
   const hosts = new Hosts(seed);
   const { cluster } = hosts;
   try {
@@ -73,8 +73,8 @@ class Hosts {
     this.#random = random;
     this.#expected = size;
     this.#urls = cluster.members.map(({ url }) => url);
-    const forming = cluster.members.map(({ config }) => this.#newHost(formingConfig(config, size)));
-    cluster.members.splice(0, size, ...forming);
+    const discovery = cluster.members.map(({ config }) => this.#newHost(discoveryConfig(config, size)));
+    cluster.members.splice(0, size, ...discovery);
     cluster.network.onDelivered = (sender, type) => this.#checkIdentity(sender, type);
   }
 
@@ -90,9 +90,9 @@ class Hosts {
     const stopRestarts = keepAlive(cluster);
     const lostMax = (members.length - 1) / 2;
     for (let i = this.#random.below(lostMax + 1); i > 0; i--) {
-      scheduler.after(this.#random.below(formingMs), () => this.#lose(this.#random.below(members.length)));
+      scheduler.after(this.#random.below(bootstrapMs), () => this.#lose(this.#random.below(members.length)));
     }
-    await cluster.run(formingMs);
+    await cluster.run(bootstrapMs);
     this.#isDisturbed = false;
     endFaults(cluster);
     await this.#waitForAllVoters('the cluster formed');
@@ -150,7 +150,7 @@ class Hosts {
     for (const member of members) member.crash('process');
     const urls = members.map(({ url }) => url);
     const empty = members.map(({ config }) =>
-      this.#newHost(formingConfig(config, members.length), () => Promise.resolve(urls)),
+      this.#newHost(discoveryConfig(config, members.length), () => Promise.resolve(urls)),
     );
     for (const member of empty) member.start();
     return empty;
@@ -176,7 +176,7 @@ class Hosts {
     const { cluster } = this;
     const former = this.#former.findLast(({ hits }) => hits.has('raftAfterApply'));
     if (former === undefined) return;
-    const stop = (): boolean => /permanently removed|another data directory/.test(former.refusal ?? '');
+    const stop = (): boolean => /permanently removed|another data directory/.test(former.startError ?? '');
     former.diskDelayMs = cluster.normalDiskMs;
     former.start();
     await cluster.runUntil(
@@ -197,7 +197,7 @@ class Hosts {
     trace.add(`${victim.name} loses its disk`);
     this.#former.push(victim);
     this.lostCount++;
-    members[at] = this.#newHost(formingConfig(victim.config, this.#expected));
+    members[at] = this.#newHost(discoveryConfig(victim.config, this.#expected));
   }
 
   #current(member: SimMember): SimMember {
@@ -281,9 +281,9 @@ class Hosts {
   }
 }
 
-function formingConfig(config: MemberConfig, expected: number): MemberConfig {
+function discoveryConfig(config: MemberConfig, expected: number): MemberConfig {
   const initialCluster = config.initialCluster.filter(({ name }) => name === config.name);
-  return { ...config, initialCluster, forming: { expected, rejoins: true } };
+  return { ...config, initialCluster, discovery: { expected, rejoins: true } };
 }
 
 function drawConfig(random: SeededRandom): ConstructorParameters<typeof SimCluster>[0]['config'] {

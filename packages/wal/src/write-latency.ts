@@ -1,7 +1,7 @@
 /** Tracks recent write latencies to detect a slow disk. */
 
 /** Counts and durations of recent writes. */
-export interface Pace {
+export interface WriteStats {
   writes: number;
   slow: number;
   longestMs: number;
@@ -12,11 +12,11 @@ export interface Pace {
 /** Threshold for a slow write: 10% of the default election timeout. */
 const slowWriteMs = 100;
 const minuteMs = 60_000;
-const none: Pace = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
+const none: WriteStats = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
 
-export class WritePace {
-  #before: Pace = none;
-  #now: Pace = { ...none };
+export class WriteLatencyTracker {
+  #before: WriteStats = none;
+  #now: WriteStats = { ...none };
   #sinceMs = 0;
 
   wrote(nowMs: number, tookMs: number): void {
@@ -29,7 +29,7 @@ export class WritePace {
   }
 
   /** Returns the statistics of the current and the previous one-minute window. */
-  recent(nowMs: number): Pace {
+  recent(nowMs: number): WriteStats {
     this.#rotateAt(nowMs);
     const [before, now] = [this.#before, this.#now];
     return {

@@ -1,7 +1,7 @@
 // Runs a scenario with jetcd, etcd's Java client. Prints one JSON result per line, with revisions
 // relative to the first, so that etcd and kvd can be compared.
 //
-//   java -cp … JetcdStory host:port [user]
+//   java -cp … JetcdScenario host:port [user]
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
@@ -38,12 +38,12 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 
-public final class JetcdStory {
+public final class JetcdScenario {
   private final Client client;
   private final KV kv;
   private final long base;
 
-  private JetcdStory(Client client) throws Exception {
+  private JetcdScenario(Client client) throws Exception {
     this.client = client;
     kv = client.getKVClient();
     base = get(kv.put(bytes("base"), bytes("0"))).getHeader().getRevision();
@@ -53,15 +53,15 @@ public final class JetcdStory {
     ClientBuilder builder = Client.builder().endpoints("http://" + args[0]).waitForReady(true);
     if (args.length > 1) builder.user(bytes(args[1])).password(bytes(args[1]));
     try (Client client = builder.build()) {
-      JetcdStory story = new JetcdStory(client);
-      story.keys();
-      story.transactions();
-      story.leases();
-      story.watches();
-      story.locks();
-      story.elections();
-      story.maintenance("http://" + args[0]);
-      story.errors();
+      JetcdScenario scenario = new JetcdScenario(client);
+      scenario.keys();
+      scenario.transactions();
+      scenario.leases();
+      scenario.watches();
+      scenario.locks();
+      scenario.elections();
+      scenario.maintenance("http://" + args[0]);
+      scenario.errors();
     }
     // Exit explicitly, because jetcd's threads would keep the JVM alive for a while.
     System.exit(0);

@@ -1,6 +1,6 @@
 /**
  * Runs an embedded member with default options on an accelerated clock, in child processes. See
- * packages/quorate/src/testing/life-child.ts.
+ * packages/quorate/src/testing/long-run-child.ts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,10 +11,10 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 
 const packages = join(dirname(dirname(dirname(fileURLToPath(import.meta.url)))), 'packages');
-const program = join(packages, 'quorate', 'dist', 'testing', 'life-child.js');
+const program = join(packages, 'quorate', 'dist', 'testing', 'long-run-child.js');
 
 /** Totals and peak resource usage of a run. */
-export interface Life {
+export interface RunReport {
   readonly updates: number;
   readonly refused: number;
   readonly residentBytes: number;
@@ -31,11 +31,11 @@ export interface NextStart {
 }
 
 /** Updates 1,000 keys for `minutes` of virtual time, then reopens the member. */
-export async function live(updates: number, minutes: number): Promise<Life & { readonly next: NextStart }> {
+export async function live(updates: number, minutes: number): Promise<RunReport & { readonly next: NextStart }> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-life-'));
   try {
-    const life = await run<Life>('live', directory, String(updates), String(minutes));
-    return { ...life, next: await run<NextStart>('open', directory) };
+    const report = await run<RunReport>('live', directory, String(updates), String(minutes));
+    return { ...report, next: await run<NextStart>('open', directory) };
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

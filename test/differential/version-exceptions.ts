@@ -7,17 +7,17 @@ import type { EtcdInstallation } from '../support/etcd-process.ts';
 import type { InnerOp, Operation } from './operations.ts';
 
 /** Exceptions to the comparison for one etcd version. */
-export interface Rulings {
+export interface VersionExceptions {
   /** Fields that this etcd version does not have, as `Message.field`. */
   readonly unknownFields: ReadonlySet<string>;
   /** Returns a canned response for an operation that must not be sent to etcd, or undefined. */
-  answer(operation: Operation): string | undefined;
+  cannedResponse(operation: Operation): string | undefined;
   /** Whether a delete at exactly the compaction revision remains visible to watches and hashes. */
   readonly keepsDeletions: boolean;
   /** Returns whether to skip an operation because it would make the two stores diverge. */
   skips(operation: Operation): boolean;
   /** Normalizes a response by removing the parts that depend on the server version. */
-  leveled(operation: Operation, answer: string): string;
+  normalize(operation: Operation, response: string): string;
 }
 
 const since36 = [
@@ -39,7 +39,7 @@ const leaseWithoutValue = /(?<=version: \d+), lease: [^,}]+/g;
 const sortOrderMax = 2;
 const sortTargetMax = 4;
 
-export function rulingsFor({ minor }: EtcdInstallation): Rulings {
+export function exceptionsFor({ minor }: EtcdInstallation): VersionExceptions {
   const is36 = minor !== '3.4' && minor !== '3.5';
   const is37 = is36 && minor !== '3.6';
   return {
@@ -51,11 +51,12 @@ export function rulingsFor({ minor }: EtcdInstallation): Rulings {
     // etcd keeps these deletes since 3.5.16.
     keepsDeletions: minor !== '3.4',
     skips: (operation) => minor === '3.4' && isBeyond34(operation),
-    answer: (operation) => (!is36 && hasUnknownSort(operation) ? '3 etcdserver: invalid sort option' : undefined),
-    leveled: (operation, answer) => {
+    cannedResponse: (operation) =>
+      !is36 && hasUnknownSort(operation) ? '3 etcdserver: invalid sort option' : undefined,
+    normalize: (operation, response) => {
       // If several operations are invalid, etcd before 3.7 reports the error of a different one.
-      if (!is37) return operation.kind === 'txn' ? answer.replace(faultsOfTxn, 'refused') : answer;
-      return hasKeysOnly(operation) ? answer.replace(leaseWithoutValue, '') : answer;
+      if (!is37) return operation.kind === 'txn' ? response.replace(faultsOfTxn, 'refused') : response;
+      return hasKeysOnly(operation) ? response.replace(leaseWithoutValue, '') : response;
     },
   };
 }

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { WritePace } from './write-pace.ts';
+import { WriteLatencyTracker } from './write-latency.ts';
 
 test('counts slow writes over the last two minutes', () => {
-  const pace = new WritePace();
+  const pace = new WriteLatencyTracker();
   for (const tookMs of [2, 3, 400]) pace.wrote(100_000, tookMs);
   expect(pace.recent(100_000)).toEqual({ writes: 3, slow: 1, longestMs: 400, tookMs: 405 });
   pace.wrote(170_000, 150);

@@ -124,9 +124,11 @@ async function read(directory: string, from: number, to: number, isLive: boolean
   const place = join(directory, `copy-${from}`);
   for (let seed = from; seed < to; seed++) {
     mkdirSync(place, { recursive: true });
-    const damaged = damage(Buffer.from(whole), new SeededRandom(seed));
-    writeFileSync(join(place, 'db'), isLive ? whole : damaged);
-    const outcome = await (isLive ? outcomeOfLive(place, damaged, digests) : outcomeOf(place, digests, seed % 2 === 0));
+    const corrupted = corrupt(Buffer.from(whole), new SeededRandom(seed));
+    writeFileSync(join(place, 'db'), isLive ? whole : corrupted);
+    const outcome = await (isLive
+      ? outcomeOfLive(place, corrupted, digests)
+      : outcomeOf(place, digests, seed % 2 === 0));
     writeSync(1, `${seed} ${outcome}\n`);
     rmSync(place, { recursive: true });
     if (isLive && outcome !== 'same') process.exit(0);
@@ -137,7 +139,7 @@ async function read(directory: string, from: number, to: number, isLive: boolean
  * Flips a bit, zeroes a sector or swaps two pages. Half of the bit flips target the start of a
  * page, which describes its contents.
  */
-function damage(bytes: Buffer, random: Random): Buffer {
+function corrupt(bytes: Buffer, random: Random): Buffer {
   const pages = bytes.length / pageBytes;
   const page = random.below(20) === 0 ? random.below(2) : random.below(pages);
   const kind = random.below(10);
@@ -167,11 +169,11 @@ async function outcomeOf(directory: string, digests: Digests, readsValues: boole
   }
 }
 
-async function outcomeOfLive(directory: string, damaged: Buffer, digests: Digests): Promise<string> {
+async function outcomeOfLive(directory: string, corrupted: Buffer, digests: Digests): Promise<string> {
   const backend = await openBackend(directory);
   const store = await openStore(backend);
   const file = openSync(join(directory, 'db'), 'r+');
-  writeSync(file, damaged, 0, damaged.length, 0);
+  writeSync(file, corrupted, 0, corrupted.length, 0);
   closeSync(file);
   let outcome = 'later';
   try {

@@ -1,17 +1,18 @@
 /**
- * Runs the corruption test of e2e/store-damage.test.ts on thousands of stores.
+ * Runs the corruption test of e2e/store-corruption.test.ts on thousands of stores.
  * `QUORATE_STORE_DAMAGE` sets the number, and `QUORATE_STORE_DAMAGE_SEED` the first seed.
  */
 import { expect, test } from 'vitest';
-import { type DamageSums, openDamaged } from '../support/store-damage.ts';
+import { type CorruptionTotals, openCorrupted } from '../support/store-corruption.ts';
 
 const copies = Number(process.env['QUORATE_STORE_DAMAGE'] ?? 5_000);
 const seed = Number(process.env['QUORATE_STORE_DAMAGE_SEED'] ?? Date.now() % 1_000_000);
 
-const sumsOf = ({ same, before, found, later, killed }: DamageSums): number => same + before + found + later + killed;
+const sumsOf = ({ same, before, found, later, killed }: CorruptionTotals): number =>
+  same + before + found + later + killed;
 
 test(`${copies} corrupt stores either return the written data or are rejected (seed ${seed})`, async () => {
-  const sums = await openDamaged('read', { from: seed, to: seed + copies, lanes: 2 });
+  const sums = await openCorrupted('read', { from: seed, to: seed + copies, lanes: 2 });
   console.log(JSON.stringify(sums));
   expect(sums.wrong).toEqual([]);
   expect(sums).toMatchObject({ later: 0, killed: 0 });
@@ -21,7 +22,7 @@ test(`${copies} corrupt stores either return the written data or are rejected (s
 const liveCopies = Math.ceil(copies / 5);
 
 test(`${liveCopies} stores corrupted while open either stop their process or return the written data (seed ${seed})`, async () => {
-  const sums = await openDamaged('live', { from: seed, to: seed + liveCopies, lanes: 2 });
+  const sums = await openCorrupted('live', { from: seed, to: seed + liveCopies, lanes: 2 });
   console.log(JSON.stringify(sums));
   expect(sums.wrong).toEqual([]);
   expect(sumsOf(sums)).toBe(liveCopies);

@@ -36,8 +36,8 @@ test(
     const ports = await freePorts(3);
     const members = Object.fromEntries(ports.map((port, i) => [`m${i + 1}`, `http://127.0.0.1:${port}`]));
     const reasons: string[] = [];
-    const warn = (message: string, facts?: object): void => {
-      if (message === 'waiting for the cluster') reasons.push(JSON.stringify(facts));
+    const warn = (message: string, fields?: object): void => {
+      if (message === 'waiting for the cluster') reasons.push(JSON.stringify(fields));
     };
     const logger = { debug: () => {}, info: () => {}, warn, error: () => {} };
     const options = (name: string, life = 1): OpenOptions => ({

@@ -4,7 +4,7 @@
 import { needs } from '@quorate/base/testing';
 import { type Call, checkRun, historyLines } from '@quorate/checker';
 import { describe, expect, test } from 'vitest';
-import { askPorcupine, porcupineProgram } from './support/porcupine.ts';
+import { porcupineProgram, runPorcupine } from './support/porcupine.ts';
 import { SeenStore } from './support/seen-store.ts';
 
 const key = 'x';
@@ -72,7 +72,7 @@ describe('both checkers', needs(porcupineProgram), () => {
     const store = new SeenStore(seed);
     store.live(1_000);
     expect(checkRun(store.run)).toEqual([]);
-    expect(await askPorcupine(historyOf(store))).toBe('ok');
+    expect(await runPorcupine(historyOf(store))).toBe('ok');
   });
 
   test.each(Object.entries(faults))('detect that %s', async (_name, fault) => {
@@ -84,7 +84,7 @@ describe('both checkers', needs(porcupineProgram), () => {
       store.live(200);
       const [finding] = checkRun(store.run);
       expect(`${finding?.text} ${finding?.operations.map(({ call }) => call.key)}`).toMatch(/\bx\b/);
-      expect(await askPorcupine(historyOf(store))).toMatch(/^illegal\n.*"key":"x"/);
+      expect(await runPorcupine(historyOf(store))).toMatch(/^illegal\n.*"key":"x"/);
     }
   });
 });

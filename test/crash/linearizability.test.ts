@@ -11,7 +11,7 @@ import { type Fault, FaultyCluster } from '../support/faulty-cluster.ts';
 import { runKvctl } from '../support/kvctl.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { needsMounts } from '../support/mounted-disk.ts';
-import { askPorcupine, porcupineProgram } from '../support/porcupine.ts';
+import { porcupineProgram, runPorcupine } from '../support/porcupine.ts';
 import { RawClient } from '../support/raw-client.ts';
 import { freshRandom } from '../support/storm.ts';
 
@@ -41,5 +41,5 @@ test('both checkers accept the client history of a cluster under faults', needs(
   const { code, stdout } = await checking;
   console.log(`${JSON.stringify(counts)}\n${stdout}`);
   expect(code).toBe(0);
-  expect(await askPorcupine(readFileSync(history, 'utf8'))).toBe('ok');
+  expect(await runPorcupine(readFileSync(history, 'utf8'))).toBe('ok');
 });

@@ -13,11 +13,11 @@ const nodeHeaderBytes = 8;
 /** Offset of the root page number within a meta page. */
 const mainRootOffset = 136;
 
-export type DamagedPart = 'value' | 'leafKey' | 'branch' | 'meta';
+export type CorruptPart = 'value' | 'leafKey' | 'branch' | 'meta';
 
 /** The location of the corrupted byte, for test reports. */
-export interface Damage {
-  readonly part: DamagedPart;
+export interface Corruption {
+  readonly part: CorruptPart;
   readonly position: number;
 }
 
@@ -25,7 +25,7 @@ export interface Damage {
  * Corrupts one byte of the store in `directory`, including its stale copies in old pages. `needle`
  * is a value that is stored once, and selects the entry whose key or value is corrupted.
  */
-export function damageStore(directory: string, part: DamagedPart, needle: string): Damage {
+export function corruptStore(directory: string, part: CorruptPart, needle: string): Corruption {
   const path = join(directory, 'db');
   const bytes = readFileSync(path);
   const positions = positionsOf(bytes, part, Buffer.from(needle));
@@ -60,7 +60,7 @@ export function forgeValue(directory: string, needle: string): void {
   writeFileSync(path, bytes);
 }
 
-function positionsOf(bytes: Buffer, part: DamagedPart, needle: Buffer): number[] {
+function positionsOf(bytes: Buffer, part: CorruptPart, needle: Buffer): number[] {
   switch (part) {
     case 'value':
       return occurrences(bytes, needle).map((at) => at + 2);

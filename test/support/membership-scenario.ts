@@ -27,7 +27,7 @@ const flags = [
 ];
 
 /** Drives the load, the membership changes and the kills of one run. */
-export class MemberLife {
+export class MembershipScenario {
   readonly cluster: ChangingCluster;
   readonly writers: RoamingWriters;
   readonly watchers: readonly RoamingWatcher[];
@@ -37,11 +37,11 @@ export class MemberLife {
   #added = 0;
 
   /** Starts a cluster of `size` members under load. Every member gets the `further` flags. */
-  static async begin(size: number, further: readonly string[], seed: number): Promise<MemberLife> {
+  static async begin(size: number, further: readonly string[], seed: number): Promise<MembershipScenario> {
     const cluster = await ChangingCluster.start(size, [...flags, ...further]);
-    const life = new MemberLife(cluster, new SeededRandom(seed));
-    await life.writers.more(20 * size);
-    return life;
+    const scenario = new MembershipScenario(cluster, new SeededRandom(seed));
+    await scenario.writers.more(20 * size);
+    return scenario;
   }
 
   private constructor(cluster: ChangingCluster, random: SeededRandom) {
@@ -106,12 +106,12 @@ export class MemberLife {
 
   /** Runs a membership change, usually while killing and restarting a member. */
   async #step(change: () => Promise<unknown>): Promise<void> {
-    const disturbed = this.#random.below(3) > 0 ? this.#killSomebody() : Promise.resolve();
+    const disturbed = this.#random.below(3) > 0 ? this.#killRandomMember() : Promise.resolve();
     await Promise.all([change(), disturbed]);
     await this.writers.more(20);
   }
 
-  async #killSomebody(): Promise<void> {
+  async #killRandomMember(): Promise<void> {
     const beforeMs = this.#random.below(600);
     const downMs = this.#random.below(400);
     await pause(beforeMs);
@@ -124,16 +124,16 @@ export class MemberLife {
   }
 
   /** Checks the invariants at the end of the run. */
-  async judge(): Promise<void> {
+  async verify(): Promise<void> {
     const { cluster } = this;
     await this.writers.stop();
     await cluster.healthy();
     const states = await this.#states();
     const [first] = states;
     for (const { hash } of states) expect(hash).toBe(first!.hash);
-    this.#judgeWrites(first!.kvs);
-    await this.#judgeWatchers(first!.revision);
-    await this.#judgeRemoved();
+    this.#checkWrites(first!.kvs);
+    await this.#checkWatchers(first!.revision);
+    await this.#checkRemoved();
   }
 
   async #states(): Promise<{ revision: number; kvs: KeyValue[]; hash: number }[]> {
@@ -154,7 +154,7 @@ export class MemberLife {
     );
   }
 
-  #judgeWrites(kvs: readonly KeyValue[]): void {
+  #checkWrites(kvs: readonly KeyValue[]): void {
     const stored = new Map(kvs.map((kv) => [kv.key.toString(), kv]));
     const lost = [...this.writers.acked].filter(([key, { value, revision }]) => {
       const kv = stored.get(key);
@@ -165,7 +165,7 @@ export class MemberLife {
     expect(new Set(revisions).size).toBe(revisions.length);
   }
 
-  async #judgeWatchers(revision: number): Promise<void> {
+  async #checkWatchers(revision: number): Promise<void> {
     for (const watcher of this.watchers) {
       await waitFor('a watcher to receive all events', 30_000, async () =>
         watcher.lastRevision >= revision ? true : undefined,
@@ -173,13 +173,13 @@ export class MemberLife {
       await watcher.stop();
       const revisions = watcher.events.map((event) => event.revision);
       expect(revisions).toEqual(Array.from({ length: revision - 1 }, (_, i) => i + 2));
-      const told = new Map(watcher.events.map((event) => [event.key, event.revision]));
-      expect([...this.writers.acked].filter(([key, acked]) => told.get(key) !== acked.revision)).toEqual([]);
+      const reported = new Map(watcher.events.map((event) => [event.key, event.revision]));
+      expect([...this.writers.acked].filter(([key, acked]) => reported.get(key) !== acked.revision)).toEqual([]);
     }
   }
 
   /** Restarts all removed members concurrently and checks that they are rejected. */
-  async #judgeRemoved(): Promise<void> {
+  async #checkRemoved(): Promise<void> {
     const { cluster, removed } = this;
     await keepsTerm(cluster, removed, async () => {
       for (const member of removed) member.start();

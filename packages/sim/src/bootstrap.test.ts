@@ -7,15 +7,15 @@ import { SimMember } from './sim-member.ts';
 const limitMs = 30_000;
 
 /** Three members without data, not yet started. */
-function formingCluster(seed: number, isStatic = false) {
+function bootstrappingCluster(seed: number, isStatic = false) {
   const cluster = new SimCluster({ seed, size: 3, config: memberDefaults });
   const { scheduler, random, network, trace, truth, members } = cluster;
   const urls = members.map(({ url }) => url);
   const findPeers = (): Promise<readonly string[]> => Promise.resolve(urls);
   const machine = ({ config }: SimMember): SimMember => {
     const initialCluster = config.initialCluster.filter(({ name }) => name === config.name);
-    const forming = { expected: 3, rejoins: true, isStatic };
-    const own = { ...config, initialCluster, forming };
+    const discovery = { expected: 3, rejoins: true, isStatic };
+    const own = { ...config, initialCluster, discovery };
     return new SimMember({ config: own, scheduler, random, network, trace, truth, findPeers });
   };
   members.splice(0, 3, ...members.map(machine));
@@ -38,26 +38,26 @@ async function holdBack(cluster: SimCluster, held: readonly SimMember[], isDone:
 test.each([1, 2, 3])(
   'an initial member that was left out of the bootstrap does not lead a second cluster when its data returns (seed %i)',
   async (seed) => {
-    const { cluster, machine } = formingCluster(seed);
-    const [first, founder, undecided] = cluster.members as [SimMember, SimMember, SimMember];
+    const { cluster, machine } = bootstrappingCluster(seed);
+    const [first, initialMember, undecided] = cluster.members as [SimMember, SimMember, SimMember];
     first.start();
     first.arm('bootstrapAfterWal', 1);
-    await holdBack(cluster, [founder, undecided], () => !first.alive);
-    founder.start();
-    await holdBack(cluster, [machine(first), undecided], () => founder.running !== undefined);
+    await holdBack(cluster, [initialMember, undecided], () => !first.alive);
+    initialMember.start();
+    await holdBack(cluster, [machine(first), undecided], () => initialMember.running !== undefined);
     // The undecided member now sees only the initial member of the former cluster.
-    cluster.network.partition([founder.url]);
+    cluster.network.partition([initialMember.url]);
     undecided.start();
     first.start();
     await cluster.run(limitMs);
     expect(first.running?.leadership.leader).toBe(0n);
     cluster.network.heal();
-    const isLevel = (): boolean => {
+    const isCaughtUp = (): boolean => {
       const leader = cluster.leader()?.running;
       return leader !== undefined && undecided.running?.appliedIndex === leader.appliedIndex;
     };
-    await cluster.runUntil('the undecided member follows', isLevel, limitMs);
-    const lists = [founder, undecided].map(({ running }) => running!.state.members.records());
+    await cluster.runUntil('the undecided member follows', isCaughtUp, limitMs);
+    const lists = [initialMember, undecided].map(({ running }) => running!.state.members.records());
     expect(lists[0]).toHaveLength(3);
     expect(lists[1]).toEqual(lists[0]);
   },
@@ -78,7 +78,7 @@ test.each(['bootstrapBeforeWal', 'walAfterDirectorySync', 'bootstrapAfterWal', '
   async (point) => {
     const ids: bigint[] = [];
     for (const crashCount of [1, 2, 3]) {
-      const { cluster } = formingCluster(crashCount);
+      const { cluster } = bootstrappingCluster(crashCount);
       cluster.start();
       const victims = cluster.members.slice(-crashCount);
       for (const victim of victims) {
@@ -96,6 +96,6 @@ test.each(['bootstrapBeforeWal', 'walAfterDirectorySync', 'bootstrapAfterWal', '
 );
 
 test("a static initial cluster keeps etcd's cluster ID with --rejoin-after-data-loss", async () => {
-  const { cluster } = formingCluster(1, true);
+  const { cluster } = bootstrappingCluster(1, true);
   expect(await clusterIdsOnceConverged(cluster)).toEqual([computeClusterId(cluster.ids)]);
 });

@@ -2,7 +2,7 @@
  * Simulates hosts that bootstrap a cluster automatically and rejoin after disk loss. A failure
  * prints its seed, which SIM_SEED replays.
  */
-import { runFormingSeed } from '@quorate/sim';
+import { runBootstrapSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
 import { tally } from '../support/tally.ts';
 
@@ -14,7 +14,7 @@ test(`${count} clusters bootstrap and recover automatically despite lost disks`,
   const seeds = only === undefined ? Array.from({ length: count }, (_, i) => first + i) : [Number(only)];
   const sums = { crashCount: 0, lostCount: 0, returnedCount: 0, okCount: 0 };
   for (const seed of seeds) {
-    const report = await runFormingSeed(seed);
+    const report = await runBootstrapSeed(seed);
     for (const name of Object.keys(sums) as (keyof typeof sums)[]) sums[name] += report[name];
   }
   const { crashCount: crashes, lostCount, returnedCount, okCount } = sums;

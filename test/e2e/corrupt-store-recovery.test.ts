@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
-import { type DamagedPart, damageStore } from '../support/page-damage.ts';
+import { type CorruptPart, corruptStore } from '../support/page-corruption.ts';
 import { RawClient } from '../support/raw-client.ts';
 import { leaderOf } from '../support/storm.ts';
 
@@ -48,7 +48,7 @@ async function filled(...flags: string[]): Promise<readonly [KvdProcess, KvdProc
 }
 
 /** Checks that all members have the same hash at the same revision. */
-async function expectLevel(members: readonly KvdProcess[]): Promise<void> {
+async function expectCaughtUp(members: readonly KvdProcess[]): Promise<void> {
   const { header } = await clientOf(members[0]!).put('level', 'with each other');
   const revision = header!.revision;
   const all = members.map((member) => clientOf(member));
@@ -65,15 +65,15 @@ async function expectLevel(members: readonly KvdProcess[]): Promise<void> {
  * responses.
  */
 async function readEverything(client: RawClient): Promise<number> {
-  let answers = 0;
+  let responses = 0;
   for (let i = 0; i < 400; i++) {
     const key = `key ${i}`;
-    const answer = await client.range({ key: Buffer.from(key), serializable: true }, 5_000).catch(() => undefined);
-    if (answer === undefined) break;
-    expect(answer.kvs.map(({ value }) => value.toString())).toEqual([`${key} `.repeat(40)]);
-    answers++;
+    const response = await client.range({ key: Buffer.from(key), serializable: true }, 5_000).catch(() => undefined);
+    if (response === undefined) break;
+    expect(response.kvs.map(({ value }) => value.toString())).toEqual([`${key} `.repeat(40)]);
+    responses++;
   }
-  return answers;
+  return responses;
 }
 
 async function roles(members: readonly KvdProcess[]): Promise<{ leader: KvdProcess; others: KvdProcess[] }> {
@@ -84,33 +84,33 @@ async function roles(members: readonly KvdProcess[]): Promise<{ leader: KvdProce
 const noteOf = (member: KvdProcess): string => join(member.options.directory, 'store-damaged');
 
 describe('a member whose store was corrupted while it was down', () => {
-  test.each<DamagedPart>(['value', 'leafKey', 'branch', 'meta'])(
+  test.each<CorruptPart>(['value', 'leafKey', 'branch', 'meta'])(
     'refuses to start, and is rebuilt from its peers with one command: a byte of its %s',
     async (part) => {
-      const [one, two, damaged] = await filled();
-      await damaged.kill('SIGTERM');
-      damageStore(damaged.options.directory, part, needle);
-      damaged.start();
-      expect(await damaged.exited()).toBe(3);
-      expect(damaged.log()).toContain('--rebuild-store=damaged');
-      expect(existsSync(noteOf(damaged))).toBe(true);
+      const [one, two, corrupted] = await filled();
+      await corrupted.kill('SIGTERM');
+      corruptStore(corrupted.options.directory, part, needle);
+      corrupted.start();
+      expect(await corrupted.exited()).toBe(3);
+      expect(corrupted.log()).toContain('--rebuild-store=damaged');
+      expect(existsSync(noteOf(corrupted))).toBe(true);
       // The next startup must fail immediately.
-      damaged.start();
-      expect(await damaged.exited()).toBe(3);
-      expect(damaged.log()).toContain('the store is marked as corrupt');
+      corrupted.start();
+      expect(await corrupted.exited()).toBe(3);
+      expect(corrupted.log()).toContain('the store is marked as corrupt');
       await clientOf(one).put('the others', 'go on');
       expect((await clientOf(two).range({ key: Buffer.from('the others') })).count).toBe(1);
-      damaged.start({ flags: ['--rebuild-store=damaged'] });
-      await damaged.healthy(limitMs);
-      expect(existsSync(noteOf(damaged))).toBe(false);
-      expect(existsSync(join(damaged.options.directory, 'db.damaged'))).toBe(true);
-      await expectLevel([one, two, damaged]);
-      expect(await readEverything(clientOf(damaged))).toBe(400);
+      corrupted.start({ flags: ['--rebuild-store=damaged'] });
+      await corrupted.healthy(limitMs);
+      expect(existsSync(noteOf(corrupted))).toBe(false);
+      expect(existsSync(join(corrupted.options.directory, 'db.damaged'))).toBe(true);
+      await expectCaughtUp([one, two, corrupted]);
+      expect(await readEverything(clientOf(corrupted))).toBe(400);
       // The flag can stay set, because it leaves an intact store alone.
-      await damaged.kill('SIGTERM');
-      damaged.start({ flags: ['--rebuild-store=damaged'] });
-      await damaged.healthy(limitMs);
-      expect(damaged.log().match(/rebuilt the store/g)).toHaveLength(1);
+      await corrupted.kill('SIGTERM');
+      corrupted.start({ flags: ['--rebuild-store=damaged'] });
+      await corrupted.healthy(limitMs);
+      expect(corrupted.log().match(/rebuilt the store/g)).toHaveLength(1);
     },
     3 * limitMs,
   );
@@ -120,14 +120,14 @@ describe('a member whose store is corrupted while it runs', () => {
   test(
     'detects it by scrubbing and exits, while the others continue',
     async () => {
-      const [one, two, damaged] = await filled('--scrub-interval', '200ms');
-      damageStore(damaged.options.directory, 'value', needle);
-      expect(await damaged.exited()).toBe(3);
-      expect(damaged.log()).toContain('row does not match its checksum');
+      const [one, two, corrupted] = await filled('--scrub-interval', '200ms');
+      corruptStore(corrupted.options.directory, 'value', needle);
+      expect(await corrupted.exited()).toBe(3);
+      expect(corrupted.log()).toContain('row does not match its checksum');
       await clientOf(one).put('the others', 'go on');
-      damaged.start({ flags: ['--rebuild-store=damaged'] });
-      await damaged.healthy(limitMs);
-      await expectLevel([one, two, damaged]);
+      corrupted.start({ flags: ['--rebuild-store=damaged'] });
+      await corrupted.healthy(limitMs);
+      await expectCaughtUp([one, two, corrupted]);
     },
     3 * limitMs,
   );
@@ -137,9 +137,9 @@ describe('a member whose store is corrupted while it runs', () => {
     async () => {
       const members = await filled('--scrub-interval', '0');
       const { leader, others } = await roles(members);
-      damageStore(leader.options.directory, 'value', needle);
-      const answer = clientOf(leader).range({ key: Buffer.from('needle') });
-      await expect(answer).rejects.toThrow();
+      corruptStore(leader.options.directory, 'value', needle);
+      const response = clientOf(leader).range({ key: Buffer.from('needle') });
+      await expect(response).rejects.toThrow();
       expect(await leader.exited()).toBe(3);
       expect(existsSync(noteOf(leader))).toBe(true);
       await waitFor('another leader', limitMs, () =>
@@ -149,7 +149,7 @@ describe('a member whose store is corrupted while it runs', () => {
       );
       leader.start({ flags: ['--rebuild-store=damaged'] });
       await leader.healthy(limitMs);
-      await expectLevel(members);
+      await expectCaughtUp(members);
     },
     3 * limitMs,
   );
@@ -163,7 +163,7 @@ describe('a member whose store is corrupted while it runs', () => {
       await late.kill('SIGTERM');
       const client = clientOf(leader);
       for (let i = 0; i < 300; i++) await client.put('counter', String(i));
-      damageStore(leader.options.directory, 'value', needle);
+      corruptStore(leader.options.directory, 'value', needle);
       late.start();
       expect(await leader.exited()).toBe(3);
       expect(leader.log()).toContain('row does not match its checksum');
@@ -172,7 +172,7 @@ describe('a member whose store is corrupted while it runs', () => {
       expect(existsSync(noteOf(late))).toBe(false);
       leader.start({ flags: ['--rebuild-store=damaged'] });
       await leader.healthy(limitMs);
-      await expectLevel(members);
+      await expectCaughtUp(members);
     },
     3 * limitMs,
   );

@@ -2,7 +2,7 @@
 // JSON result per line, so that etcd and kvd can be compared. Messages are encoded by hand, because
 // the test targets the transport and needs no generated code.
 //
-//   java -cp … JavaStory host:port
+//   java -cp … JavaScenario host:port
 
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -33,7 +33,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
-public final class JavaStory {
+public final class JavaScenario {
   private static final MethodDescriptor.Marshaller<byte[]> RAW =
       new MethodDescriptor.Marshaller<byte[]>() {
         @Override
@@ -66,7 +66,7 @@ public final class JavaStory {
 
   private final Channel channel;
 
-  private JavaStory(Channel channel) {
+  private JavaScenario(Channel channel) {
     this.channel = channel;
   }
 
@@ -78,14 +78,14 @@ public final class JavaStory {
             .usePlaintext()
             .build();
     try {
-      new JavaStory(channel).tell();
+      new JavaScenario(channel).runAll();
     } finally {
       channel.shutdownNow();
       channel.awaitTermination(10, TimeUnit.SECONDS);
     }
   }
 
-  private void tell() throws Exception {
+  private void runAll() throws Exception {
     say("put", unary(PUT, put("java/a", "1".getBytes())).length > 0);
     say("get", value(unary(RANGE, field(1, "java/a"))));
     say("put and the value before", innerValue(unary(PUT, join(put("java/a", "2".getBytes()), number(4, 1))), 2));

@@ -1,7 +1,7 @@
 /** Sends a single HTTP/1.1 request on a dedicated connection. */
 import { type IncomingHttpHeaders, request } from 'node:http';
 
-export interface Question {
+export interface HttpRequest {
   readonly path: string;
   readonly body?: string;
   /** Defaults to POST. */
@@ -11,7 +11,7 @@ export interface Question {
   readonly lines?: number;
 }
 
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly text: string;
@@ -20,8 +20,8 @@ export interface HttpAnswer {
 const limitMs = 20_000;
 
 /** Sends the request. Rejects if the response does not arrive in time. */
-export function ask(endpoint: string, question: Question): Promise<HttpAnswer> {
-  const { path, body = '', method = 'POST', headers = {}, lines } = question;
+export function httpRequest(endpoint: string, query: HttpRequest): Promise<HttpResponse> {
+  const { path, body = '', method = 'POST', headers = {}, lines } = query;
   return new Promise((resolve, reject) => {
     const call = request(`http://${endpoint}${path}`, { method, headers, agent: false }, (response) => {
       let text = '';
