@@ -188,7 +188,7 @@ class Side {
   readonly #connection: RpcConnection;
   #tokens = new Map<string, RpcCallOptions>();
   /** Tokens from {@link founding}, kept while its users are unchanged. */
-  #founders: Map<string, RpcCallOptions> | undefined;
+  #initialUsers: Map<string, RpcCallOptions> | undefined;
   /** Methods that succeeded since the sequence began and so may have changed state. */
   readonly #succeeded = new Set<MethodName>();
 
@@ -207,13 +207,13 @@ class Side {
 
   /** Returns the response as text: all message fields, or the status and message of an error. */
   async play(one: Step): Promise<string> {
-    const { code, message, body } = await this.#ask(one);
+    const { code, message, body } = await this.#request(one);
     return body === undefined ? `${code} ${message}` : textOf(methods[one.method].response.decode(body));
   }
 
   /** Records that the users and roles are those created by {@link founding}. */
   founded(): void {
-    this.#founders = new Map(this.#tokens);
+    this.#initialUsers = new Map(this.#tokens);
     this.#succeeded.clear();
   }
 
@@ -223,17 +223,20 @@ class Side {
    */
   async clear(mayKeepInitialUsers: boolean): Promise<boolean> {
     const done = this.#succeeded;
-    if (changesOfUsers.some((method) => done.has(method)) || (this.#founders !== undefined && !mayKeepInitialUsers)) {
+    if (
+      changesOfUsers.some((method) => done.has(method)) ||
+      (this.#initialUsers !== undefined && !mayKeepInitialUsers)
+    ) {
       await this.#clearUsers();
-      this.#founders = undefined;
+      this.#initialUsers = undefined;
     }
-    const root = this.#founders === undefined ? 'nobody' : 'root';
-    this.#tokens = new Map(this.#founders);
+    const root = this.#initialUsers === undefined ? 'nobody' : 'root';
+    this.#tokens = new Map(this.#initialUsers);
     // Runs sequentially, because revoking a lease also deletes its keys in a separate revision.
     await this.#must(step('deleteRange', { key: bytes('\0'), rangeEnd: bytes('\0') }, root));
-    if (done.has('leaseGrant')) await this.#ask(step('leaseRevoke', { id: 7n }, root));
+    if (done.has('leaseGrant')) await this.#request(step('leaseRevoke', { id: 7n }, root));
     done.clear();
-    return this.#founders !== undefined;
+    return this.#initialUsers !== undefined;
   }
 
   close(): void {
@@ -241,9 +244,9 @@ class Side {
   }
 
   async #clearUsers(): Promise<void> {
-    const isOff = (await this.#ask(step('authDisable', {}, 'root'))).code === Status.OK;
+    const isOff = (await this.#request(step('authDisable', {}, 'root'))).code === Status.OK;
     if (!isOff) {
-      await this.#ask(login('root'));
+      await this.#request(login('root'));
       await this.#must(step('authDisable', {}, 'root'));
     }
     const [users, roles] = await Promise.all([this.#must(step('userList')), this.#must(step('roleList'))]);
@@ -253,7 +256,7 @@ class Side {
     ]);
   }
 
-  async #ask({ as, method, request }: Step): Promise<Result> {
+  async #request({ as, method, request }: Step): Promise<Result> {
     const { path, request: codec } = methods[method];
     const terms = as === 'nobody' ? nobody : (this.#tokens.get(as) ?? wrong);
     const response = await send(this.#connection, path, codec.encode(codec.create(request) as never), terms);
@@ -266,7 +269,7 @@ class Side {
   }
 
   async #must(one: Step): Promise<Buffer> {
-    const { body, message } = await this.#ask(one);
+    const { body, message } = await this.#request(one);
     if (body === undefined) throw new Error(`${one.method}: ${message}`);
     return body;
   }

@@ -72,7 +72,7 @@ class Container {
     createInterface({ input: this.#child.stdout! }).on('line', (line) => this.lines.push(line));
   }
 
-  tell(command: string): void {
+  send(command: string): void {
     this.#child.stdin!.write(`${command}\n`);
   }
 
@@ -95,17 +95,17 @@ test(
   async () => {
     const [a, b] = [new Container('a'), new Container('b')];
     try {
-      a.tell('start');
+      a.send('start');
       await a.says(1);
       for (let update = 0; update < 20; update++) {
         const [last, next] = update % 2 === 0 ? [a, b] : [b, a];
-        next.tell('start');
+        next.send('start');
         await last.says(10);
-        last.tell('stop');
+        last.send('stop');
         await next.says(1);
       }
       await a.kill();
-      b.tell('list');
+      b.send('list');
       await waitFor('the list', 60_000, async () => (b.lines.includes('listed') ? true : undefined));
     } finally {
       await a.kill();

@@ -48,7 +48,7 @@ class Side {
   }
 
   /** Makes a call, and records its response or error. */
-  async tell<Req, Res>(method: Method<Req, Res>, init: Partial<Req>, timeoutMs?: number): Promise<Res | undefined> {
+  async report<Req, Res>(method: Method<Req, Res>, init: Partial<Req>, timeoutMs?: number): Promise<Res | undefined> {
     const request = method.request.create(init);
     const at = this.told.push('under way') - 1;
     try {
@@ -131,90 +131,90 @@ class Observation {
 const scenarios: Readonly<Record<string, (side: Side) => Promise<void>>> = {
   'a lock is taken, taken again by its owner, and given back': async (side) => {
     await side.grant(0x11n);
-    await side.tell(lock, { name: b('a'), lease: 0x11n });
-    await side.tell(lock, { name: b('a'), lease: 0x11n });
-    await side.tell(range, { key: b('a/'), rangeEnd: b('a0') });
-    await side.tell(unlock, { key: b('a/11') });
-    await side.tell(unlock, { key: b('a/11') });
-    await side.tell(unlock, { key: b('never') });
-    await side.tell(unlock, {});
+    await side.report(lock, { name: b('a'), lease: 0x11n });
+    await side.report(lock, { name: b('a'), lease: 0x11n });
+    await side.report(range, { key: b('a/'), rangeEnd: b('a0') });
+    await side.report(unlock, { key: b('a/11') });
+    await side.report(unlock, { key: b('a/11') });
+    await side.report(unlock, { key: b('never') });
+    await side.report(unlock, {});
   },
   'without a lease there is one of the server, and without a name there is a line': async (side) => {
-    const held = await side.tell(lock, {});
-    await side.tell(range, { key: held!.key });
-    await side.tell(unlock, { key: held!.key });
+    const held = await side.report(lock, {});
+    await side.report(range, { key: held!.key });
+    await side.report(unlock, { key: held!.key });
   },
   'an unknown lease is refused': async (side) => {
-    await side.tell(lock, { name: b('u'), lease: 0x12345n });
-    await side.tell(campaign, { name: b('u'), lease: 0x12345n, value: b('v') });
+    await side.report(lock, { name: b('u'), lease: 0x12345n });
+    await side.report(campaign, { name: b('u'), lease: 0x12345n, value: b('v') });
   },
   'who waits gets the lock in the order of arrival': async (side) => {
     for (const id of [0x21n, 0x22n, 0x23n]) await side.grant(id);
-    await side.tell(lock, { name: b('order'), lease: 0x22n });
+    await side.report(lock, { name: b('order'), lease: 0x22n });
     const second = side.raw.call(lock, LockRequest.create({ name: b('order'), lease: 0x23n }));
     await side.inLine('order', 2);
     const third = side.raw.call(lock, LockRequest.create({ name: b('order'), lease: 0x21n }));
     await side.inLine('order', 3);
-    await side.tell(unlock, { key: b('order/22') });
+    await side.report(unlock, { key: b('order/22') });
     side.told.push(normalize(await second));
-    await side.tell(range, { key: b('order/'), rangeEnd: b('order0') });
-    await side.tell(unlock, { key: b('order/23') });
+    await side.report(range, { key: b('order/'), rangeEnd: b('order0') });
+    await side.report(unlock, { key: b('order/23') });
     side.told.push(normalize(await third));
-    await side.tell(unlock, { key: b('order/21') });
+    await side.report(unlock, { key: b('order/21') });
   },
   'who stops waiting leaves no key': async (side) => {
     for (const id of [0x31n, 0x32n]) await side.grant(id);
-    await side.tell(lock, { name: b('left'), lease: 0x31n });
-    await side.tell(lock, { name: b('left'), lease: 0x32n }, 300);
+    await side.report(lock, { name: b('left'), lease: 0x31n });
+    await side.report(lock, { name: b('left'), lease: 0x32n }, 300);
     await side.inLine('left', 1);
-    await side.tell(campaign, { name: b('left'), lease: 0x32n, value: b('v') }, 300);
+    await side.report(campaign, { name: b('left'), lease: 0x32n, value: b('v') }, 300);
     await side.inLine('left', 1);
-    await side.tell(range, { key: b('left/'), rangeEnd: b('left0') });
+    await side.report(range, { key: b('left/'), rangeEnd: b('left0') });
   },
   'a waiter whose lease ended is not given the lock': async (side) => {
     for (const id of [0x41n, 0x42n]) await side.grant(id);
-    await side.tell(lock, { name: b('dead'), lease: 0x41n });
-    const waiting = side.tell(lock, { name: b('dead'), lease: 0x42n });
+    await side.report(lock, { name: b('dead'), lease: 0x41n });
+    const waiting = side.report(lock, { name: b('dead'), lease: 0x42n });
     await side.inLine('dead', 2);
     await side.revoke(0x42n);
-    await side.tell(unlock, { key: b('dead/41') });
+    await side.report(unlock, { key: b('dead/41') });
     await waiting;
   },
   'an election has a leader, who proclaims and resigns': async (side) => {
     for (const id of [0x51n, 0x52n]) await side.grant(id);
-    await side.tell(leader, { name: b('e') });
-    await side.tell(campaign, { name: b('e'), lease: 0x51n, value: b('v') });
-    await side.tell(campaign, { name: b('e'), lease: 0x51n, value: b('v') });
-    const won = await side.tell(campaign, { name: b('e'), lease: 0x51n, value: b('w') });
-    await side.tell(leader, { name: b('e') });
-    await side.tell(proclaim, { leader: won!.leader, value: b('x') });
-    await side.tell(proclaim, { leader: { ...won!.leader!, rev: 1 }, value: b('y') });
-    await side.tell(proclaim, { leader: { ...won!.leader!, lease: 0x12345n }, value: b('y') });
-    await side.tell(proclaim, { leader: { ...won!.leader!, key: b(''), rev: 0 }, value: b('y') });
-    await side.tell(proclaim, { leader: { ...won!.leader!, lease: 0n }, value: b('z') });
-    await side.tell(leader, { name: b('e') });
-    await side.tell(proclaim, { value: b('x') });
-    await side.tell(resign, {});
-    const waiting = side.tell(campaign, { name: b('e'), lease: 0x52n, value: b('other') });
+    await side.report(leader, { name: b('e') });
+    await side.report(campaign, { name: b('e'), lease: 0x51n, value: b('v') });
+    await side.report(campaign, { name: b('e'), lease: 0x51n, value: b('v') });
+    const won = await side.report(campaign, { name: b('e'), lease: 0x51n, value: b('w') });
+    await side.report(leader, { name: b('e') });
+    await side.report(proclaim, { leader: won!.leader, value: b('x') });
+    await side.report(proclaim, { leader: { ...won!.leader!, rev: 1 }, value: b('y') });
+    await side.report(proclaim, { leader: { ...won!.leader!, lease: 0x12345n }, value: b('y') });
+    await side.report(proclaim, { leader: { ...won!.leader!, key: b(''), rev: 0 }, value: b('y') });
+    await side.report(proclaim, { leader: { ...won!.leader!, lease: 0n }, value: b('z') });
+    await side.report(leader, { name: b('e') });
+    await side.report(proclaim, { value: b('x') });
+    await side.report(resign, {});
+    const waiting = side.report(campaign, { name: b('e'), lease: 0x52n, value: b('other') });
     await side.inLine('e', 2);
-    await side.tell(resign, { leader: { ...won!.leader!, rev: 1 } });
-    await side.tell(resign, { leader: won!.leader });
+    await side.report(resign, { leader: { ...won!.leader!, rev: 1 } });
+    await side.report(resign, { leader: won!.leader });
     await waiting;
-    await side.tell(resign, { leader: won!.leader });
-    await side.tell(leader, { name: b('e') });
+    await side.report(resign, { leader: won!.leader });
+    await side.report(leader, { name: b('e') });
   },
   'observers see every leader and every proclamation': async (side) => {
     for (const id of [0x61n, 0x62n]) await side.grant(id);
     const early = new Observation(side.endpoint, 'o');
-    const won = await side.tell(campaign, { name: b('o'), lease: 0x61n, value: b('1') });
+    const won = await side.report(campaign, { name: b('o'), lease: 0x61n, value: b('1') });
     await early.saw(1);
-    await side.tell(proclaim, { leader: won!.leader, value: b('2') });
-    await side.tell(put, { key: b('elsewhere'), value: b('x') });
+    await side.report(proclaim, { leader: won!.leader, value: b('2') });
+    await side.report(put, { key: b('elsewhere'), value: b('x') });
     const late = new Observation(side.endpoint, 'o');
     await late.saw(1);
-    const waiting = side.tell(campaign, { name: b('o'), lease: 0x62n, value: b('3') });
+    const waiting = side.report(campaign, { name: b('o'), lease: 0x62n, value: b('3') });
     await side.inLine('o', 2);
-    await side.tell(resign, { leader: won!.leader });
+    await side.report(resign, { leader: won!.leader });
     await waiting;
     for (const [observation, count] of [
       [early, 3],
@@ -255,11 +255,11 @@ describe('beyond etcd', () => {
     const cluster = await KvdCluster.start(1);
     const side = new Side(cluster.endpoints[0]!);
     for (const id of [0x71n, 0x72n]) await side.grant(id);
-    const won = await side.tell(campaign, { name: b('c'), lease: 0x71n, value: b('1') });
-    const waiting = side.tell(campaign, { name: b('c'), lease: 0x72n, value: b('2') });
+    const won = await side.report(campaign, { name: b('c'), lease: 0x71n, value: b('1') });
+    const waiting = side.report(campaign, { name: b('c'), lease: 0x72n, value: b('2') });
     await side.inLine('c', 2);
     await side.revoke(0x72n);
-    await side.tell(resign, { leader: won!.leader });
+    await side.report(resign, { leader: won!.leader });
     await waiting;
     expect(side.told[1]).toEqual([campaign.path, 2, 'mutex: session is expired']);
     side.raw.close();
@@ -270,12 +270,12 @@ describe('beyond etcd', () => {
     const cluster = await KvdCluster.start(3);
     const [a, z] = [new Side(cluster.endpoints[0]!), new Side(cluster.endpoints[2]!)];
     for (const id of [0x81n, 0x82n]) await a!.grant(id);
-    await a!.tell(lock, { name: b('l'), lease: 0x81n });
+    await a!.report(lock, { name: b('l'), lease: 0x81n });
     const waiting = z!.raw.call(lock, LockRequest.create({ name: b('l'), lease: 0x82n }));
     await a!.inLine('l', 2);
-    await a!.tell(unlock, { key: b('l/81') });
+    await a!.report(unlock, { key: b('l/81') });
     expect((await waiting).key.toString()).toBe('l/82');
-    const ended = z!.tell(lock, { name: b('l'), lease: 0x81n });
+    const ended = z!.report(lock, { name: b('l'), lease: 0x81n });
     await a!.inLine('l', 2);
     await cluster.members[2]!.kill('SIGTERM');
     await ended;

@@ -47,7 +47,7 @@ afterAll(() => {
 async function javaScenario(source: JavaSource, endpoints: readonly string[], user?: string): Promise<unknown[]> {
   const scenario = compiled.get(source) ?? (await JavaScenario.compile(source));
   compiled.set(source, scenario);
-  return scenario.tell(endpoints.at(-1)!, user);
+  return scenario.run(endpoints.at(-1)!, user);
 }
 
 interface Setting {

@@ -33,8 +33,8 @@ const watchdogMs = isLong ? 4_000 : 1_000;
 const doubleMaxMs = isLong ? 1_000 : 5_000;
 
 function isRight(active: ReadonlyMap<string, string>): boolean {
-  const isBeside = active.get('web') === active.get(isLong ? 'api' : 'db');
-  return isBeside && (!isLong || active.get('queue') !== active.get('db'));
+  const isColocated = active.get('web') === active.get(isLong ? 'api' : 'db');
+  return isColocated && (!isLong || active.get('queue') !== active.get('db'));
 }
 
 async function arrange(site: StandbySite): Promise<void> {
@@ -61,17 +61,17 @@ async function play(site: StandbySite, isWatched: boolean): Promise<void> {
     const struck = [first, ...(others.length === 0 ? [] : [pick(others)])].map((group) => {
       return { fault: pick(Object.keys(siteFaults)), at: { host: active.get(group)!, group } };
     });
-    const story = struck.map(({ fault, at }) => `${fault} at ${at.host} (${at.group})`).join(', ');
+    const description = struck.map(({ fault, at }) => `${fault} at ${at.host} (${at.group})`).join(', ');
     const beganMs = performance.now();
     await Promise.all(struck.map(({ fault, at }) => siteFaults[fault]!(site, at, failoverDelay)));
     await site.settled();
-    if (isLong) console.log(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${story}`);
+    if (isLong) console.log(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${description}`);
     const isFrozen = struck.some(({ fault }) => fault.startsWith('freezeHost'));
-    if (isWatched && isFrozen) expect(site.resetCount, story).toBeGreaterThan(resetsBefore);
+    if (isWatched && isFrozen) expect(site.resetCount, description).toBeGreaterThan(resetsBefore);
     const overlaps = site.starts.slice(before).filter(({ alone }) => !alone);
     const doubles = site.doubles.slice(doublesBefore);
-    const found = { story, overlaps: isFrozen && !isWatched ? [] : overlaps, doubles };
-    expect(found).toEqual({ story, overlaps: [], doubles: [] });
+    const found = { description, overlaps: isFrozen && !isWatched ? [] : overlaps, doubles };
+    expect(found).toEqual({ description, overlaps: [], doubles: [] });
   }
 }
 

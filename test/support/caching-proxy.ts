@@ -58,14 +58,14 @@ export class CachingProxy {
   async #read(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> {
     const request = Buffer.concat(await stream.toArray());
     const name = request.toString('latin1');
-    const stored = this.#cache.get(name) ?? (await this.#ask(headers, request));
+    const stored = this.#cache.get(name) ?? (await this.#request(headers, request));
     this.#cache.set(name, stored);
     stream.respond(stored.headers, { waitForTrailers: true });
     stream.once('wantTrailers', () => stream.sendTrailers(stored.trailers));
     stream.end(stored.body);
   }
 
-  async #ask(headers: IncomingHttpHeaders, request: Buffer): Promise<Stored> {
+  async #request(headers: IncomingHttpHeaders, request: Buffer): Promise<Stored> {
     const call = this.#member.request(headers);
     call.end(request);
     const parts = [once(call, 'response'), call.toArray(), once(call, 'trailers')] as const;

@@ -85,7 +85,7 @@ export class JavaScenario {
   }
 
   /** Runs the scenario against `endpoint`, optionally as `user`, and returns its results. */
-  tell(endpoint: string, user?: string): Promise<unknown[]> {
+  run(endpoint: string, user?: string): Promise<unknown[]> {
     return run(['-cp', this.#classPath, this.#name, endpoint, ...(user === undefined ? [] : [user])]);
   }
 

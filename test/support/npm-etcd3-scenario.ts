@@ -9,7 +9,7 @@ type Report = (step: string, ...fields: unknown[]) => void;
 
 interface Scene {
   readonly client: Etcd3;
-  readonly tell: Report;
+  readonly report: Report;
   /** Converts a revision to its offset from the scenario's first revision. */
   readonly ago: (revision: string | number) => number;
 }
@@ -26,7 +26,7 @@ export async function npmEtcd3Scenario(hosts: readonly string[], user?: string):
     const base = Number((await client.put('base').value('0')).header.revision);
     const scene: Scene = {
       client,
-      tell: (...fields) => reported.push(fields),
+      report: (...fields) => reported.push(fields),
       ago: (revision) => Number(revision) - base,
     };
     for (const act of [keys, transactions, leases, watches, locks, elections, namespaces]) await act(scene);
@@ -41,32 +41,32 @@ function plain({ ago }: Scene, { key, value, mod_revision: modified, version }: 
 }
 
 async function keys(scene: Scene): Promise<void> {
-  const { client, tell } = scene;
-  tell('absent', await client.get('nothing').string());
+  const { client, report } = scene;
+  report('absent', await client.get('nothing').string());
   await client.put('k/a').value('1');
   await client.put('k/b').value(Buffer.from([0, 0xff]));
   await client.put('k/c').value('3');
-  tell('get', await client.get('k/a').string(), (await client.get('k/b').buffer())?.toString('latin1'));
-  tell('previous', (await client.put('k/a').value('1.1').getPrevious()).value.toString());
-  tell('prefix', await client.getAll().prefix('k/').strings());
+  report('get', await client.get('k/a').string(), (await client.get('k/b').buffer())?.toString('latin1'));
+  report('previous', (await client.put('k/a').value('1.1').getPrevious()).value.toString());
+  report('prefix', await client.getAll().prefix('k/').strings());
   const sorted = await client.getAll().prefix('k/').sort('Mod', 'Descend').limit(2).exec();
-  tell(
+  report(
     'sorted',
     sorted.kvs.map((kv) => plain(scene, kv)),
     sorted.more,
     sorted.count,
   );
-  tell('range', await client.getAll().inRange({ start: 'k/b', end: 'k/c' }).keys());
-  tell('count', await client.getAll().prefix('k/').count());
+  report('range', await client.getAll().inRange({ start: 'k/b', end: 'k/c' }).keys());
+  report('count', await client.getAll().prefix('k/').count());
   const before = (await client.put('k/a').value('1.2')).header.revision;
-  tell(
+  report(
     'past',
     await client
       .get('k/a')
       .revision(Number(before) - 1)
       .string(),
   );
-  tell(
+  report(
     'deleted',
     (await client.delete().key('k/a')).deleted,
     (await client.delete().prefix('k/').getPrevious()).length,
@@ -74,7 +74,7 @@ async function keys(scene: Scene): Promise<void> {
 }
 
 async function transactions(scene: Scene): Promise<void> {
-  const { client, tell } = scene;
+  const { client, report } = scene;
   await client.put('t').value('1');
   for (const expected of ['1', '1']) {
     const { succeeded, responses } = await client
@@ -83,7 +83,7 @@ async function transactions(scene: Scene): Promise<void> {
       .then(client.put('t').value('2'), client.get('t'))
       .else(client.delete().key('t'))
       .commit();
-    tell(
+    report(
       'txn',
       succeeded,
       responses.map(({ response_range: range }) => range?.kvs.map((kv) => plain(scene, kv))),
@@ -97,20 +97,20 @@ async function transactions(scene: Scene): Promise<void> {
     });
   };
   await Promise.all([raise(), raise(), raise(), raise()]);
-  tell('stm', await client.get('stm').string());
+  report('stm', await client.get('stm').string());
 }
 
-async function leases({ client, tell }: Scene): Promise<void> {
+async function leases({ client, report }: Scene): Promise<void> {
   const lease = client.lease(60);
   await lease.put('l').value('1');
   await lease.keepaliveOnce();
-  tell('lease', await client.get('l').string());
+  report('lease', await client.get('l').string());
   await lease.revoke();
-  tell('revoked', await client.get('l').string());
+  report('revoked', await client.get('l').string());
 }
 
 async function watches(scene: Scene): Promise<void> {
-  const { client, tell } = scene;
+  const { client, report } = scene;
   const first = (await client.put('w/1').value('1')).header.revision;
   await client.delete().key('w/1');
   const watcher = await client.watch().prefix('w/').startRevision(first).withPreviousKV().create();
@@ -127,15 +127,15 @@ async function watches(scene: Scene): Promise<void> {
   await client.put('w/2').value('3');
   await all;
   await watcher.cancel();
-  tell('watch', seen);
+  report('watch', seen);
   const puts = await client.watch().key('w/3').only('put').create();
   const put = once(puts, 'put');
   await client.put('w/3').value('x');
-  tell('only puts', plain(scene, ((await put) as [IKeyValue])[0]));
+  report('only puts', plain(scene, ((await put) as [IKeyValue])[0]));
   await puts.cancel();
 }
 
-async function locks({ client, tell }: Scene): Promise<void> {
+async function locks({ client, report }: Scene): Promise<void> {
   const order: string[] = [];
   await client.lock('lock').do(async () => {
     order.push('held');
@@ -145,19 +145,19 @@ async function locks({ client, tell }: Scene): Promise<void> {
       .catch((error: Error) => order.push(error.constructor.name));
   });
   await client.lock('lock').do(() => order.push('held again'));
-  tell('lock', order);
+  report('lock', order);
 }
 
-async function elections({ client, tell }: Scene): Promise<void> {
+async function elections({ client, report }: Scene): Promise<void> {
   const election = client.election('boss', 10);
-  tell('no leader', await election.leader());
+  report('no leader', await election.leader());
   const one = election.campaign('one');
   await one.wait();
   const observer = await election.observe();
-  tell('leader', await election.leader(), observer.leader());
+  report('leader', await election.leader(), observer.leader());
   const proclaimed = once(observer, 'change');
   await one.proclaim('one, again');
-  tell('proclaimed', ((await proclaimed) as [string])[0]);
+  report('proclaimed', ((await proclaimed) as [string])[0]);
   const changed = once(observer, 'change');
   const two = election.campaign('two');
   // Subscribe first: the second candidate may be elected before the first one's resignation
@@ -167,12 +167,12 @@ async function elections({ client, tell }: Scene): Promise<void> {
   await one.resign();
   await elected;
   await changed;
-  tell('next', await election.leader());
+  report('next', await election.leader());
   await observer.cancel();
   await two.resign();
 }
 
-async function namespaces({ client, tell }: Scene): Promise<void> {
+async function namespaces({ client, report }: Scene): Promise<void> {
   const space = client.namespace('space/');
   const first = (await space.put('a').value('1')).header.revision;
   // Without a start revision, the watch would begin at the serving member's revision, which may not
@@ -184,12 +184,12 @@ async function namespaces({ client, tell }: Scene): Promise<void> {
     .create();
   const put = once(watcher, 'put');
   await space.put('b').value('2');
-  tell(
+  report(
     'namespace',
     await client.get('space/a').string(),
     await space.getAll().strings(),
     ((await put) as [IKeyValue])[0].key.toString(),
   );
   await watcher.cancel();
-  tell('emptied', (await space.delete().all()).deleted, await client.getAll().prefix('space/').count());
+  report('emptied', (await space.delete().all()).deleted, await client.getAll().prefix('space/').count());
 }

@@ -328,7 +328,7 @@ export class SimNetwork {
   join(
     home: string,
     url: string,
-    { to, ask, ...limits }: RequestLimits & { readonly to: MemberId; readonly ask: JoinRequest },
+    { to, request, ...limits }: RequestLimits & { readonly to: MemberId; readonly request: JoinRequest },
   ): Promise<PeerJoinResponse> {
     const there = (): Endpoint | undefined => {
       const member = this.#memberAt(home, url);
@@ -336,7 +336,7 @@ export class SimNetwork {
     };
     const back = (): boolean => !this.#isPartitioned(home, url);
     return this.#request({ there, back, ...limits }, async ({ handler }) =>
-      PeerJoinResponse.decode(PeerJoinResponse.encode(await handler.join(ask))),
+      PeerJoinResponse.decode(PeerJoinResponse.encode(await handler.join(request))),
     );
   }
 

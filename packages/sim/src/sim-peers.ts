@@ -35,7 +35,8 @@ export class SimPeers implements PeerTransport {
     this.discovery = {
       listen: (party) => network.expect(home, { ...party, process }),
       probe: (url, _own, timeoutMs) => network.probe(home, url, { caller: process, timeoutMs }),
-      join: (url, { memberId: to }, ask, timeoutMs) => network.join(home, url, { to, ask, caller: process, timeoutMs }),
+      join: (url, { memberId: to }, request, timeoutMs) =>
+        network.join(home, url, { to, request, caller: process, timeoutMs }),
     };
   }
 

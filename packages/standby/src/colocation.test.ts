@@ -33,7 +33,7 @@ class Company {
   }
 
   /** Returns the events since the last call. */
-  news(): string[] {
+  changes(): string[] {
     return this.events.splice(0);
   }
 
@@ -74,10 +74,10 @@ describe('a colocated group', () => {
     await world.during(all.admin('web').set({ colocation: ['db'] }));
     await world.clock.run(5_000);
     expect(await all.where('db', 'web')).toBe('a a');
-    all.news();
+    all.changes();
     await world.during(all.admin('db').switch('b'));
     await world.clock.run(5_000);
-    expect(all.news()).toEqual(['web at a has stopped', 'db at a has stopped', 'db at b starts', 'web at b starts']);
+    expect(all.changes()).toEqual(['web at a has stopped', 'db at a has stopped', 'db at b starts', 'web at b starts']);
   });
 
   test('follows its target after a failure, and rejects a switchover to another host', async () => {
@@ -125,7 +125,7 @@ test('starts a group after its dependency is ready, and keeps it running if that
   await world.during(all.members.get('db/b')!.close());
   expect(await all.where('web')).toBe('a');
   await world.during(all.members.get('web/a')!.close());
-  all.news();
+  all.changes();
   await all.add('web', 'c');
   await world.clock.run(30_000);
   expect(await all.where('web')).toBe('-');
@@ -133,7 +133,7 @@ test('starts a group after its dependency is ready, and keeps it running if that
   expect(groups[1]!.troubles.at(-1)!.text).toBe('standby: db is not active yet');
   await all.add('db', 'd');
   await world.clock.run(5_000);
-  expect(all.news()).toEqual(['db at d starts', 'web at c starts']);
+  expect(all.changes()).toEqual(['db at d starts', 'web at c starts']);
 });
 
 test('spreads a group to the least loaded host', async () => {

@@ -283,7 +283,7 @@ describe('group commit', () => {
       ['etcd_disk_wal_write_duration_seconds', 1.5],
       ['etcd_disk_wal_write_bytes_total', 32 + 32],
     ]);
-    expect(wal.pace.recent(clock.nowMs())).toMatchObject({ slow: 1, longestMs: 1500 });
+    expect(wal.latency.recent(clock.nowMs())).toMatchObject({ slow: 1, longestMs: 1500 });
   });
 });
 

@@ -60,7 +60,7 @@ const idleMarkAfterMs = 100;
 
 export class Wal {
   /** Latency statistics of recent writes. */
-  readonly pace: WriteLatencyTracker = new WriteLatencyTracker();
+  readonly latency: WriteLatencyTracker = new WriteLatencyTracker();
   readonly #options: WalOptions;
   readonly #crash: CrashPoints;
   readonly #stage: Stage;
@@ -286,7 +286,7 @@ export class Wal {
     this.#needsIdleMark = group.holdsData;
     const tookMs = this.#lastSyncMs - startedMs;
     this.#metrics.observe(tookMs, sizeBytes);
-    this.pace.wrote(this.#lastSyncMs, tookMs);
+    this.latency.wrote(this.#lastSyncMs, tookMs);
   }
 
   #armIdleTimer(delayMs: number): void {

@@ -69,7 +69,7 @@ function put(written: readonly Written[]): { index: TreeIndex; leases: Map<strin
 }
 
 /** Describes what successive compactions remove and retain. */
-function life(index: TreeIndex, last: number): string[] {
+function keyHistory(index: TreeIndex, last: number): string[] {
   const history = (): string => `${index.historyCount} in history, ${index.historyBytes} bytes`;
   const lines = [...index.dump(), `${index.keyCount} live`, history()];
   for (let revision = 1; revision <= last; revision += 4) {
@@ -91,7 +91,7 @@ describe('a bulk-loaded index', () => {
           const loaded = load(written, rowsPerRun);
           const grown = put(written);
           expect(loaded.leases).toEqual(grown.leases);
-          expect(life(loaded.index, last)).toEqual(life(grown.index, last));
+          expect(keyHistory(loaded.index, last)).toEqual(keyHistory(grown.index, last));
         },
       ),
       { numRuns: 150 },

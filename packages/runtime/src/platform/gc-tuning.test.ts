@@ -8,18 +8,18 @@ test('raises the growth limit of a small heap and restores the default for a lar
   let usedBytes = 20 * megabyte;
   const set: string[] = [];
   const flags = { small: ['grow'], large: ['as usual'] };
-  const room = new GcTuner({ usedBytes: () => usedBytes, setFlags: (given) => set.push(...given) }, flags);
-  room.check();
+  const tuner = new GcTuner({ usedBytes: () => usedBytes, setFlags: (given) => set.push(...given) }, flags);
+  tuner.check();
   expect(set).toEqual(['grow']);
   usedBytes = 255 * megabyte;
-  room.check();
+  tuner.check();
   expect(set).toEqual(['grow']);
   usedBytes = 256 * megabyte;
-  room.check();
-  room.check();
+  tuner.check();
+  tuner.check();
   expect(set).toEqual(['grow', 'as usual']);
   usedBytes = 60 * megabyte;
-  room.check();
+  tuner.check();
   expect(set).toEqual(['grow', 'as usual', 'grow']);
 });
 

@@ -26,9 +26,9 @@ test.each<[string, number, number, string | undefined]>([
 });
 
 test('suggests defragmentation when the store is mostly free pages', () => {
-  const room = { freeBytes: gibibyte, sizeBytes: 20 * gibibyte };
+  const space = { freeBytes: gibibyte, sizeBytes: 20 * gibibyte };
   const bloated = { ...sizes, storeBytes: 10 * gibibyte, storeInUseBytes: 100 * mebibyte };
-  expect(spaceProblem('/data', room, bloated)?.facts).toMatchObject({ free: '5 %', run: 'kvctl defrag' });
+  expect(spaceProblem('/data', space, bloated)?.facts).toMatchObject({ free: '5 %', run: 'kvctl defrag' });
 });
 
 test("polls the free space of a directory's disk", async () => {

@@ -28,7 +28,7 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
   live.state = stateOf();
   const scrubber = new Scrubber({
     clock,
-    logger: { ...silentLogger, debug: (message: string, _facts?: LogFields) => void log.push(message) },
+    logger: { ...silentLogger, debug: (message: string, _fields?: LogFields) => void log.push(message) },
     meter: silentMeter,
     state: () => live.state,
     intervalMs: options.intervalMs ?? 1_000,

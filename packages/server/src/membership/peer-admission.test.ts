@@ -14,7 +14,7 @@ function setUp() {
   const clock = new ManualClock();
   const removed = new Set<MemberId>();
   const incarnations = new Map<MemberId, bigint>();
-  const expelled: string[] = [];
+  const rejectedWith: string[] = [];
   const durable: (() => void)[] = [];
   let rejectionChanges = 0;
   const members = {
@@ -33,14 +33,14 @@ function setUp() {
     members: () => members,
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
     rejectionsChanged: () => rejectionChanges++,
-    onRejected: (error) => expelled.push(error.message),
+    onRejected: (error) => rejectedWith.push(error.message),
   });
   const settle = async (): Promise<void> => {
     for (const resolve of durable.splice(0)) resolve();
     await Promise.resolve();
     await Promise.resolve();
   };
-  return { clock, removed, incarnations, expelled, admission, settle, rejectionChanges: () => rejectionChanges };
+  return { clock, removed, incarnations, rejectedWith, admission, settle, rejectionChanges: () => rejectionChanges };
 }
 
 test('ignores a removed member immediately, but notifies it only once the removal is durable', async () => {
@@ -70,34 +70,34 @@ test('rejects a member whose incarnation differs from the registered one', () =>
 });
 
 test('a member that its peers reject exits once, with advice', () => {
-  const { expelled, admission } = setUp();
+  const { rejectedWith, admission } = setUp();
   admission.rejectedBy(2n, PeerRejection.otherIncarnation);
   admission.rejectedBy(3n, PeerRejection.removed);
-  expect(expelled).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
+  expect(rejectedWith).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
 test('a member that applied its own removal waits up to a minute for a peer to confirm it', () => {
-  const { clock, removed, expelled, admission } = setUp();
+  const { clock, removed, rejectedWith, admission } = setUp();
   removed.add(1n);
   admission.membersChanged();
   admission.membersChanged();
   clock.advance(59_999);
-  expect(expelled).toEqual([]);
+  expect(rejectedWith).toEqual([]);
   clock.advance(1);
-  expect(expelled).toEqual([expect.stringContaining('permanently removed from the cluster')]);
+  expect(rejectedWith).toEqual([expect.stringContaining('permanently removed from the cluster')]);
 });
 
 test('a member exits with advice when its log binds its ID to another data directory', () => {
-  const { clock, incarnations, expelled, admission } = setUp();
+  const { clock, incarnations, rejectedWith, admission } = setUp();
   incarnations.set(1n, 7n);
   admission.membersChanged();
   clock.advance(0);
-  expect(expelled).toEqual([]);
+  expect(rejectedWith).toEqual([]);
   incarnations.set(1n, 6n);
   admission.membersChanged();
   admission.membersChanged();
   clock.advance(0);
-  expect(expelled).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
+  expect(rejectedWith).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
 test('rejects a member below the minimum version and names the version to install', () => {

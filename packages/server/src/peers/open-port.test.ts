@@ -10,7 +10,7 @@ const directory = mkdtempSync(join(tmpdir(), 'quorate-open-port-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
 /** One file holds a CA. A second holds its renewed certificate and another CA. */
-function authorities(): { members: string; clients: string; others: string } {
+function cas(): { members: string; clients: string; others: string } {
   const make = (): (() => string) => {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const subject = { commonName: 'ca' };
@@ -30,7 +30,7 @@ function authorities(): { members: string; clients: string; others: string } {
   };
 }
 
-const { members, clients, others } = authorities();
+const { members, clients, others } = cas();
 const verified: TlsSettings = { ...tlsDefaults, certFile: 'c', keyFile: 'k', trustedCaFile: members };
 const secret = { file: 's', isRequired: true };
 

@@ -4,7 +4,7 @@ import { Member } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { HealthMonitor } from './health-monitor.ts';
 
-const pace = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
+const latency = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
 const idle = { count: 0, busiest: undefined };
 
 test('reports cluster problems for as long as they last', () => {
@@ -24,7 +24,7 @@ test('reports cluster problems for as long as they last', () => {
     },
     leader: () => leader,
     members: () => members,
-    wal: { pace: { recent: () => pace }, syncStartedAtMs: undefined } as never,
+    wal: { latency: { recent: () => latency }, syncStartedAtMs: undefined } as never,
     watches: idle,
     leases: idle,
     tickMs: 100,
@@ -65,7 +65,7 @@ test('attributes slow writes to the disk only if the process was not stalled', (
     peers: { connectedSinceMs: () => 0 },
     leader: () => 1n,
     members: () => [Member.create({ id: 1n, name: 'm1' })],
-    wal: { pace: { recent: () => slow }, syncStartedAtMs: undefined } as never,
+    wal: { latency: { recent: () => slow }, syncStartedAtMs: undefined } as never,
     watches: idle,
     leases: idle,
     tickMs: 100,

@@ -20,7 +20,7 @@ export interface HealthMonitorOptions {
   readonly leader: () => MemberId;
   /** Returns the member list, which is empty while no state is open. */
   readonly members: () => readonly Member[];
-  readonly wal: Pick<Wal, 'pace' | 'syncStartedAtMs'>;
+  readonly wal: Pick<Wal, 'latency' | 'syncStartedAtMs'>;
   readonly watches: ClientLoad;
   readonly leases: ClientLoad;
   /** Interval between ticks. */
@@ -95,12 +95,12 @@ export class HealthMonitor {
 
   #disk(nowMs: number): Problem | undefined {
     const { leader, memberId, wal } = this.#options;
-    const { pace, syncStartedAtMs } = wal;
+    const { latency, syncStartedAtMs } = wal;
     const hangsMs = syncStartedAtMs === undefined ? 0 : nowMs - syncStartedAtMs;
     while (this.#lateTicks[0]! < nowMs - pauseCountsMs) this.#lateTicks.shift();
     const wasPaused = nowMs - this.#pausedMs < pauseCountsMs;
-    const [recent, delays, isLeader] = [pace.recent(nowMs), this.#lateTicks.length, leader() === memberId];
-    this.#diskProblem = slowDisk({ pace: recent, hangsMs, wasPaused, delays, isLeader }, this.#diskProblem);
+    const [recent, delays, isLeader] = [latency.recent(nowMs), this.#lateTicks.length, leader() === memberId];
+    this.#diskProblem = slowDisk({ latency: recent, hangsMs, wasPaused, delays, isLeader }, this.#diskProblem);
     return this.#diskProblem;
   }
 

@@ -81,15 +81,15 @@ test.each([
     undefined,
   ],
   ['only slow writes', { writes: 50, slow: 50, longestMs: 410, tookMs: 20_000 }, 0, 'warn', 'warn'],
-])('classifies a disk with %s, with and without a process stall', (_what, pace, hangsMs, level, levelAfterPause) => {
-  expect(slowDisk({ pace, hangsMs, wasPaused: false, delays: 0, isLeader: false })?.level).toBe(level);
-  expect(slowDisk({ pace, hangsMs, wasPaused: true, delays: 0, isLeader: false })?.level).toBe(levelAfterPause);
+])('classifies a disk with %s, with and without a process stall', (_what, latency, hangsMs, level, levelAfterPause) => {
+  expect(slowDisk({ latency, hangsMs, wasPaused: false, delays: 0, isLeader: false })?.level).toBe(level);
+  expect(slowDisk({ latency, hangsMs, wasPaused: true, delays: 0, isLeader: false })?.level).toBe(levelAfterPause);
 });
 
 test('does not blame the disk for writes that were delayed by a process stall', () => {
-  const pace = { writes: 50, slow: 12, longestMs: 410, tookMs: 2_000 };
-  expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 8, isLeader: false })).toBeUndefined();
-  expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 7, isLeader: false })).toMatchObject({
+  const latency = { writes: 50, slow: 12, longestMs: 410, tookMs: 2_000 };
+  expect(slowDisk({ latency, hangsMs: 0, wasPaused: false, delays: 8, isLeader: false })).toBeUndefined();
+  expect(slowDisk({ latency, hangsMs: 0, wasPaused: false, delays: 7, isLeader: false })).toMatchObject({
     message: 'the WAL disk is slow',
     facts: { slowWrites: 5 },
   });
@@ -99,12 +99,12 @@ test('keeps the previous disk warning, with current figures, while stalls make m
   const before = { level: 'warn', message: 'the WAL disk is slow', facts: { averageMs: 72 } } as const;
   const unsure = { hangsMs: 0, wasPaused: true, delays: 60, isLeader: false };
   expect(
-    slowDisk({ pace: { writes: 50, slow: 50, longestMs: 1_300, tookMs: 60_000 }, ...unsure }, before),
+    slowDisk({ latency: { writes: 50, slow: 50, longestMs: 1_300, tookMs: 60_000 }, ...unsure }, before),
   ).toMatchObject({
     message: 'the WAL disk is slow',
     facts: { averageMs: 1_200, slowWrites: 50 },
   });
-  expect(slowDisk({ pace: none, ...unsure }, before)).toBeUndefined();
+  expect(slowDisk({ latency: none, ...unsure }, before)).toBeUndefined();
 });
 
 test('describes an active alarm and its remedy', () => {

@@ -12,7 +12,7 @@ const advice =
   'look for other processes that write to this disk; if it stays slow, move --wal-dir or replace this member';
 
 export interface DiskLatency {
-  readonly pace: WriteStats;
+  readonly latency: WriteStats;
   /** Elapsed time of the write in progress. */
   readonly hangsMs: number;
   /** Whether the whole process stalled recently, which also delays individual writes. */
@@ -28,12 +28,12 @@ export interface DiskLatency {
  * problem, `before`, with updated figures.
  */
 export function slowDisk(
-  { pace, hangsMs, wasPaused, delays, isLeader }: DiskLatency,
+  { latency, hangsMs, wasPaused, delays, isLeader }: DiskLatency,
   before?: Problem,
 ): Problem | undefined {
-  const { writes, tookMs } = pace;
-  const slow = Math.max(0, pace.slow - delays);
-  const longestMs = Math.round(Math.max(pace.longestMs, hangsMs));
+  const { writes, tookMs } = latency;
+  const slow = Math.max(0, latency.slow - delays);
+  const longestMs = Math.round(Math.max(latency.longestMs, hangsMs));
   const averageMs = Math.round(tookMs / Math.max(writes, 1));
   const facts = { slowWrites: slow, writes, averageMs, longestMs, advice };
   if (hangsMs > 10 * verySlowMs && !wasPaused) {
@@ -44,6 +44,6 @@ export function slowDisk(
     const message = `the WAL disk is slow${isLeader ? ', which delays every write' : ''}`;
     return { level: 'warn', message, facts };
   }
-  const isUncertain = isMany(pace.slow) || longestMs > verySlowMs;
-  return isUncertain && before !== undefined ? { ...before, facts: { ...facts, slowWrites: pace.slow } } : undefined;
+  const isUncertain = isMany(latency.slow) || longestMs > verySlowMs;
+  return isUncertain && before !== undefined ? { ...before, facts: { ...facts, slowWrites: latency.slow } } : undefined;
 }

@@ -110,12 +110,12 @@ async function sendFile(
 
 /** Splits the file into messages, and counts the remaining bytes. */
 class BackupFile {
-  readonly #pace: FlowControl;
+  readonly #flow: FlowControl;
   readonly #version: string;
   #remainingBytes: number;
 
   constructor(flow: FlowControl, version: string, sizeBytes: number) {
-    this.#pace = flow;
+    this.#flow = flow;
     this.#version = version;
     this.#remainingBytes = sizeBytes;
   }
@@ -138,7 +138,7 @@ class BackupFile {
 
   #send(blob: Buffer): Promise<boolean> {
     const remainingBytes = this.#remainingBytes;
-    return this.#pace.send(SnapshotResponse.create({ blob, remainingBytes, version: this.#version }));
+    return this.#flow.send(SnapshotResponse.create({ blob, remainingBytes, version: this.#version }));
   }
 }
 

@@ -41,7 +41,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
     logger,
     meter,
     bytesPerSecond,
-    wal: { syncStartedAtMs: undefined, pace: { recent: () => ({ writes: 0, slow: 0, longestMs: 0, tookMs: 0 }) } },
+    wal: { syncStartedAtMs: undefined, latency: { recent: () => ({ writes: 0, slow: 0, longestMs: 0, tookMs: 0 }) } },
     peers: { sendSnapshot: (_message, chunks) => take(chunks) },
     snapshotter: {
       prepare: (one) => Promise.resolve({ message: one, chunks: stream() }),

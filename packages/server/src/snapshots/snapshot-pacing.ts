@@ -33,7 +33,7 @@ export interface SnapshotPacingOptions {
   readonly snapshotter: Pick<Snapshotter, 'prepare' | 'receive'>;
   /** Maximum send rate per snapshot. 0 lets {@link TransferRate} adapt the rate to the load. */
   readonly bytesPerSecond: number;
-  readonly wal: Pick<Wal, 'syncStartedAtMs'> & { readonly pace: Pick<Wal['pace'], 'recent'> };
+  readonly wal: Pick<Wal, 'syncStartedAtMs'> & { readonly latency: Pick<Wal['latency'], 'recent'> };
 }
 
 /** How often progress is logged, in milliseconds. */
@@ -139,7 +139,7 @@ export class SnapshotPacing {
   async *#paced(chunks: SnapshotChunks): AsyncGenerator<Buffer> {
     const { clock, bytesPerSecond: limit, wal } = this.#options;
     let dueMs = clock.nowMs();
-    const rate = new TransferRate(dueMs, wal.pace.recent(dueMs));
+    const rate = new TransferRate(dueMs, wal.latency.recent(dueMs));
     for await (const chunk of chunks) {
       const earlyMs = dueMs - burstMs - clock.nowMs();
       if (earlyMs > 0) await sleep(clock, earlyMs);

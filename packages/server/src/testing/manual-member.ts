@@ -23,19 +23,19 @@ export function manualMember(config: MemberConfig, stores: BackendFactory, disk:
   const failures: unknown[] = [];
   let handler: PeerHandler | undefined;
   let clusterId = 0n;
-  const nobody = (): Promise<never> => Promise.reject(new Error('not available in this test'));
+  const unavailable = (): Promise<never> => Promise.reject(new Error('not available in this test'));
   const peers = {
     start: (identity, ours) => {
       clusterId = identity.clusterId;
       handler = ours;
       return Promise.resolve();
     },
-    fetchInfo: nobody,
-    fetchState: nobody,
-    sendSnapshot: nobody,
-    forwardLease: nobody,
-    forwardPromote: nobody,
-    fetchHash: nobody,
+    fetchInfo: unavailable,
+    fetchState: unavailable,
+    sendSnapshot: unavailable,
+    forwardLease: unavailable,
+    forwardPromote: unavailable,
+    fetchHash: unavailable,
     setPeers: () => {},
     send: () => {},
     takesRequests: () => false,
@@ -54,7 +54,7 @@ export function manualMember(config: MemberConfig, stores: BackendFactory, disk:
     logger: silentLogger,
     meter: silentMeter,
     crash: noCrashPoints,
-    passwords: { hash: nobody, matches: nobody },
+    passwords: { hash: unavailable, matches: unavailable },
     onFatal: (error: unknown) => void failures.push(error),
   };
   const until = async <T>(wanted: Promise<T>): Promise<T> => {
