@@ -17,7 +17,7 @@ export interface HeartbeatOptions {
 }
 
 const writeIntervalMs = 30_000;
-/** In seconds. Tolerates two failed writes. */
+/** TTL of the heartbeat key in seconds, long enough to survive two failed writes. */
 const ttl = 90;
 const call: CallOptions = { timeoutMs: 5_000, retry: 'always' };
 
