@@ -47,6 +47,7 @@ export type { DeleteOptions, GetOptions, KeyRange, PutOptions, SortOrder, SortTa
 export { Namespace } from './services.ts';
 export { Session, SessionClosedError, SessionExpiredError, type SessionOptions } from './session.ts';
 export type { Space } from './space.ts';
+export type { StandardSchema } from './standard-schema.ts';
 export type { Stubs } from './stubs.ts';
 export type { Limits } from './time-limits.ts';
 export type { GrpcOptions, TlsOptions } from './transport-options.ts';

@@ -21,8 +21,8 @@ export interface LiveMapOptions<Value> {
   /** Matches only this exact key instead of treating it as a prefix. */
   readonly exact?: boolean;
   /**
-   * Validates or transforms each decoded value, for example with `schema.parse`. If it throws, the
-   * value is invalid.
+   * Validates or transforms each decoded value. If it throws, the value is invalid.
+   * {@link Values.follow} also accepts a Standard Schema here.
    */
   parse?(value: unknown): Value;
   /**

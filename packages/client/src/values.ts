@@ -13,6 +13,7 @@ import { type MirrorOptions, pagesOf } from './mirror.ts';
 import { putMany } from './put-many.ts';
 import type { PutOptions } from './ranges.ts';
 import type { Space } from './space.ts';
+import { type StandardSchema, toParser } from './standard-schema.ts';
 import { limitNames } from './time-limits.ts';
 import { checkTtl, withTtlLeases } from './ttl-leases.ts';
 import { compare, op } from './txn.ts';
@@ -374,25 +375,35 @@ export class Values<Base> {
   }
 
   /**
-   * Reads all keys under `prefix` into a map that stays up to date until it is closed.
+   * Reads all keys under `prefix` into a map that stays up to date until it is closed. `parse` may
+   * be a function or a synchronous {@link StandardSchema}, and determines the type of the values.
    *
    * @example
    * ```ts
-   * const limits = await client.json.follow('limits/', { parse: Limits.parse });
+   * const limits = await client.json.follow('limits/', { parse: z.number().positive() });
    * ```
    */
+  follow<Value>(
+    prefix: Bytes,
+    options: Omit<LiveMapOptions<Value>, 'parse'> & { readonly parse: StandardSchema<Value> },
+  ): Promise<LiveMap<Value>>;
   follow<Value>(
     prefix: Bytes,
     options: LiveMapOptions<Value> & Required<Pick<LiveMapOptions<Value>, 'parse'>>,
   ): Promise<LiveMap<Value>>;
   follow<Value extends Base = Base>(prefix: Bytes, options?: LiveMapOptions<Value>): Promise<LiveMap<Value>>;
-  async follow(prefix: Bytes, options: LiveMapOptions<unknown> = {}, ...extra: never[]): Promise<LiveMap<unknown>> {
+  async follow(
+    prefix: Bytes,
+    options: Omit<LiveMapOptions<unknown>, 'parse'> & { readonly parse?: Parameters<typeof toParser>[0] } = {},
+    ...extra: never[]
+  ): Promise<LiveMap<unknown>> {
     checkArgumentCount('follow(prefix, options)', extra);
     checkOnly('follow', options, followNames);
-    const { parse } = options;
+    const { parse: given, ...rest } = options;
+    const parse = toParser(given);
     const codec = this.#codec;
     const read = (kv: KeyValue): unknown => readValue(codec, kv, parse);
-    return LiveMap.open(this.#space, { ...options, prefix, read });
+    return LiveMap.open(this.#space, { ...rest, prefix, read });
   }
 
   /** Puts a key if the condition holds. Returns the revision of the write, or undefined. */
