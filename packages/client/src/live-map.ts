@@ -179,6 +179,11 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     this.#done.abort();
   }
 
+  /** Closes the map at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close();
+  }
+
   get #copy(): KeyCopy {
     return {
       put: (kv) => this.#put(kv),

@@ -97,6 +97,11 @@ export class Mutex {
     this.#position = undefined;
   }
 
+  /** Releases the lock, if it is held, at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#position !== undefined) await this.unlock();
+  }
+
   /**
    * Returns a transaction comparison that holds while the lock is held. Throws if this object has
    * not acquired the lock, or has released it.

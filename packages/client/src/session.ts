@@ -138,6 +138,11 @@ export class Session implements Contender {
       if (!hasCode(error, 'leaseNotFound')) throw error;
     }
   }
+
+  /** Closes the session at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
 }
 
 /** A lease and the time until which it is known to be alive. */

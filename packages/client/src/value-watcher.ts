@@ -69,6 +69,11 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
     this.#watcher.cancel();
   }
 
+  /** Cancels the watch at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.cancel();
+  }
+
   [Symbol.asyncIterator](): this {
     return this;
   }

@@ -147,6 +147,10 @@ export class WatchState implements Watcher {
     this.#end((updates) => updates.drop());
   }
 
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.cancel();
+  }
+
   next(): Promise<IteratorResult<WatchUpdate, undefined>> {
     return this.#updates.next();
   }

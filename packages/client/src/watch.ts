@@ -84,6 +84,8 @@ export interface Watcher extends AsyncReader<WatchUpdate> {
   requestProgress(): void;
   /** Cancels the watch and discards its buffered updates. */
   cancel(): void;
+  /** Cancels the watch at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 /** Builds the create request, without its start revision. */

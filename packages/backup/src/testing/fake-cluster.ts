@@ -225,13 +225,15 @@ export class FakeCluster implements SourceCluster {
     // Only a watch of all keys gets events.
     if (key === '') this.#watches.add(watch);
     this.#deliver();
+    const cancel = (): void => {
+      signal?.removeEventListener('abort', abort);
+      void mailbox.return();
+    };
     return Object.assign(mailbox, {
       created: Promise.resolve(this.#header()),
       requestProgress: () => mailbox.push({ kind: 'progress', header: this.#header() }),
-      cancel: () => {
-        signal?.removeEventListener('abort', abort);
-        void mailbox.return();
-      },
+      cancel,
+      [Symbol.asyncDispose]: async () => cancel(),
     }) satisfies Watcher;
   };
 
