@@ -17,7 +17,10 @@ beforeAll(async () => {
 afterAll(() => db.close());
 
 /** Follows one key that has this value, and returns the parsed values and the errors. */
-async function parsed(value: unknown, parse: StandardSchema): Promise<{ values: unknown[]; errors: InvalidValueError[] }> {
+async function parsed(
+  value: unknown,
+  parse: StandardSchema,
+): Promise<{ values: unknown[]; errors: InvalidValueError[] }> {
   await db.json.put('key', value);
   const errors: InvalidValueError[] = [];
   const map = await db.json.follow('key', { parse, onInvalid: (error) => errors.push(error as InvalidValueError) });

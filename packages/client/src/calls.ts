@@ -16,6 +16,7 @@ import { ClosedError, deadlineError, endedByMember, errorText, isTimeout, public
 import { anonymous, type Credentials, Identity } from './login.ts';
 import { systemClock, systemRandom } from './system.ts';
 import type { Limits } from './time-limits.ts';
+import { callChannel, traceCall } from './tracing.ts';
 import { defaultTransport } from './transport.ts';
 import { grpcBytesMax } from './transport-options.ts';
 import { SharedLeases } from './ttl-leases.ts';
@@ -99,7 +100,9 @@ export class Calls implements Caller {
   ): Promise<Response> {
     const send = method.requestStream ? sendStreaming : sendUnary;
     const read = (bytes: Buffer): Response => withHeader(method.response.decode(bytes));
-    return this.#withRetries(() => this.#start(method, request, options), send, read);
+    const start = (): Call => this.#start(method, request, options);
+    if (!callChannel.hasSubscribers) return this.#withRetries(start, send, read);
+    return traceCall(method.path, false, () => this.#withRetries(start, send, read));
   }
 
   async *serverStream<Request, Response>(

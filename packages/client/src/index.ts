@@ -50,6 +50,7 @@ export type { Space } from './space.ts';
 export type { StandardSchema } from './standard-schema.ts';
 export type { Stubs } from './stubs.ts';
 export type { Limits } from './time-limits.ts';
+export type { CallTraceEvent, LockTraceEvent, TraceEvent } from './tracing.ts';
 export type { GrpcOptions, TlsOptions } from './transport-options.ts';
 export { type CompareOperator, compare, op, type Transaction } from './txn.ts';
 export { InvalidValueError, type ValueCodec } from './value-codec.ts';

@@ -24,5 +24,6 @@ export { type SavedSnapshot, saveSnapshot } from './snapshot-file.ts';
 export { stubsOf } from './stubs.ts';
 export { systemClock, systemRandom } from './system.ts';
 export { limitNames, within } from './time-limits.ts';
+export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './tracing.ts';
 export { SharedLeases, withTtlLeases } from './ttl-leases.ts';
 export { Watches } from './watch-streams.ts';

@@ -6,6 +6,7 @@ import { deadlineError } from './errors.ts';
 import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
+import { traceLock } from './tracing.ts';
 
 /**
  * A distributed lock that one session holds at a time. {@link withLock} is simpler to use. A holder
@@ -65,17 +66,28 @@ export class Mutex {
       if (await this.tryLock({ signal: limits.signal })) return;
       throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(this.#queue.name) });
     }
-    await this.#acquireOrWithdraw(limits, async (signal) => {
+    await traceLock(this.#queue.name, () => this.acquire(limits));
+  }
+
+  /** Acquires the lock if it is free, and returns whether it did. Rejects without a quorum. */
+  tryLock(limits: Limits = {}): Promise<boolean> {
+    return traceLock(this.#queue.name, () => this.tryAcquire(limits));
+  }
+
+  /** @internal Like {@link lock}, but not traced. */
+  acquire(limits: Limits): Promise<true> {
+    return this.#acquireOrWithdraw(limits, async (signal) => {
       const position = await this.#queue.enqueue(this.#session.owner ?? '', withoutTimeout(signal));
       // A different earlier position has been lost.
       if (this.#position?.revision !== position.revision) this.#position = undefined;
       if (!position.isFirst) await this.#queue.waitForTurn(position, signal);
       this.#hold(position, position.isFirst ? position.header : await this.#queue.verifyPosition(position, signal));
+      return true as const;
     });
   }
 
-  /** Acquires the lock if it is free, and returns whether it did. Rejects without a quorum. */
-  async tryLock(limits: Limits = {}): Promise<boolean> {
+  /** @internal Like {@link tryLock}, but not traced. */
+  async tryAcquire(limits: Limits): Promise<boolean> {
     return this.#acquireOrWithdraw(withDefaultTimeout(limits), async (signal) => {
       const position = await this.#queue.enqueue(this.#session.owner ?? '', { signal });
       if (position.isFirst) this.#hold(position, position.header);

@@ -8,6 +8,7 @@ import { Mutex, notAcquired } from './mutex.ts';
 import { Session } from './session.ts';
 import type { Space } from './space.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from './time-limits.ts';
+import { traceLock } from './tracing.ts';
 
 /**
  * Options of {@link withLock}. The timeout and signal apply to opening the session and acquiring
@@ -118,8 +119,8 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
   const { clock } = space;
   const { ttl = 10, ...given } = options;
   const limits = mode === 'wait' ? given : withDefaultTimeout({ ...given, timeoutMs: given.timeoutMs || undefined });
-  const explanation = notAcquired(toBuffer(name).toString());
-  return within({ clock, explanation }, limits, async (signal) => {
+  const text = toBuffer(name).toString();
+  const attempt = async (signal: AbortSignal): Promise<Acquired | undefined> => {
     const acquiring = contend(space, name, { ttl, ...given, timeoutMs: Number.POSITIVE_INFINITY, signal }, mode);
     try {
       return await unlessAborted(acquiring, signal);
@@ -129,7 +130,8 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
       await within({ clock }, { timeoutMs: cleanupWaitMs }, (over) => unlessAborted(cleanup, over)).catch(() => {});
       throw error;
     }
-  });
+  };
+  return traceLock(text, () => within({ clock, explanation: notAcquired(text) }, limits, attempt));
 }
 
 /** Opens a session and contends for the lock. A lease that expires while waiting is replaced. */
@@ -144,7 +146,7 @@ async function contend(
     const session = await Session.open(space, options);
     const mutex = new Mutex(session, name);
     try {
-      await (mode === 'wait' ? mutex.lock({ signal }) : mutex.tryLock({ signal, timeoutMs }));
+      await (mode === 'wait' ? mutex.acquire({ signal }) : mutex.tryAcquire({ signal, timeoutMs }));
     } catch (error) {
       await end(session);
       if (signal.aborted || !isLeaseLost(error)) throw error;

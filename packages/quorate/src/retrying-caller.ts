@@ -4,7 +4,7 @@
  */
 import { type Backoff, backoffDelayMs } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
-import { deadlineError, isRead, isRetryable, isTimeout, pause } from '@quorate/client/internal';
+import { callChannel, deadlineError, isRead, isRetryable, isTimeout, pause, traceCall } from '@quorate/client/internal';
 import type { MethodInfo } from '@quorate/proto';
 import { QueueingCaller } from './queueing-caller.ts';
 
@@ -22,6 +22,23 @@ export class RetryingCaller extends QueueingCaller {
     method: Unary<Request, Response>,
     request: Partial<Request>,
     options?: CallOptions,
+  ): Promise<Response> {
+    return callChannel.hasSubscribers ? this.#traced(method, request, options) : this.#send(method, request, options);
+  }
+
+  // A separate method, because a closure would make every call allocate its scope.
+  #traced<Request, Response>(
+    method: Unary<Request, Response>,
+    request: Partial<Request>,
+    options: CallOptions | undefined,
+  ): Promise<Response> {
+    return traceCall(method.path, true, () => this.#send(method, request, options));
+  }
+
+  #send<Request, Response>(
+    method: Unary<Request, Response>,
+    request: Partial<Request>,
+    options: CallOptions | undefined,
   ): Promise<Response> {
     // Fast path for the common call without options.
     const mayRetry = options !== undefined && (options.retry === 'always' || options.timeoutMs !== undefined);

@@ -9,7 +9,15 @@ import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { unlessAborted } from '@quorate/base';
 import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
-import { checkArgumentCount, checkOnly, type OptionTable, putMany, within } from '@quorate/client/internal';
+import {
+  checkArgumentCount,
+  checkOnly,
+  type OptionTable,
+  putMany,
+  trace,
+  traceSync,
+  within,
+} from '@quorate/client/internal';
 import { DuplicateJobError } from './queue/errors.ts';
 import type { JobHandler, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
@@ -18,6 +26,7 @@ import { checkFunction, checkJobOptions, checkState, jobNames, limitNames, toJob
 import { type NewJob, Producer } from './queue/producer.ts';
 import { countKeys } from './queue/scans.ts';
 import type { JobError, JobOptions } from './queue/stored-job.ts';
+import { addChannel, copyTraceContext, type JobTraceEvent } from './queue/tracing.ts';
 import { Worker } from './queue/worker.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
@@ -27,6 +36,7 @@ export type { Job, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
 export type { JobState } from './queue/keys.ts';
 export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
+export type { AttemptTraceEvent, JobTraceEvent } from './queue/tracing.ts';
 export { Worker } from './queue/worker.ts';
 
 /** Options of one new job. */
@@ -129,10 +139,10 @@ export class Queue<Data = any> {
   async add(data: Data, options: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
     checkArgumentCount('add(data, options)', extra);
     checkOnly('add', options, addNames);
-    const job = this.#build(data, options);
-    const isAdded = await this.#producer.add(job, options);
-    if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, job.id);
-    return job.id;
+    const id = newJobId(options);
+    const isAdded = await this.#add(id, data, options, options);
+    if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, id);
+    return id;
   }
 
   /**
@@ -149,8 +159,10 @@ export class Queue<Data = any> {
   prepare(data: Data, options: AddOptions = {}, ...extra: unknown[]): PreparedJob {
     checkArgumentCount('prepare(data, options)', extra);
     checkOnly('prepare', options, jobNames);
-    const job = this.#build(data, options);
-    return { id: job.id, ops: [this.#producer.toOp(job)] };
+    const id = newJobId(options);
+    const event = this.#traceEvent(id);
+    const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
+    return { id, ops: [this.#producer.toOp(event === undefined ? build() : traceSync(addChannel, event, build))] };
   }
 
   /**
@@ -170,7 +182,8 @@ export class Queue<Data = any> {
     const add = (data: Data, limits: Limits): Promise<boolean> => {
       const own = optionsFor?.(data) ?? {};
       checkOnly('optionsFor', own, jobNames);
-      return this.#producer.add(this.#build(data, { ...shared, ...own }), limits);
+      const merged = { ...shared, ...own };
+      return this.#add(newJobId(merged), data, merged, limits);
     };
     // Limits cost a signal per job.
     if (timeoutMs === undefined && callerSignal === undefined) return putMany(jobs, (data) => add(data, {}));
@@ -315,9 +328,16 @@ export class Queue<Data = any> {
     return { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
   }
 
-  #build(data: Data, options: AddOptions): NewJob {
-    checkJobOptions(options);
-    return this.#producer.build(toJobId(options.id ?? randomUUID()), data, options);
+  #add(id: string, data: Data, options: JobOptions, limits: Limits): Promise<boolean> {
+    const event = this.#traceEvent(id);
+    const add = (): Promise<boolean> =>
+      this.#producer.add(this.#producer.build(id, data, options, copyTraceContext(event?.traceContext)), limits);
+    return event === undefined ? add() : trace(addChannel, event, add);
+  }
+
+  /** Returns undefined if additions are not traced. */
+  #traceEvent(id: string): JobTraceEvent | undefined {
+    return addChannel.hasSubscribers ? { queue: this.#keys.name, id, traceContext: {} } : undefined;
   }
 
   /** Applies the limits to a whole operation. `timeoutMs` also overrides the client's default. */
@@ -338,4 +358,10 @@ function checkCall(signature: string, options: Limits, extra: readonly unknown[]
   if (typeof options === 'number' && Array.isArray(extra[0])) return {};
   checkOnly(signature, options, { ...names });
   return options;
+}
+
+/** Validates the options of a new job, and returns its id. */
+function newJobId(options: AddOptions): string {
+  checkJobOptions(options);
+  return toJobId(options.id ?? randomUUID());
 }

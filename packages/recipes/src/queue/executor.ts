@@ -1,7 +1,7 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, errorText, warn } from '@quorate/client/internal';
+import { callListener, errorText, trace, warn } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { isNoSpace, isTooLarge } from './errors.ts';
@@ -9,6 +9,7 @@ import type { Job, JobHandler, WorkOptions } from './job.ts';
 import type { Claim, ClaimResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
+import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
 import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
@@ -170,19 +171,31 @@ export class Executor<Data> {
     };
     const timer = timeoutMs < Number.MAX_SAFE_INTEGER ? this.#context.db.clock.after(timeoutMs, timeOut) : undefined;
     this.#attempts.add(attempt);
-    new Promise((resolve) => resolve(this.#handler(job))).then(
-      (value) =>
-        outcome.resolve(
-          snoozeMs === undefined ? { kind: 'completed', value } : { kind: 'released', delayMs: snoozeMs },
-        ),
-      (error: unknown) => outcome.resolve({ kind: 'failed', error }),
-    );
+    const run = (): Promise<Outcome> => {
+      new Promise((resolve) => resolve(this.#handler(job))).then(
+        (value) =>
+          outcome.resolve(
+            snoozeMs === undefined ? { kind: 'completed', value } : { kind: 'released', delayMs: snoozeMs },
+          ),
+        (error: unknown) => outcome.resolve({ kind: 'failed', error }),
+      );
+      return outcome.promise;
+    };
     try {
-      return { job, outcome: await outcome.promise };
+      return { job, outcome: await (attemptChannel.hasSubscribers ? this.#traced(claim, job, run) : run()) };
     } finally {
       timer?.cancel();
       this.#attempts.delete(attempt);
     }
+  }
+
+  #traced({ stored }: Claim<Data>, { id, attempt }: Job<Data>, run: () => Promise<Outcome>): Promise<Outcome> {
+    const traceContext = copyTraceContext(stored.traceContext) ?? {};
+    const event: AttemptTraceEvent = { queue: this.#context.keys.name, id, attempt, traceContext };
+    return trace(attemptChannel, event, run, (outcome) => {
+      event.outcome = outcome.kind;
+      if (outcome.kind === 'failed') event.error = outcome.error;
+    });
   }
 
   #toJob(claim: Claim<Data>, signal: AbortSignal, onSnooze: (delayMs: number) => void): Job<Data> {

@@ -61,7 +61,7 @@ export class Producer {
   }
 
   /** Builds the transaction that stores a job unless its id is in use. */
-  build(id: string, data: unknown, options: JobOptions): NewJob {
+  build(id: string, data: unknown, options: JobOptions, traceContext?: Record<string, string>): NewJob {
     const keys = this.#keys;
     const { priority = 0, delayMs = 0, attempts = 5, backoffMs = 1_000, keepResultMs } = options;
     // JSON has no Infinity.
@@ -78,6 +78,7 @@ export class Producer {
       attemptTimeoutMs,
       keepResultMs,
       failed: 0,
+      traceContext,
       place,
     };
     const record = JSON.stringify(stored);

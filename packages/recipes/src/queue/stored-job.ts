@@ -42,6 +42,8 @@ export interface StoredJob<Data> extends Pick<JobOptions, 'attemptTimeoutMs' | '
   readonly failed: number;
   /** The error of the last failed attempt. */
   readonly error?: JobError | undefined;
+  /** Propagates the trace in which the job was added. */
+  readonly traceContext?: Readonly<Record<string, string>> | undefined;
   /** The index key under which the job was last enqueued. */
   readonly place: string;
 }
