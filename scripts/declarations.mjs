@@ -4,7 +4,7 @@
  * declaring file instead, because the index would pull in many internal types.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative, sep } from 'node:path';
+import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const packages = fileURLToPath(new URL('../packages/', import.meta.url));
@@ -16,7 +16,8 @@ const declaration = /^export (?:declare )?(?:abstract )?(?:class|const|enum|func
 
 /**
  * Copies the declaration files `libraries` and everything they import into `target`. The copies are
- * marked as CommonJS, which TypeScript accepts from both ESM and CommonJS projects.
+ * marked as CommonJS. Each library also gets an ESM declaration file that re-exports its copy, so
+ * that `import` and `require` see the same classes. Libraries must have no default export.
  */
 export function copyDeclarations(libraries, target) {
   const copied = new Set();
@@ -29,6 +30,10 @@ export function copyDeclarations(libraries, target) {
     const destination = join(target, targetPathOf(file));
     mkdirSync(dirname(destination), { recursive: true });
     writeFileSync(destination, text);
+  }
+  for (const library of libraries) {
+    const path = join(target, targetPathOf(library)).replace(/\.d\.ts$/, '');
+    writeFileSync(`${path}.d.mts`, `export * from './${basename(path)}.js';\n`);
   }
   writeFileSync(join(target, 'package.json'), '{ "type": "commonjs" }\n');
 }
