@@ -338,6 +338,25 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     await run(process.execPath, vitest, { cwd: root, env: { ...Object.fromEntries(own), QUORATE_INSTALLED: app } });
   });
 
+  test('publint and attw find no problems in the tarball', async () => {
+    const { dependencies } = JSON.parse(readFileSync(join(app, 'package.json'), 'utf8'));
+    const tarball = join(app, dependencies.quorate.replace(/^file:/, ''));
+    // attw does not expand the wildcard in `exports`.
+    const recipes = readdirSync(join(app, 'node_modules', 'quorate', 'dist', 'parts'))
+      .filter((name) => name.endsWith('.js'))
+      .map((name) => basename(name, '.js'));
+    const problemsOf = (program: string, ...args: string[]): Promise<string> =>
+      run(process.execPath, [join(root, 'node_modules', '.bin', program), ...args], { cwd: app }).then(
+        () => '',
+        (error) => `${error.message}\n${error.stdout}`,
+      );
+    const problems = await Promise.all([
+      problemsOf('publint', 'run', tarball, '--strict'),
+      problemsOf('attw', tarball, '--format', 'ascii', '--include-entrypoints', ...recipes),
+    ]);
+    expect(problems).toEqual(['', '']);
+  });
+
   test('strict TypeScript compiles as an ES module, as CommonJS and for a bundler', () => {
     for (const name of ['typed.mts', 'typed.cts']) writeFileSync(join(app, name), typedProgram);
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
