@@ -11,6 +11,10 @@ import type { MemberLogs } from './logger.ts';
 import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
 import { peerTlsOf } from './ports.ts';
 
+/** Next.js evaluates a module in several build workers, and again after each change. */
+const openOnceAdvice =
+  'with Next.js or hot reloading, open it on first use instead of at import time: globalThis.db ??= open(options)';
+
 export interface EnvironmentOptions {
   readonly logs: MemberLogs;
   readonly meter: Meter;
@@ -45,7 +49,7 @@ export async function createEnvironment(options: OpenOptions, environment: Envir
   }
   const path = resolve(options.dataDir);
   const made = missingDirectories(path);
-  const directory = await acquireDataDir(path, nodeClock);
+  const directory = await acquireDataDir(path, nodeClock, undefined, openOnceAdvice);
   const abandon = async (): Promise<void> => {
     await directory.release();
     await removeEmpty(made);

@@ -72,13 +72,13 @@ export interface OwnerWait {
 /**
  * Locks a data directory, creating it with mode 0700 if necessary. Throws StorageError if it cannot
  * be created or synced, contains etcd data, or stays locked for a second. With `wait`, that timeout
- * applies only if this process is the owner.
+ * applies only if this process is the owner. `advice` is appended to the error for a locked one.
  */
-export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait): Promise<DataDir> {
-  return own(await makeUsable(path), clock, wait);
+export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
+  return own(await makeUsable(path), clock, wait, advice);
 }
 
-async function own(real: string, clock: Clock, wait?: OwnerWait): Promise<DataDir> {
+async function own(real: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
   await refuseEtcd(real);
   const startMs = clock.nowMs();
   for (let isWaiting = false; ; ) {
@@ -89,7 +89,7 @@ async function own(real: string, clock: Clock, wait?: OwnerWait): Promise<DataDi
     const isOurs = owner !== undefined && (await isSelf(owner));
     if (clock.nowMs() - startMs >= lockTimeoutMs && (wait === undefined || isOurs)) {
       const who = isOurs ? 'this process' : nameOf(owner);
-      const reason = `the data directory is in use by ${who}; members cannot share one`;
+      const reason = `the data directory is in use by ${who}; members cannot share one${advice ? `; ${advice}` : ''}`;
       throw new StorageError('data-dir', 'lock', reason, { path: real });
     }
     if (!isWaiting && !isOurs) wait?.onWait(nameOf(owner), real);

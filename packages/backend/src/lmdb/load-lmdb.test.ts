@@ -17,6 +17,17 @@ test.each([
   'Dynamic require of "fs" is not supported',
 ])('advises marking lmdb as external when it was bundled: %s', (reason) => {
   expect(loadError(new Error(reason)).message).toContain(`${reason}; mark lmdb as external in your bundler`);
+  expect(loadError(new Error(reason)).message).toContain("serverExternalPackages: ['quorate']");
+});
+
+test('names the platform package when lmdb was deployed without it', () => {
+  const lines = [
+    'No native build was found for platform=linux arch=x64',
+    "Error resolving package: Cannot find module '@lmdb/lmdb-linux-x64'",
+  ];
+  const { message } = loadError(new Error(lines.join('\n')));
+  expect(message).toMatch(/optional dependency @lmdb\/lmdb-linux-x64 .*outputFileTracingIncludes/);
+  expect(message).not.toContain('external');
 });
 
 test('reports any other load failure on one line', () => {

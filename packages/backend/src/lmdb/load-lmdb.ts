@@ -6,8 +6,9 @@ import { StorageError } from '@quorate/base';
 import { messageOf } from './lmdb-error.ts';
 
 /** Matches the errors of a bundled lmdb, which looks for files relative to its own location. */
-const bundled = /^(?:Dynamic require of |The "path" argument |No native build was found)/;
-const bundlerAdvice = 'mark lmdb as external in your bundler';
+const bundled = /Dynamic require of |The "path" argument |No native build was found/;
+/** Matches the error of an intact lmdb whose package for this platform is missing. */
+const missingPlatform = /Cannot find module '(@lmdb\/[\w-]+)'/;
 
 /** Loads the lmdb engine. Rejects with a StorageError that explains what the system is missing. */
 export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
@@ -25,7 +26,17 @@ export function loadError(error: unknown): StorageError {
   const glibc = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
   const reason =
     glibc === undefined
-      ? `cannot load the lmdb library: ${message}${bundled.test(message) ? `; ${bundlerAdvice}` : ''}`
+      ? `cannot load the lmdb library: ${message}${adviceFor(messageOf(error))}`
       : `the lmdb library needs glibc ${glibc} or newer, and this system has an older one`;
   return new StorageError('data-dir', 'open', reason, {}, error);
+}
+
+function adviceFor(message: string): string {
+  const missing = missingPlatform.exec(message)?.[1];
+  if (missing !== undefined) {
+    const setting = "outputFileTracingIncludes: { '/*': ['./node_modules/@lmdb/**/*'] }";
+    return `; install or deploy the optional dependency ${missing} (in a standalone Next.js build, set ${setting})`;
+  }
+  if (!bundled.test(message)) return '';
+  return "; mark lmdb as external in your bundler (in Next.js, set serverExternalPackages: ['quorate'])";
 }
