@@ -56,7 +56,7 @@ function forwardFromRoot() {
   const output = join(root, 'dist');
   mkdirSync(output, { recursive: true });
   mkdirSync(join(output, 'parts'), { recursive: true });
-  const modules = { quorate: 'quorate/dist/index.js', client: 'quorate/dist/client.js' };
+  const modules = { quorate: 'quorate/dist/index.js', client: 'quorate/dist/client.js', grpc: 'quorate/dist/grpc.js' };
   for (const part of recipeNames()) modules[`parts/${part}`] = `recipes/dist/${part}.js`;
   for (const [name, module] of Object.entries(modules)) {
     const target = join(output, `${name}.js`);

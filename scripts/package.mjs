@@ -22,6 +22,7 @@ const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 const libraries = {
   quorate: ['quorate', 'index'],
   client: ['quorate', 'client'],
+  grpc: ['quorate', 'grpc'],
   ...Object.fromEntries(recipeNames().map((part) => [`parts/${part}`, ['recipes', part]])),
 };
 const libraryInputs = Object.fromEntries(

@@ -10,6 +10,7 @@ interface Benchmark {
 
 const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)', module: 'main' }],
+  ['transports', { summary: 'the built-in gRPC server, compared with grpc-js and etcd' }],
   ['embedded', { summary: 'the embedded library, compared with etcd and the etcd3 client' }],
   ['clients', { summary: 'quorate/client, compared with the etcd3 client', module: 'node-clients' }],
   ['services', { summary: 'locks, queues, sessions and settings on Redis, etcd and quorate' }],

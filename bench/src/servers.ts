@@ -71,6 +71,8 @@ export interface ServerOptions {
   readonly program?: string | undefined;
   /** Defaults to 1000, the default of both servers. */
   readonly electionTimeoutMs?: number;
+  /** Additional command-line flags for each member. */
+  readonly flags?: readonly string[];
   /** By default, all members listen on loopback. */
   readonly hosts?: readonly Host[];
   /** Enables mutual TLS, with this certificate for all members and clients. */
@@ -108,7 +110,7 @@ export async function startServer(
     const preload = isProbed ? ['--import', join(here, `${options.probe}.js`)] : [];
     const stdio = isProbed ? (['ignore', log, log, 'ipc'] as const) : (['ignore', log, log] as const);
     const flags = flagsOf(member, members, directory, options);
-    const [program, ...rest] = [...member.prefix, command, ...preload, ...args, ...flags];
+    const [program, ...rest] = [...member.prefix, command, ...preload, ...args, ...flags, ...(options.flags ?? [])];
     const child = spawn(program!, rest, { stdio: [...stdio] });
     closeSync(log);
     return child;

@@ -103,6 +103,23 @@ export async function measurePlan(plan: Plan, settings: Settings, versions: Map<
   }
 }
 
+/** Measures `loads` on running servers. Returns, for each load, one sample per server. */
+export async function compareServers(
+  servers: readonly Server[],
+  loads: readonly Load[],
+  seconds: number,
+): Promise<Omit<Sample, 'members'>[][]> {
+  const callers: Callers = { tokens: new Map(), generator: undefined };
+  const schedule = { warmingMs: concurrentWarmUpMs, turns: Array(seconds).fill(measuredTurn) };
+  const samples = [];
+  for (const server of servers) server.suspend();
+  await measure(servers, callers, firstLoad, { warmingMs: warmUpMs, turns: [] });
+  for (const load of loads) {
+    samples.push((await measure(servers, callers, load, schedule)).map((findings) => ({ ...findings, ...load })));
+  }
+  return samples;
+}
+
 async function measureOnNewServers(
   { members, loads }: Plan,
   settings: Settings,

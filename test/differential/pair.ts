@@ -3,7 +3,7 @@ import { type EtcdInstallation, EtcdProcess } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { requestBytesMax, type Sequence, txnOpsMax } from './operations.ts';
 import { ServerSide, type Transcript } from './server-side.ts';
-import { exceptionsFor } from './version-exceptions.ts';
+import { exceptionsFor, withGrpcJs } from './version-exceptions.ts';
 import type { Connect } from './wire.ts';
 
 /** Request limits for both servers, small enough for sequences to reach them. */
@@ -20,14 +20,19 @@ export class Pair {
     this.#sides = sides;
   }
 
-  static async start(installation: EtcdInstallation, connect: Connect): Promise<Pair> {
+  static async start(
+    installation: EtcdInstallation,
+    connect: Connect,
+    kvdFlags: readonly string[] = [],
+  ): Promise<Pair> {
     const withoutSync = installation.minor === '3.4' ? [] : ['--unsafe-no-fsync'];
     const [cluster, etcd] = await Promise.all([
-      KvdCluster.start(1, limits),
+      KvdCluster.start(1, [...limits, ...kvdFlags]),
       EtcdProcess.start({ installation, flags: [...limits, ...withoutSync] }),
     ]);
     await waitFor('etcd to report its storage version', 30_000, () => hasOwnStore(etcd.endpoint));
-    const exceptions = exceptionsFor(installation);
+    const isGrpcJs = [...kvdFlags, process.env['KVD_RPC_TRANSPORT']].includes('grpc-js');
+    const exceptions = isGrpcJs ? withGrpcJs(exceptionsFor(installation)) : exceptionsFor(installation);
     const sides = await Promise.all([
       ServerSide.open('etcd', etcd.endpoint, connect, exceptions),
       ServerSide.open('kvd', cluster.endpoints[0]!, connect, exceptions),

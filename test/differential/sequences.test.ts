@@ -12,6 +12,7 @@ import { type KvErrorCode, kvErrors } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type EtcdInstallation, installedEtcds } from '../support/etcd-process.ts';
+import { grpcJsFlags } from '../support/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 import { sequence } from './arbitraries.ts';
 import { mustAgree, sequenceText } from './compare.ts';
@@ -75,8 +76,10 @@ class Lane {
   #failedAtMs: number | undefined;
   readonly #oracle: EtcdInstallation;
   readonly #connect: Connect;
+  readonly #kvdFlags: readonly string[];
 
-  constructor(oracle: EtcdInstallation, connect: Connect) {
+  constructor(oracle: EtcdInstallation, connect: Connect, kvdFlags: readonly string[] = []) {
+    this.#kvdFlags = kvdFlags;
     this.#oracle = oracle;
     this.#connect = connect;
   }
@@ -85,7 +88,7 @@ class Lane {
   async play(one: Sequence): Promise<void> {
     if (this.#failedAtMs !== undefined && Date.now() - this.#failedAtMs > shrinkMs) return;
     try {
-      this.#pair ??= await Pair.start(this.#oracle, this.#connect);
+      this.#pair ??= await Pair.start(this.#oracle, this.#connect, this.#kvdFlags);
       const [etcd, kvd] = await this.#pair.play(one);
       mustAgree(one, etcd, kvd);
       this.count.sequences++;
@@ -148,6 +151,22 @@ describe('kvd returns the same responses as etcd', needs(`etcd ${wanted ?? ''}`.
         const property = fc.asyncProperty(sequence(operationsMin), (one) => lane.play(one));
         const details = await fc.check(property, { numRuns: Math.ceil(runs / sampled), seed: seed + laneCount });
         if (details.failed) throw new Error(failureText(0, details, seed + laneCount, older.minor));
+      } finally {
+        await lane.stop();
+      }
+      expect(lane.count.operations).toBeGreaterThanOrEqual((runs / sampled) * operationsMin);
+    },
+    limitMs,
+  );
+
+  test.concurrent.each(onlyLane === undefined ? ['grpc-js'] : [])(
+    'a sample of sequences, served through %s',
+    async (transport) => {
+      const lane = new Lane(oracle!, (endpoint) => new OwnWire(endpoint), grpcJsFlags);
+      try {
+        const property = fc.asyncProperty(sequence(operationsMin), (one) => lane.play(one));
+        const details = await fc.check(property, { numRuns: Math.ceil(runs / sampled), seed: seed + 1 });
+        if (details.failed) throw new Error(`${failureText(1, details)}, with KVD_RPC_TRANSPORT=${transport}`);
       } finally {
         await lane.stop();
       }

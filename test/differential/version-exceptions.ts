@@ -61,6 +61,19 @@ export function exceptionsFor({ minor }: EtcdInstallation): VersionExceptions {
   };
 }
 
+/** Adds the exceptions for a kvd that serves through grpc-js, which words two rejections itself. */
+export function withGrpcJs(exceptions: VersionExceptions): VersionExceptions {
+  return {
+    ...exceptions,
+    normalize: (operation, response) =>
+      operation.kind === 'unknown method'
+        ? response.replace(/ .*/, '')
+        : exceptions
+            .normalize(operation, response)
+            .replace(/^8 Received (message larger than max \(\d+) vs /, '8 grpc: received $1 vs. '),
+  };
+}
+
 /**
  * Detects an invalid sort option, which makes etcd before 3.6 panic. Other errors in the request
  * take precedence.

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ByteResult } from '../support/byte-command.ts';
 import { type EtcdInstallation, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 import { runEtcdctl } from '../support/etcdctl.ts';
+import { grpcJsFlags } from '../support/kvd-process.ts';
 import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 import { type CtlCase, ctlCases, quotaCases } from './ctl-cases.ts';
 import { afterQuotaCases, refusedEverywhere, serverCases } from './server-cases.ts';
@@ -39,6 +40,10 @@ for (const client of installations) {
   });
 }
 
+describe(`etcdctl ${server?.version}, with kvd serving through grpc-js`, needsEtcd, () => {
+  compare(server, serverCases, [], grpcJsFlags);
+});
+
 describe('transactions that make etcd members diverge', needsEtcd, () => {
   let twin: Twin;
   beforeAll(async () => {
@@ -64,10 +69,15 @@ describe('transactions that make etcd members diverge', needsEtcd, () => {
   );
 });
 
-function compare(client: EtcdInstallation, cases: readonly CtlCase[], flags: readonly string[]): void {
+function compare(
+  client: EtcdInstallation,
+  cases: readonly CtlCase[],
+  flags: readonly string[],
+  kvdFlags: readonly string[] = [],
+): void {
   const twins: Twin[] = [];
   beforeAll(async () => {
-    twins.push(await kvdTwin(client.etcdctl, flags));
+    twins.push(await kvdTwin(client.etcdctl, [...flags, ...kvdFlags]));
     twins.push(await etcdTwin(client.etcdctl, server, flags));
   });
   afterAll(async () => {

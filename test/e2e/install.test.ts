@@ -16,6 +16,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -203,6 +204,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       `listen-peer-urls: ${peerUrl}`,
       `initial-advertise-peer-urls: ${peerUrl}`,
       `initial-cluster: default=${peerUrl}`,
+      'rpc-transport: grpc-js',
       'auth-token: jwt,sign-method=HS256,priv-key=secret',
     ];
     writeFileSync(join(app, 'secret'), 'a secret of 32 bytes, or of more');
@@ -227,6 +229,37 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       kvd.kill();
       await ended;
     }
+  });
+
+  test('quorate/grpc serves through the application’s grpc-js, from ESM and CommonJS', () => {
+    const grpcJs = createRequire(import.meta.url).resolve('@grpc/grpc-js');
+    const imports = [
+      ['{ open }', 'quorate'],
+      ['{ Client }', 'quorate/client'],
+      ['{ addServices }', 'quorate/grpc'],
+      ['{ Server, ServerCredentials }', grpcJs],
+    ];
+    const program = `open({ inMemory: true }).then((db) => {
+      const server = new Server();
+      addServices(server, db);
+      server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), async (_, port) => {
+        const client = new Client({ endpoints: ['127.0.0.1:' + port] });
+        await client.kv.put('a', 'b');
+        console.log(String((await db.kv.get('a')).kvs[0].value));
+        client.close();
+        await db.close();
+        server.forceShutdown();
+      });
+    });`;
+    const heads = {
+      module: imports.map(([names, from]) => `import ${names} from '${from}';`).join(''),
+      commonjs: imports.map(([names, from]) => `const ${names} = require('${from}');`).join(''),
+    };
+    const results = [
+      node(app, '--input-type=module', '-e', heads.module + program),
+      node(app, '--no-experimental-require-module', '--input-type=commonjs', '-e', heads.commonjs + program),
+    ];
+    for (const result of results) expect(result).toMatchObject({ stderr: '', stdout: 'b\n' });
   });
 
   test('the package has no install scripts, and its documentation links resolve', () => {

@@ -17,6 +17,13 @@ export const kvctlProgram: string = join(root, 'packages', 'kvctl', 'bin', 'kvct
  */
 export const calm: readonly string[] = ['--heartbeat-interval', '500', '--election-timeout', '5000'];
 
+/**
+ * Flags that serve clients through grpc-js. Setting KVD_RPC_TRANSPORT instead selects the transport
+ * for every member that a test run starts.
+ */
+export const grpcJsFlags: readonly string[] =
+  process.env['KVD_RPC_TRANSPORT'] === undefined ? ['--rpc-transport', 'grpc-js'] : [];
+
 /** Maximum polling interval of {@link waitFor}. */
 const pauseMaxMs = 100;
 

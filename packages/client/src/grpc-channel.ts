@@ -5,6 +5,7 @@
  * grpc-js takes 40 ms to load, so it is imported on the first connection.
  */
 import { isIP } from 'node:net';
+import type * as Tls from 'node:tls';
 import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
@@ -30,7 +31,8 @@ export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
  * for invalid certificates.
  */
 export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
-  return new GrpcChannel(await import('@grpc/grpc-js'), endpoint, settings);
+  const [grpc, tls] = await Promise.all([import('@grpc/grpc-js'), import('node:tls')]);
+  return new GrpcChannel(grpc, endpoint, settings, credentialsFor(grpc, tls, endpoint, settings));
 }
 
 class GrpcChannel implements Channel {
@@ -41,15 +43,19 @@ class GrpcChannel implements Channel {
   readonly #isSecure: boolean;
   #isClosed = false;
 
-  constructor(grpc: typeof GrpcJs, endpoint: Endpoint, settings: TransportSettings) {
+  constructor(
+    grpc: typeof GrpcJs,
+    endpoint: Endpoint,
+    settings: TransportSettings,
+    credentials: GrpcJs.ChannelCredentials,
+  ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
     const proxy = proxyOf(endpoint, systemEnvironment);
     this.#proxy = proxy;
-    const credentials = credentialsFor(grpc, endpoint, settings);
-    this.#isSecure = credentials._isSecure();
+    this.#isSecure = isSecure(endpoint, settings);
     const options = {
-      ...channelOptions(settings),
+      ...channelOptions(endpoint, settings),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
     this.#connections = new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
@@ -217,10 +223,17 @@ function callOptions({ timeoutMs }: Attempt): GrpcCallOptions {
   return timeoutMs === undefined ? {} : { deadline: Date.now() + timeoutMs };
 }
 
-function channelOptions(settings: TransportSettings): ChannelOptions {
+/**
+ * The TLS server name for an endpoint that is an IP address. grpc-js always sends a name, which
+ * must not be an address (RFC 6066, section 3). No real host has this one (RFC 6761).
+ */
+const placeholderServerName = 'ip-address.invalid';
+
+function channelOptions(endpoint: Endpoint, settings: TransportSettings): ChannelOptions {
   const { tls, keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
+  const serverName = tls?.serverName ?? (isIP(endpoint.host) === 0 ? undefined : placeholderServerName);
   return {
-    ...(tls?.serverName === undefined ? {} : { 'grpc.ssl_target_name_override': tls.serverName }),
+    ...(serverName === undefined ? {} : { 'grpc.ssl_target_name_override': serverName }),
     'grpc.keepalive_time_ms': keepaliveTimeMs,
     'grpc.keepalive_timeout_ms': keepaliveTimeoutMs,
     'grpc.max_receive_message_length': responseBytesMax,
@@ -256,29 +269,16 @@ function bytesOf(pem: string | Buffer | undefined): Buffer | null {
 
 function credentialsFor(
   { credentials }: typeof GrpcJs,
+  { checkServerIdentity }: typeof Tls,
   endpoint: Endpoint,
   settings: TransportSettings,
 ): GrpcJs.ChannelCredentials {
   if (!isSecure(endpoint, settings)) return credentials.createInsecure();
   const { tls } = settings;
-  const secure = credentials.createSsl(bytesOf(tls?.ca), bytesOf(tls?.key), bytesOf(tls?.cert), {
-    rejectUnauthorized: tls?.skipVerify !== true,
-    ...(tls?.skipVerify === true ? { checkServerIdentity: () => undefined } : {}),
+  const isVerified = tls?.skipVerify !== true;
+  return credentials.createSsl(bytesOf(tls?.ca), bytesOf(tls?.key), bytesOf(tls?.cert), {
+    rejectUnauthorized: isVerified,
+    checkServerIdentity: (name, certificate) =>
+      isVerified ? checkServerIdentity(name === placeholderServerName ? endpoint.host : name, certificate) : undefined,
   });
-  return isIP(endpoint.host) === 0 || tls?.serverName !== undefined ? secure : withoutServerName(secure);
-}
-
-/**
- * Disables SNI, which must not contain an IP address (RFC 6066, section 3): grpc-js always sets it,
- * and Node.js then warns. The certificate is still verified against the host.
- */
-function withoutServerName(secure: GrpcJs.ChannelCredentials): GrpcJs.ChannelCredentials {
-  const create = secure._createSecureConnector.bind(secure);
-  secure._createSecureConnector = (...args) => {
-    const connector = create(...args);
-    const { connectionOptions } = connector as { readonly connectionOptions?: { servername?: string } };
-    if (connectionOptions !== undefined) connectionOptions.servername = '';
-    return connector;
-  };
-  return secure;
 }

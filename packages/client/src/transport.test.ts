@@ -483,7 +483,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       ]);
     });
 
-    test('sends no SNI for an IP address, but still verifies the certificate', async () => {
+    test('sends no IP address as the server name, but still verifies the certificate', async () => {
       const names: unknown[] = [];
       const warned = vi.spyOn(process, 'emitWarning').mockImplementation((...warning) => void names.push(warning));
       const credentials = ServerCredentials.createSsl(null, [pair]);

@@ -90,7 +90,7 @@ describe('settings', () => {
       ...['--listen-peer-urls', 'http://127.0.0.1:2', '--initial-advertise-peer-urls', 'http://p:1'],
       ...['--listen-metrics-urls', 'http://127.0.0.1:3', '--max-concurrent-streams', '21'],
       ...['--grpc-keepalive-min-time', '22s', '--grpc-keepalive-interval', '23s', '--grpc-keepalive-timeout', '24s'],
-      ...['--initial-cluster-state', 'existing', '--wal-segment-bytes', '65537'],
+      ...['--initial-cluster-state', 'existing', '--wal-segment-bytes', '65537', '--rpc-transport', 'grpc-js'],
       ...[
         '--enable-grpc-gateway=false',
         '--dashboard',
@@ -160,6 +160,7 @@ describe('settings', () => {
       listenClientUrls: [{ scheme: 'http', text: 'http://127.0.0.1:1', host: '127.0.0.1', port: 1 }],
       listenPeerUrls: [{ scheme: 'http', text: 'http://127.0.0.1:2', host: '127.0.0.1', port: 2 }],
       listenMetricsUrls: [{ scheme: 'http', text: 'http://127.0.0.1:3', host: '127.0.0.1', port: 3 }],
+      rpcTransport: 'grpc-js',
       maxConcurrentStreams: 21,
       keepalive: { minTimeMs: 22_000, intervalMs: 23_000, timeoutMs: 24_000 },
       hasCallTimes: true,

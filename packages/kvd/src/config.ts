@@ -107,6 +107,7 @@ export function daemonConfigOf(given: ParsedFlags, hostName: string = hostname()
     listenClientUrls: values.listenClientUrls,
     listenClientHttpUrls: values.listenClientHttpUrls,
     listenMetricsUrls: values.listenMetricsUrls,
+    rpcTransport: values.rpcTransport,
     maxConcurrentStreams: values.maxConcurrentStreams === 0 ? 0xffff_ffff : values.maxConcurrentStreams,
     keepalive: {
       minTimeMs: values.grpcKeepaliveMinTime,

@@ -27,7 +27,10 @@ export interface PortOptions {
   readonly keyFile?: string;
   /** PEM file with the CAs for client certificates. If set, every client must present one. */
   readonly trustedCaFile?: string;
-  /** Authenticates clients as the user in their certificate's common name. Default: false. */
+  /**
+   * Authenticates clients as the user in their certificate's common name, on `listenClientUrls` and
+   * on servers passed to `addServices`. Default: false.
+   */
   readonly clientCertAuth?: boolean;
   /**
    * Serves the JSON gateway at `/v3/`. Default: false, unlike in kvd, because web pages can reach
@@ -107,9 +110,11 @@ export function checkPorts(options: PortOptions, cluster: PeerTlsOptions, peerUr
   checkCertificate('certFile', 'keyFile', given, urls);
   checkCertificate('peerCertFile', 'peerKeyFile', given, peerUrls);
   const settings = (Object.keys(portNames) as (keyof PortOptions)[]).filter((name) => !name.endsWith('Urls'));
-  const idle = settings.find((name) => options[name]);
+  // Without client URLs, clientCertAuth still applies to the application's own gRPC server.
+  const used = (options.listenClientUrls ?? []).length > 0 ? options : { ...options, clientCertAuth: false };
+  const idle = settings.find((name) => used[name]);
   if (urls.length === 0 && idle !== undefined) throw new TypeError(`${idle} has no effect without listenClientUrls`);
-  const ofTls = (['certFile', 'trustedCaFile', 'clientCertAuth'] as const).find((name) => options[name]);
+  const ofTls = (['certFile', 'trustedCaFile', 'clientCertAuth'] as const).find((name) => used[name]);
   if (ofTls !== undefined && !urls.some(isSecure))
     throw new TypeError(`${ofTls} has no effect: no URL starts with https://`);
 }
@@ -165,7 +170,7 @@ export async function makeServer(
     httpAccess: { origins, hosts },
   };
   const urls = { listenClientUrls, listenMetricsUrls };
-  const config = { ...serveDefaults, ...urls, ...pages, member, hasCallTimes: false };
+  const config = { ...serveDefaults, ...urls, ...pages, member, rpcTransport: 'h2' as const, hasCallTimes: false };
   const { certFile = '', keyFile = '', trustedCaFile = '', clientCertAuth = false } = options;
   return new MemberServer(config, {
     clock,

@@ -3,8 +3,9 @@
  * and the guarantees are kvd's: an acknowledged write is durable on a quorum.
  */
 import { Problems, silentMeter, unlessAborted, withSignal } from '@quorate/base';
-import { KvError } from '@quorate/client';
+import { ClosedError, KvError } from '@quorate/client';
 import { Services } from '@quorate/client/internal';
+import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
 import { TlsError } from '@quorate/rpc/tls';
 import { type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
@@ -144,6 +145,12 @@ async function published(member: Member, logs: MemberLogs): Promise<void> {
   }
 }
 
+/** Serves the member's methods on a server that the application owns. */
+interface ExternalServer {
+  /** Fails in-flight and future calls. */
+  stop(): void;
+}
+
 interface Parts {
   readonly environment: Environment;
   readonly member: Member;
@@ -161,6 +168,7 @@ interface Parts {
 export class Quorate extends Services {
   readonly #parts: Parts;
   readonly #caller: RetryingCaller;
+  readonly #externalServers: ExternalServer[] = [];
   #closing: Promise<void> | undefined;
   #failed = false;
 
@@ -233,10 +241,20 @@ export class Quorate extends Services {
     await this.close();
   }
 
+  /** @internal Passes the member's methods to `serve`, and stops the result with the member. */
+  serveThrough(serve: (methods: readonly ServiceMethod[], settings: CallSettings) => ExternalServer): void {
+    if (this.#closing !== undefined || this.#failed) throw new ClosedError({ details: 'the member is closed' });
+    const { calls, environment, member } = this.#parts;
+    const { clock, logger } = environment.runtime;
+    const receiveBytesMax = member.config.maxRequestBytes + requestOverheadBytes;
+    this.#externalServers.push(serve(calls.methods, { clock, logger, receiveBytesMax }));
+  }
+
   /** @internal Stops serving after a fatal error. */
   fail(error: unknown): void {
     this.#failed = true;
     this.#caller.end(error);
+    for (const external of this.#externalServers) external.stop();
     this.#parts.calls.stop();
     // Disconnect, so that the other members elect a new leader instead of waiting for this one.
     void this.#parts.environment.runtime.peers.stop();
@@ -247,6 +265,7 @@ export class Quorate extends Services {
     if (this.#failed) return;
     const { member, server, environment, calls } = this.#parts;
     this.#caller.close();
+    for (const external of this.#externalServers) external.stop();
     await (server === undefined ? member.stop() : server.stop(member));
     this.#caller.closed();
     calls.stop();

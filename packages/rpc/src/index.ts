@@ -2,6 +2,8 @@ export { cancelCall, listenForCancel } from './cancellation.ts';
 export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
 export { clientReserve, fileDescriptorLimit, internalReserve } from './descriptor-guard.ts';
 export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';
+export { GrpcJsServices } from './grpc-js/services.ts';
+export { serveGrpcJs } from './grpc-js/transport.ts';
 export { clientVersionGuard, LeaderMonitor, learnerGuard } from './guards.ts';
 export { connectH2 } from './h2/client/client-connection.ts';
 export { serveH2 } from './h2/grpc-server.ts';
@@ -13,6 +15,7 @@ export { reflectionMethods } from './reflection.ts';
 export { RequestQueue } from './request-queue.ts';
 export {
   type Admission,
+  type CallSettings,
   type IncomingCall,
   type KeepaliveOptions,
   type RpcTransport,

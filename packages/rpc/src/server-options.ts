@@ -68,6 +68,9 @@ export interface ServeOptions {
   readonly bytesSent?: Counter;
 }
 
+/** The options that apply to each call, for servers that manage their own connections. */
+export type CallSettings = Pick<ServeOptions, 'clock' | 'logger' | 'receiveBytesMax' | 'bytesReceived' | 'bytesSent'>;
+
 /** etcd's defaults for a client port. */
 export const serveDefaults: Omit<ServeOptions, 'clock' | 'logger'> = {
   receiveBytesMax: 1_572_864 + requestOverheadBytes,

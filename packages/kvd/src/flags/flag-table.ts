@@ -110,6 +110,11 @@ export const flagTable = {
   ),
   maxTxnOps: memberFlag('maxTxnOps', uint, 'Member', 'Limit on the number of operations in one transaction.'),
   maxRequestBytes: memberFlag('maxRequestBytes', uint, 'Member', 'Size limit for a client request, in bytes.'),
+  rpcTransport: choice(
+    'Member',
+    ['h2', 'grpc-js'],
+    "gRPC server for clients: the built-in 'h2', or 'grpc-js' for @grpc/grpc-js, which is slower.",
+  ),
   maxConcurrentStreams: {
     group: 'Member',
     help: 'Limit on concurrent streams per client connection.',

@@ -73,8 +73,6 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'proxy-write-timeout': anyValue,
   'raft-read-timeout': anyValue,
   'raft-write-timeout': anyValue,
-  // Version 0.1.0 had two server transports, and now there is one.
-  'rpc-transport': { values: ['h2', 'grpc-js'], why: 'valid values are h2 and grpc-js, and neither has an effect' },
   'socket-reuse-address': { isBoolean: true },
   // k3s always sets it. Ports stay exclusive, so a second listener fails visibly.
   'socket-reuse-port': { isBoolean: true },

@@ -169,13 +169,11 @@ describe('the command line', () => {
     ]);
   });
 
-  test('--rpc-transport is accepted from every source and has no effect, with one warning', () => {
-    const warning = (settings: string) => [
-      { level: 'warn', message: 'ignoring settings that have no effect', facts: { settings } },
-    ];
-    expect(member(['--rpc-transport', 'grpc-js']).notes).toEqual(warning('--rpc-transport=grpc-js'));
-    expect(member([], { KVD_RPC_TRANSPORT: 'h2' }).notes).toEqual(warning('KVD_RPC_TRANSPORT=h2'));
-    expect(errorOf(['--rpc-transport=h3']).message).toContain('valid values are h2 and grpc-js');
+  test('--rpc-transport selects a transport, and defaults to the built-in one', () => {
+    expect(member([]).values.rpcTransport).toBe('h2');
+    expect(member(['--rpc-transport', 'grpc-js'])).toMatchObject({ values: { rpcTransport: 'grpc-js' }, notes: [] });
+    expect(member([], { KVD_RPC_TRANSPORT: 'grpc-js' }).values.rpcTransport).toBe('grpc-js');
+    expect(errorOf(['--rpc-transport=h3']).message).toMatch(/h2.*grpc-js/);
   });
 
   test.each([
@@ -366,8 +364,8 @@ describe('a config file', () => {
       'rpc-transport': 'grpc-js',
     };
     const { values, notes } = member(['--config-file', file(`\uFEFF${JSON.stringify(config)}`)]);
-    expect(values).toMatchObject({ name: 'f', walDir: '', logOutputs: ['stderr', '/l'] });
-    expect(notes.at(-1)?.facts).toEqual({ settings: 'logger=zap enable-pprof=true rpc-transport=grpc-js' });
+    expect(values).toMatchObject({ name: 'f', walDir: '', logOutputs: ['stderr', '/l'], rpcTransport: 'grpc-js' });
+    expect(notes.at(-1)?.facts).toEqual({ settings: 'logger=zap enable-pprof=true' });
   });
 
   // The expected values are those that etcd 3.6 reads.

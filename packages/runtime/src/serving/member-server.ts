@@ -21,6 +21,7 @@ import {
   requestOverheadBytes,
   type ServiceMethod,
   serveDefaults,
+  serveGrpcJs,
   serveH2,
 } from '@quorate/rpc';
 import type { TlsSettings } from '@quorate/rpc/tls';
@@ -55,6 +56,8 @@ export interface ServingConfig {
    */
   readonly dashboardAt: 'client' | 'metrics' | undefined;
   readonly httpAccess: HttpAccess;
+  /** The HTTP/2 implementation of the client ports: the built-in one, or @grpc/grpc-js. */
+  readonly rpcTransport: 'h2' | 'grpc-js';
   readonly maxConcurrentStreams: number;
   readonly keepalive: KeepaliveOptions;
   readonly hasCallTimes: boolean;
@@ -161,7 +164,8 @@ export class MemberServer {
     for (const { text } of listenMetricsUrls) logger.info('serving metrics', { address: text });
     await published;
     if (this.#isStopping) return;
-    const rpc = this.#serveRpc(methods);
+    const rpc = await this.#serveRpc(methods);
+    if (this.#isStopping) return rpc.close();
     this.#transport = rpc;
     const http = guarded(routes.client, hasClientGateway && !hasGateway);
     const webSocket = hasClientGateway
@@ -218,11 +222,14 @@ export class MemberServer {
     return methods;
   }
 
-  #serveRpc(methods: readonly ServiceMethod[]): RpcTransport {
+  #serveRpc(methods: readonly ServiceMethod[]): RpcTransport | Promise<RpcTransport> {
     const { clock, logger, meter } = this.#options;
-    const { maxConcurrentStreams, keepalive } = this.#config;
+    const { rpcTransport, maxConcurrentStreams, keepalive } = this.#config;
+    if (rpcTransport === 'grpc-js' && keepalive.minTimeMs !== serveDefaults.keepalive.minTimeMs) {
+      logger.warn('ignoring --grpc-keepalive-min-time, because grpc-js does not limit pings');
+    }
     const bytes = (name: string, help: string) => meter.counter({ name, help });
-    return serveH2(methods, {
+    return (rpcTransport === 'h2' ? serveH2 : serveGrpcJs)(methods, {
       ...serveDefaults,
       clock,
       logger,
