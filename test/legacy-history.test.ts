@@ -66,8 +66,10 @@ async function expectKept(db: Quorate): Promise<void> {
   expect(await firstVersion(db)).toBe('kept');
 }
 
-function expectCompacted(db: Quorate): Promise<void> {
-  return expect.poll(() => firstVersion(db), { timeout: 20_000 }).toBe('compacted');
+async function expectCompacted(db: Quorate): Promise<void> {
+  // Polling an old revision would count as a reader and delay the compaction, so wait for it first.
+  await expect.poll(() => infos, { timeout: 20_000 }).toContain('compacting history to free space');
+  await expect.poll(() => firstVersion(db), { timeout: 20_000 }).toBe('compacted');
 }
 
 test('compacts a new store by default, without a warning', async () => {
