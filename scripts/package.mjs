@@ -48,6 +48,9 @@ const plugins = [
   { name: 'shared-dashboard', resolveId: resolveDashboard, renderChunk: requireDashboard },
 ];
 
+/** Omits the comment that rolldown puts around each source module, to keep the package small. */
+const noRegionComments = { attachDebugInfo: 'none' };
+
 rmSync(output, { recursive: true, force: true });
 await writeModules();
 await writePrograms();
@@ -72,6 +75,7 @@ async function writeModules() {
     external: isThirdParty,
     resolve: { conditionNames: ['kvsource', 'node', 'import'] },
     plugins,
+    experimental: noRegionComments,
     output: {
       dir: output,
       format: 'es',
@@ -94,8 +98,12 @@ async function writePrograms() {
   const groups = [
     { name: 'common', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
   ];
-  await bundlePrograms(shared, output, { plugins, output: { codeSplitting: { groups } } });
-  const kvd = { ...inOneFile, plugins, output: { chunkFileNames: 'kvd-[name].cjs' } };
+  await bundlePrograms(shared, output, {
+    plugins,
+    experimental: noRegionComments,
+    output: { codeSplitting: { groups } },
+  });
+  const kvd = { ...inOneFile, plugins, experimental: noRegionComments, output: { chunkFileNames: 'kvd-[name].cjs' } };
   await bundlePrograms({ kvd: sourceOf('kvd', 'main.ts') }, output, kvd);
   mkdirSync(join(output, 'bin'));
   for (const name of ['kvd', 'kvctl']) writeLauncher(name);

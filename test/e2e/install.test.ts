@@ -278,7 +278,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   });
 
   test('in the checkout, npm start runs a cluster, and the commands that it prints work', needsNetwork, async () => {
-    const [, command] = /^In the checkout, `(.+?)` runs a cluster/m.exec(getStarted)!;
+    const [, command] = /^(.+?) +# runs a local three-member cluster/m.exec(readme)!;
     const [unshare, ...args] = [...ownNetwork, 'sh', '-c', `exec ${command}`] as [string, ...string[]];
     const cluster = spawn(unshare, args, { cwd: checkout, env, detached: true, stdio: ['ignore', 'pipe', 'inherit'] });
     let said = '';
