@@ -25,6 +25,8 @@ export interface DecodedBlock {
 
 export class HpackDecoder {
   readonly table: DynamicTable = new DynamicTable(headerTableBytes);
+  /** Whether the last block referred to an entry of the dynamic table. */
+  usedDynamicTable = false;
   private readonly listBytesMax: number;
   private bytes: Buffer = Buffer.alloc(0);
   private at = 0;
@@ -43,6 +45,7 @@ export class HpackDecoder {
     this.bytes = bytes;
     this.at = start;
     this.end = end;
+    this.usedDynamicTable = false;
     this.sizeUpdates();
     const fields: HeaderField[] = [];
     let listBytes = 0;
@@ -82,6 +85,7 @@ export class HpackDecoder {
       if (index === 0) throw corrupt('index zero');
       return staticTable[index]!;
     }
+    this.usedDynamicTable = true;
     const field = this.table.get(index - staticEntryMax - 1);
     if (field === undefined) throw corrupt('index out of range');
     return field;

@@ -10,6 +10,8 @@ export class DynamicTable {
   sizeBytes = 0;
   /** Number of entries. */
   count = 0;
+  /** Incremented whenever an index may refer to a different field. */
+  version = 0;
   private ring: (HeaderField | undefined)[];
   /**
    * Position of the newest entry. Older entries follow, modulo the ring length, which is a power of
@@ -29,6 +31,7 @@ export class DynamicTable {
 
   /** Evicts entries as needed, then adds `field` if it fits. */
   add(field: HeaderField): void {
+    this.version++;
     this.evictTo(this.sizeBytesMax - field.sizeBytes);
     if (field.sizeBytes > this.sizeBytesMax) return;
     if (this.count === this.ring.length) this.grow();
@@ -40,6 +43,7 @@ export class DynamicTable {
 
   /** Changes the maximum size and evicts entries that no longer fit. */
   resize(sizeBytesMax: number): void {
+    this.version++;
     this.sizeBytesMax = sizeBytesMax;
     this.evictTo(sizeBytesMax);
   }

@@ -221,6 +221,15 @@ describe('dynamic table', () => {
     expect(decoder.table.get(held - 1)?.value.charCodeAt(0)).toBe(200 - held);
     expect(decoder.table.get(held)).toBeUndefined();
   });
+
+  test('increments its version on every modification, and only then', () => {
+    const decoder = newDecoder();
+    decode(decoder, hex('82 00 01 61 01 62'));
+    expect(decoder.table.version).toBe(0);
+    decode(decoder, hex('40 01 61 01 62'));
+    decode(decoder, hex('20'));
+    expect(decoder.table.version).toBe(2);
+  });
 });
 
 test('truncates an oversized header list but still updates the table', () => {
@@ -289,6 +298,7 @@ test('encoded fields round-trip without changing the dynamic table', () => {
       const decoder = newDecoder();
       expect(decode(decoder, Buffer.concat([encodeTableSize(0), encodeFields(fields)]))).toEqual(fields);
       expect(decoder.table.count).toBe(0);
+      expect(decoder.usedDynamicTable).toBe(false);
     }),
   );
   expect(staticEntryMax).toBe(61);

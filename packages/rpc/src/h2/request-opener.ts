@@ -9,6 +9,7 @@ import type { ServiceMethod } from '../service.ts';
 import { Call, type CallHost } from './call.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
+import { HeadCache } from './head-cache.ts';
 import { HpackDecoder } from './hpack-decoder.ts';
 import { HttpExchange, type HttpHost } from './http-exchange.ts';
 import { areTrailers, type RequestHead, type Routes, readRequestHead } from './request-head.ts';
@@ -47,6 +48,7 @@ export class RequestOpener {
   count = 0;
   private readonly host: OpenerHost;
   private readonly decoder: HpackDecoder;
+  private readonly cache = new HeadCache<RequestHead>();
 
   constructor(host: OpenerHost) {
     this.host = host;
@@ -59,7 +61,7 @@ export class RequestOpener {
   open(id: number, endStream: boolean, bytes: Buffer, start: number, end: number): void {
     this.lastStreamId = id;
     this.count++;
-    const head = this.decode(id, bytes, start, end);
+    const head = this.cache.find(bytes, start, end, this.decoder.table.version) ?? this.decode(id, bytes, start, end);
     const host = this.host;
     if (this.isOverloaded()) throw new StreamError(id, ErrorCode.refusedStream, 'too many streams');
     if (head === 'too large') {
@@ -116,10 +118,17 @@ export class RequestOpener {
   }
 
   private decode(id: number, bytes: Buffer, start: number, end: number): RequestHead | 'too large' {
+    const { table } = this.decoder;
+    const versionBefore = table.version;
     const { fields, tooLarge } = this.decoder.decode(bytes, start, end);
     if (tooLarge) return 'too large';
     const head = readRequestHead(fields, this.host.routes, this.host);
     if (head === undefined) throw new StreamError(id, ErrorCode.protocolError, 'malformed request');
+    // A time-out is another one in every request; remembering it would only drive out what comes
+    // again.
+    if (table.version === versionBefore && head.timeoutMs === undefined) {
+      this.cache.add(bytes.subarray(start, end), this.decoder.usedDynamicTable ? versionBefore : undefined, head);
+    }
     return head;
   }
 

@@ -4,6 +4,7 @@
  */
 import { Status, type StatusCode } from '@quorate/proto';
 import type { RpcStatus } from '../../error-status.ts';
+import { HeadCache } from '../head-cache.ts';
 import { FieldKind, type HeaderField } from '../header-field.ts';
 import { HpackDecoder } from '../hpack-decoder.ts';
 
@@ -30,6 +31,7 @@ export interface ResponseBlock {
 /** Decodes the response header blocks of one connection. */
 export class ResponseHeadReader {
   private readonly decoder: HpackDecoder;
+  private readonly cache = new HeadCache<ResponseBlock>();
 
   constructor(listBytesMax: number) {
     this.decoder = new HpackDecoder(listBytesMax);
@@ -37,8 +39,22 @@ export class ResponseHeadReader {
 
   /** Decodes the block in [start, end) of `bytes`. Throws ConnectionError. */
   read(bytes: Buffer, start: number, end: number): ResponseBlock {
-    const { fields, tooLarge } = this.decoder.decode(bytes, start, end);
-    return tooLarge ? tooLargeBlock : readBlock(fields);
+    const { table } = this.decoder;
+    return this.cache.find(bytes, start, end, table.version) ?? this.decode(bytes, start, end);
+  }
+
+  private decode(bytes: Buffer, start: number, end: number): ResponseBlock {
+    const { decoder } = this;
+    const { version } = decoder.table;
+    const { fields, tooLarge } = decoder.decode(bytes, start, end);
+    if (tooLarge) return tooLargeBlock;
+    const block = readBlock(fields);
+    // Error messages vary, so caching them would evict the blocks that repeat.
+    const isCommon = block.status === undefined || block.status.code === Status.OK;
+    if (isCommon && decoder.table.version === version) {
+      this.cache.add(bytes.subarray(start, end), decoder.usedDynamicTable ? version : undefined, block);
+    }
+    return block;
   }
 }
 
