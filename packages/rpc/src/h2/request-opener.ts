@@ -124,8 +124,7 @@ export class RequestOpener {
     if (tooLarge) return 'too large';
     const head = readRequestHead(fields, this.host.routes, this.host);
     if (head === undefined) throw new StreamError(id, ErrorCode.protocolError, 'malformed request');
-    // A time-out is another one in every request; remembering it would only drive out what comes
-    // again.
+    // The timeout differs in every request, so caching it would evict the blocks that repeat.
     if (table.version === versionBefore && head.timeoutMs === undefined) {
       this.cache.add(bytes.subarray(start, end), this.decoder.usedDynamicTable ? versionBefore : undefined, head);
     }
