@@ -67,7 +67,7 @@ export const flagTable = {
     'electionMs',
     uint,
     'Member',
-    'Parsed values of all flags. Durations are in milliseconds.',
+    'Time without a heartbeat before a follower starts an election, in milliseconds.',
   ),
   initialElectionTickAdvance: memberFlag(
     'initialElectionTickAdvance',
@@ -358,7 +358,7 @@ export const flagTable = {
   ),
 } as const satisfies Readonly<Record<string, FlagSpec<unknown>>>;
 
-/** Every flag's value; times in milliseconds. */
+/** Parsed values of all flags. Durations are in milliseconds. */
 export type FlagValues = ValuesOf<typeof flagTable>;
 
 /** Deprecated etcd 3.5 flag names, which still work and log a warning. */
