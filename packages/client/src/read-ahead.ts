@@ -27,6 +27,11 @@ export class ReadAhead {
     this.responses = new Mailbox({ onTake: (response) => this.#taken(response), onLeave: () => call()?.cancel() });
   }
 
+  /** Memory that the unread responses occupy. */
+  get waitingBytes(): number {
+    return this.#waitingBytes;
+  }
+
   /** Buffers a response. */
   push(response: Buffer): void {
     this.#waitingBytes += response.length + overheadBytes;

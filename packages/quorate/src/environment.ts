@@ -22,44 +22,39 @@ export interface EnvironmentOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-export interface Environment {
-  readonly runtime: Runtime;
-  /** The data directories. An in-memory member has none. */
-  readonly directories: readonly string[];
-  /** Releases the data directory. */
-  release(): Promise<void>;
-  /** Releases the data directory after a failed startup, and removes it if it is new and empty. */
+/** A data directory that `open` has locked. */
+export interface LockedDirectory {
+  readonly directory: DataDir;
+  /** Releases the directory after a failed startup, and removes it if it is new and empty. */
   abandon(): Promise<void>;
 }
 
-/**
- * Locks the data directory, if any, and binds the peer URLs. Rejects with StorageError or
- * StartError.
- */
-export async function createEnvironment(options: OpenOptions, environment: EnvironmentOptions): Promise<Environment> {
-  if (options.inMemory === true) {
-    const peers = await peersOf(options, environment);
-    const nothing = (): Promise<void> => Promise.resolve();
-    return {
-      runtime: memoryRuntime(options.clock ?? nodeClock, peers, environment),
-      directories: [],
-      release: nothing,
-      abandon: nothing,
-    };
-  }
-  const path = resolve(options.dataDir);
+/** Locks the data directory, creating it if necessary. Rejects with StorageError. */
+export async function lockDirectory(dataDir: string): Promise<LockedDirectory> {
+  const path = resolve(dataDir);
   const made = missingDirectories(path);
   const directory = await acquireDataDir(path, nodeClock, undefined, openOnceAdvice);
   const abandon = async (): Promise<void> => {
     await directory.release();
     await removeEmpty(made);
   };
-  try {
-    return { ...(await onDisk(options, environment, directory)), abandon };
-  } catch (error) {
-    await abandon();
-    throw error;
-  }
+  return { directory, abandon };
+}
+
+/**
+ * Creates the runtime of a member in `directory`, or in memory without one, and binds its peer
+ * URLs. Rejects with StartError.
+ */
+export async function createRuntime(
+  options: OpenOptions,
+  directory: DataDir | undefined,
+  environment: EnvironmentOptions,
+): Promise<Runtime> {
+  const peers = await peersOf(options, environment);
+  if (directory === undefined) return memoryRuntime(options.clock ?? nodeClock, peers, environment);
+  const { logs, ...rest } = environment;
+  const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
+  return { ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers }), spaceNotices: noticesOf(logs) };
 }
 
 /** Returns the directories that must be created for `path` to exist, innermost first. */
@@ -75,22 +70,6 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   } catch {
     // The directory is not empty, so keep it.
   }
-}
-
-async function onDisk(
-  options: OpenOptions,
-  environment: EnvironmentOptions,
-  directory: DataDir,
-): Promise<Omit<Environment, 'abandon'>> {
-  const { logs, ...rest } = environment;
-  const peers = await peersOf(options, environment);
-  const place = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
-  const runtime = nodeRuntime({ ...rest, ...place, logger: logs.logger, peers });
-  return {
-    runtime: { ...runtime, spaceNotices: noticesOf(logs) },
-    directories: [directory.path],
-    release: () => directory.release(),
-  };
 }
 
 function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environment }: EnvironmentOptions): Runtime {

@@ -2,20 +2,20 @@
  * `open` and the embedded member that it returns. The API is the client's, without a network hop,
  * and the guarantees are kvd's: an acknowledged write is durable on a quorum.
  */
-import { Problems, silentMeter, unlessAborted, withSignal } from '@quorate/base';
+import { withSignal } from '@quorate/base';
 import { ClosedError, KvError } from '@quorate/client';
 import { Services } from '@quorate/client/internal';
-import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
+import type { CallSettings, ServiceMethod } from '@quorate/rpc';
 import { TlsError } from '@quorate/rpc/tls';
-import { type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
-import type { MemberServer } from '@quorate/runtime/serving';
-import { Member, memberServices, type Runtime, StartError } from '@quorate/server';
-import { findPeersOf, withOwnMember } from './cluster-options.ts';
-import { createEnvironment, type Environment } from './environment.ts';
-import { logsOf, type MemberLogs } from './logger.ts';
-import { checkOptions, memberConfigOf, type OpenOptions, settingNames } from './options.ts';
-import { hasPorts, makeServer } from './ports.ts';
+import { type DataDir, nodeClock, nodeRandom } from '@quorate/runtime';
+import { type Replica, ReplicaCaller, type Runtime, StartError } from '@quorate/server';
+import { withOwnMember } from './cluster-options.ts';
+import { EmbeddedMember } from './embedded-member.ts';
+import { lockDirectory } from './environment.ts';
+import { logsOf } from './logger.ts';
+import { checkOptions, type OpenOptions } from './options.ts';
 import { RetryingCaller } from './retrying-caller.ts';
+import { startReplica } from './start-replica.ts';
 
 /**
  * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
@@ -68,8 +68,6 @@ export async function openUntil(
   runtime: (usual: Runtime) => Runtime = (usual) => usual,
 ): Promise<Quorate> {
   const options = withOwnMember(given);
-  const config = memberConfigOf(options);
-  const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
   const logs = logsOf(options.logger);
   const broken = new AbortController();
   const onFatal = (error: unknown): void => {
@@ -79,38 +77,14 @@ export async function openUntil(
     if (options.onFatal === undefined) throwUncaught(error);
     else options.onFatal(error);
   };
-  const usual = await createEnvironment(options, { logs, meter, onFatal, onRejected: onFatal });
-  const changed = runtime(usual.runtime);
-  const problems = new Problems(changed);
-  const discovery = {
-    findPeers: findPeersOf(options.cluster),
-    startSignal: stop,
-    startNotices: logs.notices,
-    settingNames,
-  };
-  const environment = { ...usual, runtime: { ...changed, ...discovery, problems } };
-  let server: MemberServer | undefined;
-  let opened: Quorate | undefined;
+  const context = { logs, stop, broken: broken.signal, onFatal, onRejected: onFatal, runtime };
+  const locked = options.inMemory === true ? undefined : await lockDirectory(options.dataDir);
+  const directory = locked?.directory;
   try {
-    stop.throwIfAborted();
-    server = await makeServer(options, config, environment);
-    await server?.listen();
-    const member = await Member.start(config, environment.runtime);
-    const { clock } = environment.runtime;
-    const calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
-    const db = new Quorate({ environment, member, server, calls });
-    opened = db;
-    if (broken.signal.aborted) db.fail(broken.signal.reason);
-    else broken.signal.addEventListener('abort', () => db.fail(broken.signal.reason));
-    const known = published(member, logs);
-    await unlessAborted(server?.serve(member, known) ?? known, AbortSignal.any([stop, broken.signal]));
-    return db;
+    const replica = await startReplica(options, { ...context, directory });
+    return new Quorate({ replica, directory, broken: broken.signal });
   } catch (error) {
-    if (opened === undefined) {
-      await server?.stop(undefined);
-      await environment.runtime.peers.stop();
-      await environment.abandon();
-    } else await opened.close();
+    if (!broken.signal.aborted) await locked?.abandon();
     throw error;
   }
 }
@@ -122,29 +96,6 @@ function throwUncaught(error: unknown): void {
   });
 }
 
-/** Interval between warnings about a slow startup. */
-const waitingRepeatMs = 60_000;
-
-/** Resolves when the member is published and can serve calls. Warns while that takes long. */
-async function published(member: Member, logs: MemberLogs): Promise<void> {
-  const waiting = new Problems({ clock: nodeClock, logger: logs.notices });
-  const facts = { member: member.config.name };
-  try {
-    await member.published((missing) => {
-      const what = missing === 'data' ? 'for this member to catch up' : 'for a quorum';
-      waiting.report('open', {
-        level: 'warn',
-        message: `open() is still waiting ${what}`,
-        facts,
-        repeatMs: waitingRepeatMs,
-      });
-    });
-    await member.promoted();
-  } finally {
-    logs.opened();
-  }
-}
-
 /** Serves the member's methods on a server that the application owns. */
 interface ExternalServer {
   /** Fails in-flight and future calls. */
@@ -152,12 +103,11 @@ interface ExternalServer {
 }
 
 interface Parts {
-  readonly environment: Environment;
-  readonly member: Member;
-  /** The network server, or undefined if the member has no listeners. */
-  readonly server: MemberServer | undefined;
-  /** The RPC methods for in-process calls. */
-  readonly calls: GuardedMethods;
+  readonly replica: Replica;
+  /** The directory to release after the replica has closed, if any. */
+  readonly directory: DataDir | undefined;
+  /** Aborted by a fatal error. */
+  readonly broken: AbortSignal;
 }
 
 /**
@@ -167,47 +117,53 @@ interface Parts {
  */
 export class Quorate extends Services {
   readonly #parts: Parts;
-  readonly #caller: RetryingCaller;
+  readonly #caller: RetryingCaller | ReplicaCaller;
   readonly #externalServers: ExternalServer[] = [];
   #closing: Promise<void> | undefined;
-  #failed = false;
 
   /** @internal Use {@link open}. */
   constructor(parts: Parts) {
-    const caller = new RetryingCaller(parts.environment.runtime.clock, parts.calls.methods);
+    const { replica, broken } = parts;
+    const caller =
+      replica instanceof EmbeddedMember
+        ? new RetryingCaller(replica.clock, replica.methods)
+        : new ReplicaCaller(replica.channel, { clock: nodeClock, random: nodeRandom });
     super(caller);
     this.#parts = parts;
     this.#caller = caller;
+    if (broken.aborted) this.#fail();
+    else broken.addEventListener('abort', () => this.#fail());
   }
 
   /** This member's id in its cluster. */
   get memberId(): bigint {
-    return this.#parts.member.identity.memberId;
+    return this.#parts.replica.status.memberId;
   }
 
   /** The id of the cluster. */
   get clusterId(): bigint {
-    return this.#parts.member.identity.clusterId;
+    return this.#parts.replica.status.clusterId;
   }
 
   /** The id of the leader as known to this member, or 0n if there is none. */
   get leader(): bigint {
-    return this.#parts.member.leadership.leader;
+    return this.#parts.replica.status.leader;
   }
 
   /** True if this member currently considers itself the leader. */
   get isLeader(): boolean {
-    return this.leader === this.memberId;
+    const { leader, memberId } = this.#parts.replica.status;
+    return leader !== 0n && leader === memberId;
   }
 
   /** The bound client ports, in the order of `listenClientUrls`. */
   get clientPorts(): readonly number[] {
-    return this.#parts.server?.clientPorts ?? [];
+    return this.#parts.replica.status.clientPorts;
   }
 
   /** The bound metrics ports, in the order of `listenMetricsUrls`. */
   get metricsPorts(): readonly number[] {
-    return this.#parts.server?.metricsPorts ?? [];
+    return this.#parts.replica.status.metricsPorts;
   }
 
   /**
@@ -222,7 +178,7 @@ export class Quorate extends Services {
     } catch (error) {
       if (!(error instanceof KvError) || error.code !== 'compacted') throw error;
     }
-    await this.#parts.member.compacted();
+    await this.#parts.replica.compacted();
   }
 
   /**
@@ -243,32 +199,29 @@ export class Quorate extends Services {
 
   /** @internal Passes the member's methods to `serve`, and stops the result with the member. */
   serveThrough(serve: (methods: readonly ServiceMethod[], settings: CallSettings) => ExternalServer): void {
-    if (this.#closing !== undefined || this.#failed) throw new ClosedError({ details: 'the member is closed' });
-    const { calls, environment, member } = this.#parts;
-    const { clock, logger } = environment.runtime;
-    const receiveBytesMax = member.config.maxRequestBytes + requestOverheadBytes;
-    this.#externalServers.push(serve(calls.methods, { clock, logger, receiveBytesMax }));
+    const { replica, broken } = this.#parts;
+    if (this.#closing !== undefined || broken.aborted) throw new ClosedError({ details: 'the member is closed' });
+    if (!(replica instanceof EmbeddedMember))
+      throw new TypeError(
+        'addServices needs a member that always runs in this process, so it cannot be combined with shared or ' +
+          'cluster.voters; use listenClientUrls',
+      );
+    this.#externalServers.push(serve(replica.methods, replica.callSettings));
   }
 
-  /** @internal Stops serving after a fatal error. */
-  fail(error: unknown): void {
-    this.#failed = true;
-    this.#caller.end(error);
+  /** Stops serving after a fatal error. */
+  #fail(): void {
+    this.#caller.end(this.#parts.broken.reason);
     for (const external of this.#externalServers) external.stop();
-    this.#parts.calls.stop();
-    // Disconnect, so that the other members elect a new leader instead of waiting for this one.
-    void this.#parts.environment.runtime.peers.stop();
-    void this.#parts.server?.stop(undefined, 0);
   }
 
   async #close(): Promise<void> {
-    if (this.#failed) return;
-    const { member, server, environment, calls } = this.#parts;
+    const { replica, directory, broken } = this.#parts;
+    if (broken.aborted) return;
     this.#caller.close();
     for (const external of this.#externalServers) external.stop();
-    await (server === undefined ? member.stop() : server.stop(member));
-    this.#caller.closed();
-    calls.stop();
-    await environment.release();
+    await replica.close();
+    if (this.#caller instanceof RetryingCaller) this.#caller.closed();
+    await directory?.release();
   }
 }

@@ -39,6 +39,11 @@ export type {
   SnapshotStream,
 } from './peers/peer-transport.ts';
 export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
+export { Forwarder, rawMethod } from './replica/forwarder.ts';
+export { MemberChannel } from './replica/member-channel.ts';
+export { MovableChannel } from './replica/movable-channel.ts';
+export type { Replica, ReplicaStatus } from './replica/replica.ts';
+export { ReplicaCaller } from './replica/replica-caller.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';

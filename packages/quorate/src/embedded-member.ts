@@ -1,0 +1,158 @@
+/** Starts and stops a member in this process, together with its ports. */
+import { type Clock, Problems, silentMeter, unlessAborted } from '@quorate/base';
+import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
+import { type DataDir, type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
+import type { MemberServer } from '@quorate/runtime/serving';
+import {
+  Member,
+  MemberChannel,
+  memberServices,
+  type Replica,
+  type ReplicaStatus,
+  type Runtime,
+  type StartError,
+} from '@quorate/server';
+import { findPeersOf } from './cluster-options.ts';
+import { createRuntime } from './environment.ts';
+import type { MemberLogs } from './logger.ts';
+import { memberConfigOf, type OpenOptions, settingNames } from './options.ts';
+import { hasPorts, makeServer } from './ports.ts';
+
+/** What `open` provides to the replica that it starts. */
+export interface ReplicaContext {
+  /** The locked data directory, which outlives the replica. Undefined for `inMemory`. */
+  readonly directory: DataDir | undefined;
+  readonly logs: MemberLogs;
+  /** Aborts the startup. */
+  readonly stop: AbortSignal;
+  /** Aborted by the first call of `onFatal`. */
+  readonly broken: AbortSignal;
+  readonly onFatal: (error: unknown) => void;
+  /** Called when the cluster rejects the member, for example because it was removed. */
+  readonly onRejected: (error: StartError) => void;
+  /** Lets tests replace the member's dependencies. */
+  readonly runtime: (usual: Runtime) => Runtime;
+}
+
+interface Parts {
+  readonly runtime: Runtime;
+  readonly member: Member;
+  /** The network server, or undefined if the member has no listeners. */
+  readonly server: MemberServer | undefined;
+  readonly broken: AbortSignal;
+}
+
+/** Interval between warnings about a slow startup. */
+const waitingRepeatMs = 60_000;
+
+export class EmbeddedMember implements Replica {
+  readonly member: Member;
+  readonly channel: MemberChannel;
+  readonly #parts: Parts;
+  readonly #calls: GuardedMethods;
+
+  /** Resolves when the member can serve calls. On failure, it releases all that it acquired. */
+  static async start(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedMember> {
+    const { directory, logs, stop, broken } = context;
+    const config = memberConfigOf(options);
+    const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
+    const { onFatal, onRejected } = context;
+    const base = context.runtime(await createRuntime(options, directory, { logs, meter, onFatal, onRejected }));
+    const discovery = { findPeers: findPeersOf(options.cluster), startSignal: stop, startNotices: logs.notices };
+    const runtime = { ...base, ...discovery, settingNames, problems: new Problems(base) };
+    let server: MemberServer | undefined;
+    let started: EmbeddedMember | undefined;
+    try {
+      stop.throwIfAborted();
+      const directories = directory === undefined ? [] : [directory.path];
+      server = await makeServer(options, config, { runtime, directories });
+      await server?.listen();
+      const member = await Member.start(config, runtime);
+      started = new EmbeddedMember({ runtime, member, server, broken });
+      const known = published(member, logs);
+      await unlessAborted(server?.serve(member, known) ?? known, AbortSignal.any([stop, broken]));
+      return started;
+    } catch (error) {
+      if (started === undefined) {
+        await server?.stop(undefined);
+        await runtime.peers.stop();
+      } else await started.close();
+      throw error;
+    }
+  }
+
+  private constructor(parts: Parts) {
+    const { member, runtime, broken } = parts;
+    const { clock, meter } = runtime;
+    this.member = member;
+    this.#parts = parts;
+    this.#calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
+    this.channel = new MemberChannel(this.#calls.methods, runtime);
+    if (broken.aborted) this.#fail();
+    else broken.addEventListener('abort', this.#fail);
+  }
+
+  get clock(): Clock {
+    return this.#parts.runtime.clock;
+  }
+
+  /** The RPC methods for in-process calls. */
+  get methods(): readonly ServiceMethod[] {
+    return this.#calls.methods;
+  }
+
+  /** The settings for serving {@link methods} on another server. */
+  get callSettings(): CallSettings {
+    const { clock, logger } = this.#parts.runtime;
+    return { clock, logger, receiveBytesMax: this.member.config.maxRequestBytes + requestOverheadBytes };
+  }
+
+  get status(): ReplicaStatus {
+    const { identity, leadership } = this.member;
+    const { clientPorts = [], metricsPorts = [] } = this.#parts.server ?? {};
+    const { memberId, clusterId } = identity;
+    return { memberId, clusterId, leader: leadership.leader, clientPorts, metricsPorts };
+  }
+
+  compacted(): Promise<void> {
+    return this.member.compacted();
+  }
+
+  /** Transfers leadership and flushes the store. Does nothing after a fatal error. */
+  async close(): Promise<void> {
+    const { member, server, broken } = this.#parts;
+    if (broken.aborted) return;
+    await (server === undefined ? member.stop() : server.stop(member));
+    broken.removeEventListener('abort', this.#fail);
+    this.channel.stop();
+    this.#calls.stop();
+  }
+
+  readonly #fail = (): void => {
+    this.channel.stop();
+    this.#calls.stop();
+    // Disconnect, so that the other members elect a new leader instead of waiting for this one.
+    void this.#parts.runtime.peers.stop();
+    void this.#parts.server?.stop(undefined, 0);
+  };
+}
+
+/** Resolves when the member is published and can serve calls. Warns while that takes long. */
+async function published(member: Member, logs: MemberLogs): Promise<void> {
+  const waiting = new Problems({ clock: nodeClock, logger: logs.notices });
+  const facts = { member: member.config.name };
+  try {
+    await member.published((missing) => {
+      const what = missing === 'data' ? 'for this member to catch up' : 'for a quorum';
+      waiting.report('open', {
+        level: 'warn',
+        message: `open() is still waiting ${what}`,
+        facts,
+        repeatMs: waitingRepeatMs,
+      });
+    });
+    await member.promoted();
+  } finally {
+    logs.opened();
+  }
+}
