@@ -146,7 +146,7 @@ describe('names', () => {
 
   test('flags exist', () => {
     const ofKvd = [...Object.keys(flagTable).map(flagName), ...Object.keys(oldNames), ...ignoredFlagNames];
-    const ofOthers = [...flagsOfKvctl, ...optionsOfBenchmarks()];
+    const ofOthers = [...flagsOfKvctl, ...optionsOfRunners()];
     const ofTools = [
       'external',
       'format',
@@ -184,8 +184,10 @@ function upper(flag: string): string {
 }
 
 /** The option names that the benchmarks pass to parseArgs. */
-function optionsOfBenchmarks(): string[] {
-  const programs = sources.filter(({ path }) => path.startsWith('bench/src/')).map(({ text }) => text);
+function optionsOfRunners(): string[] {
+  const programs = sources
+    .filter(({ path }) => /^(?:bench\/src|test\/mutants|test\/planted)\//.test(path))
+    .map(({ text }) => text);
   const option = /[{ ]'?([a-z-]+)'?: \{ type: '(?:string|boolean)'/g;
   return programs.flatMap((text) => [...text.matchAll(option)].map((match) => match[1]!));
 }

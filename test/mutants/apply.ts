@@ -31,7 +31,7 @@ export const apply: readonly Mutant[] = [
       test: 'packages/apply/src/slices.test.ts',
     },
     {
-      id: 'refused-entry-does-not-count',
+      id: 'rejected-entry-keeps-index',
       fault: 'A rejected entry does not advance the consistent index.',
       like: 'etcd 11651',
       from: `this.#finishEntry(entry);
@@ -47,7 +47,7 @@ export const apply: readonly Mutant[] = [
       to: 'header.leaderTerm < 0',
     },
     {
-      id: 'refused-change-of-members-counts',
+      id: 'rejected-conf-change-applied',
       fault: 'Raft applies a configuration change that the membership store rejected.',
       from: 'if (isAccepted) this.#index.setConfState(',
       to: 'if (outcome !== undefined) this.#index.setConfState(',
@@ -101,7 +101,7 @@ export const apply: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/apply/src/backend-applier.ts', applierTest, [
     {
-      id: 'lease-ends-in-many-revisions',
+      id: 'lease-revoked-in-many-revisions',
       fault: 'The keys of a lease are deleted in separate revisions, so a reader can see a partial deletion.',
       from: 'yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax), keysMax);',
       to: `for (const key of sorted) {

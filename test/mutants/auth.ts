@@ -69,7 +69,7 @@ export const auth: readonly Mutant[] = [
       to: '',
     },
     {
-      id: 'permissions-remembered',
+      id: 'stale-permission-cache',
       fault: 'A user keeps revoked permissions until the member restarts.',
       like: 'etcd 14571',
       from: 'this.#rights.clear();',
@@ -99,7 +99,7 @@ export const auth: readonly Mutant[] = [
       to: '',
     },
     {
-      id: 'signed-token-never-ends',
+      id: 'signed-token-never-expires',
       fault: 'A signed token never expires once it has been verified.',
       from: 'verified !== undefined && this.#wallMs < verified.endsAtMs ? ',
       to: 'verified !== undefined ? ',

@@ -8,7 +8,7 @@ const mutexTest = 'packages/client/src/mutex.test.ts';
 export const client: readonly Mutant[] = [
   ...faultsIn('packages/client/src/call-retry.ts', 'packages/client/src/call-retry.test.ts', [
     {
-      id: 'write-repeated',
+      id: 'unsafe-write-retry',
       fault: 'A write with an unknown outcome is retried and executes twice.',
       from: "return isUnsent || call.isRead || call.mode === 'always';",
       to: 'return isUnsent || call.mode !== undefined;',
@@ -16,7 +16,7 @@ export const client: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/client/src/watch-state.ts', watchTest, [
     {
-      id: 'break-swallows-events',
+      id: 'reconnect-loses-events',
       fault: 'A watch without a start revision loses the events that occur during a reconnect.',
       from: 'if (this.#nextRevision === 0) this.#nextRevision = known.revision + 1;',
       to: '',
@@ -46,7 +46,7 @@ export const client: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/client/src/keep-alive.ts', leaseTest, [
     {
-      id: 'lease-counted-from-the-answer',
+      id: 'ttl-measured-from-response',
       fault: 'The client measures the TTL from the response, so its lease deadline is later than the server’s.',
       from: 'this.#extendTo(sentMs + ttlMs);',
       to: 'this.#extendTo(this.clock.nowMs() + ttlMs);',
@@ -66,7 +66,7 @@ export const client: readonly Mutant[] = [
       to: '',
     },
     {
-      id: 'lock-of-another-given-back',
+      id: 'late-unlock-releases-new-lock',
       fault: 'A late unlock deletes the key with which its session has reacquired the lock.',
       from: '{ compare: [isHeld(position)], success',
       to: '{ compare: [], success',
@@ -80,7 +80,7 @@ export const client: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/client/src/endpoint-pool.ts', 'packages/client/src/endpoint-pool.test.ts', [
     {
-      id: 'silent-member-gets-calls',
+      id: 'unresponsive-member-gets-calls',
       fault: 'Calls are still routed to an unresponsive member, and each one times out.',
       from: 'if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);',
       to: '',

@@ -13,25 +13,25 @@ export const leases: readonly Mutant[] = [
       to: 'return expiryMs;',
     },
     {
-      id: 'each-leader-begins-anew',
+      id: 'election-resets-ttl',
       fault: 'Every leader change resets a lease to its full TTL, so it never expires.',
       from: 'lease.remainingTtl === 0 ? atMs + lease.ttl * 1000 : ',
       to: 'lease.remainingTtl >= 0 ? atMs + lease.ttl * 1000 : ',
     },
     {
-      id: 'former-countdown-counts',
+      id: 'stale-lease-deadlines',
       fault: 'A reelected leader uses the deadlines from its previous term and never proposes the expirations.',
       from: 'return this.isRunning && lease.epoch === this.#epoch;',
       to: 'return this.isRunning && lease.epoch > 0;',
     },
     {
-      id: 'end-proposed-once',
+      id: 'revocation-not-retried',
       fault: 'A lease never expires if the proposal to revoke it is lost.',
       from: 'this.#running.set(first, nowMs + Math.max(againMs, 1));',
       to: 'first.queue?.delete(first);',
     },
     {
-      id: 'shorter-rest-of-a-checkpoint-ignored',
+      id: 'late-checkpoint-ignored',
       fault: 'A new leader ignores a checkpoint that it applies after its election.',
       from: 'else if (!isOwn) this.#expireAt(',
       to: 'else if (isOwn && lease.ttl < 0) this.#expireAt(',
@@ -39,13 +39,13 @@ export const leases: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/lease/src/lessor.ts', lessorTest, [
     {
-      id: 'ended-lease-renewed',
+      id: 'expired-lease-renewed',
       fault: 'An expired lease is renewed, so its holder believes that it is still valid.',
       from: "if (this.#expiry.leftMs(lease) <= 0) return { is: 'expired' };",
       to: '',
     },
     {
-      id: 'checkpoint-stands-after-renewal',
+      id: 'renewal-keeps-checkpoint',
       fault: 'A renewal does not clear the checkpoint, so the next leader expires the lease too early.',
       from: 'const isCheckpointed = lease.remainingTtl > 0 || lease.proposedMs !== undefined;',
       to: 'const isCheckpointed = lease.ttl < 0;',
@@ -65,7 +65,7 @@ export const leases: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/leases/revocations.ts', 'packages/server/src/leases/revocations.test.ts', [
     {
-      id: 'ended-without-majority',
+      id: 'expired-without-quorum',
       fault: 'A stalled leader expires all leases before it learns that it was deposed.',
       like: 'etcd 12528',
       from: 'if (error === undefined && lessor !== undefined && term() === requestTerm)',
@@ -74,14 +74,14 @@ export const leases: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/leases/renewals.ts', renewalsTest, [
     {
-      id: 'renewed-without-majority',
+      id: 'renewed-without-quorum',
       fault: 'A deposed leader renews leases that its successor expires.',
       like: 'etcd 15247',
       from: 'if (error === undefined) this.#take(',
       to: 'if (error !== null) this.#take(',
     },
     {
-      id: 'renewed-after-standstill',
+      id: 'renewed-after-stall',
       fault: 'A stalled leader renews leases based on a stale quorum confirmation.',
       from: 'const isFresh = startedMs - batch.confirmedMs <= electionMs / 2;',
       to: 'const isFresh = startedMs + electionMs > 0;',

@@ -73,14 +73,14 @@ export const log: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/wal/src/log-reader.ts', corruptionTest, [
     {
-      id: 'torn-tail-taken-for-damage',
+      id: 'torn-tail-treated-as-corruption',
       fault: 'A member fails to start after a power failure tore its last write.',
       like: 'etcd 6378',
       from: 'if (soundAgainAt === undefined) return;',
       to: '',
     },
     {
-      id: 'damage-taken-for-torn-tail',
+      id: 'corruption-treated-as-torn-tail',
       fault: 'Corruption in the middle of the newest segment truncates the acknowledged entries after it.',
       from: 'if (soundAgainAt === undefined) return;',
       to: 'if (soundAgainAt !== -1) return;',
@@ -106,7 +106,7 @@ export const log: readonly Mutant[] = [
       to: 'if (chain < 0) {',
     },
     {
-      id: 'record-of-another-place',
+      id: 'misdirected-write-accepted',
       fault: 'A misdirected write is accepted as a valid record.',
       from: 'if (header.lsn !== lsn)',
       to: 'if (header.lsn < 0)',
@@ -153,7 +153,7 @@ export const log: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/consensus/group-commit.ts', groupCommit, [
     {
-      id: 'answers-before-sync',
+      id: 'response-before-sync',
       fault: 'A member responds to the leader before the entries are durable on its own disk.',
       from: 'await wal.sync();',
       to: 'void wal.sync();',

@@ -57,7 +57,7 @@ export const membership: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/membership/peer-admission.ts', admissionTest, [
     {
-      id: 'removal-told-before-it-is-durable',
+      id: 'removal-announced-before-sync',
       fault: 'A member deletes its data because of a removal that the other members lose in a power failure.',
       from: 'makeDurable().then(',
       to: 'Promise.resolve(makeDurable).then(',
@@ -71,7 +71,7 @@ export const membership: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/membership/cluster-server.ts', 'packages/sim/src/membership.test.ts', [
     {
-      id: 'removal-answered-before-it-is-durable',
+      id: 'removal-acknowledged-before-sync',
       fault:
         'In a two-member cluster, one member removes the other, loses power, and then needs the removed member’s vote.',
       from: 'await this.#options.live.state.commits.commitDurably();',
@@ -88,7 +88,7 @@ export const membership: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/discovery/join-rules.ts', 'packages/server/src/discovery/join-rules.test.ts', [
     {
-      id: 'learner-of-another-machine',
+      id: 'running-learner-id-reused',
       fault: 'A new member is assigned the id of a learner that is already running.',
       from: 'isLearner && incarnation === 0n && ',
       to: 'isLearner && ',

@@ -1,14 +1,23 @@
+/** Describes bugs as source replacements, and injects them while the sources are loaded. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
 /** A small bug injected into the source, of a kind that real stores and Raft libraries have had. */
-export interface Mutant {
+export interface Mutation {
   readonly id: string;
   /** Description of the bug and its effect. */
   readonly fault: string;
-  /** A public report of a similar bug. `etcd 14370` refers to an issue in etcd-io/etcd. */
-  readonly like?: string;
+  /** Path relative to the repository root. */
   readonly file: string;
   /** Text that occurs exactly once in the file, and its replacement. */
   readonly from: string;
   readonly to: string;
+}
+
+/** A mutation and the test that must detect it. */
+export interface Mutant extends Mutation {
+  /** A public report of a similar bug. `etcd 14370` refers to an issue in etcd-io/etcd. */
+  readonly like?: string;
   /** The narrowest test that detects the bug. */
   readonly test: string;
 }
@@ -21,12 +30,31 @@ export function faultsIn(file: string, test: string, faults: readonly Fault[]): 
   return faults.map((fault) => ({ file, test, ...fault }));
 }
 
-/** Returns the source with the mutation applied. Throws unless `from` occurs exactly once. */
-export function mutated({ id, file, from, to }: Mutant, source: string): string {
-  const [before, after, ...more] = source.split(from);
-  if (before === undefined || after === undefined || more.length > 0) {
-    const count = source.split(from).length - 1;
-    throw new Error(`mutant ${id}: its text stands ${count} times in ${file}; give the fault its new place`);
-  }
-  return before + to + after;
+/** Throws unless the mutation applies to the checkout at `root`. */
+export function checkApplies(root: string, mutation: Mutation): void {
+  mutated(mutation, readFileSync(join(root, mutation.file), 'utf8'));
+}
+
+export interface MutationPlugin {
+  readonly name: string;
+  readonly enforce: 'pre';
+  transform(source: string, path: string): string | undefined;
+}
+
+/** Returns a plugin for vite or rolldown that applies the active mutation, if there is one. */
+export function mutationPlugin(root: string, active: () => Mutation | undefined): MutationPlugin {
+  return {
+    name: 'mutation',
+    enforce: 'pre',
+    transform(source, path) {
+      const mutation = active();
+      return mutation !== undefined && path === join(root, mutation.file) ? mutated(mutation, source) : undefined;
+    },
+  };
+}
+
+function mutated({ id, file, from, to }: Mutation, source: string): string {
+  const parts = source.split(from);
+  if (parts.length === 2) return parts.join(to);
+  throw new Error(`${id}: its text occurs ${parts.length - 1} times in ${file}; move it to the equivalent code`);
 }

@@ -20,7 +20,7 @@ export const quota: readonly Mutant[] = [
       to: 'branchCost(txn.success)',
     },
     {
-      id: 'full-store-refuses-deletes',
+      id: 'full-store-rejects-deletes',
       fault: 'A full store rejects deletes, so space cannot be freed.',
       from: 'return cost === 0 || this.limitBytes === 0 || ',
       to: 'return this.limitBytes === 0 || ',
@@ -40,7 +40,7 @@ export const quota: readonly Mutant[] = [
       to: 'quota.allows(cost, backend.sizeInUseBytes())',
     },
     {
-      id: 'alarm-never-ends',
+      id: 'alarm-never-disarmed',
       fault: 'Writes are still rejected after space has been freed.',
       from: 'if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;',
       to: '',
@@ -54,7 +54,7 @@ export const quota: readonly Mutant[] = [
       to: '',
     },
     {
-      id: 'alarm-of-all-ends-with-one',
+      id: 'one-disarm-clears-all-alarms',
       fault: 'The alarms of all members are cleared when one member has free space.',
       from: 'if (members.size === 0) this.#members.delete(type);',
       to: 'this.#members.delete(type);',

@@ -77,7 +77,7 @@ export const raft: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/raft/src/tracker.ts', ownTest, [
     {
-      id: 'learner-counts-for-majority',
+      id: 'learner-counts-for-quorum',
       fault: 'A learner counts toward the commit quorum.',
       from: 'return jointCommitted(this.#membership.voters, this);',
       to: `const { voters, learners } = this.#membership;
@@ -99,7 +99,7 @@ export const raft: readonly Mutant[] = [
       test: scenarios,
     },
     {
-      id: 'learner-refuses-vote',
+      id: 'learner-rejects-vote',
       fault: 'A member that has not learned of its promotion rejects a vote request that the cluster depends on.',
       from: 'if (!canVote || !raft.log.isUpToDate(',
       to: 'if (!canVote || raft.learner || !raft.log.isUpToDate(',
@@ -198,7 +198,7 @@ export const raft: readonly Mutant[] = [
       to: 'if (metadata.index < 0) {',
     },
     {
-      id: 'old-snapshot-taken',
+      id: 'old-snapshot-installed',
       fault: 'A duplicate snapshot rolls the member back.',
       from: ' || metadata.index <= log.committed) return false;',
       to: ') return false;',
@@ -219,7 +219,7 @@ export const raft: readonly Mutant[] = [
       to: 'if (term < 0) {',
     },
     {
-      id: 'transfer-before-level',
+      id: 'transfer-to-lagging-member',
       fault: 'Leadership is transferred to a lagging member, and the election fails.',
       from: `if (progress.match === raft.log.lastIndex()) sendTimeoutNow(raft);
   else`,

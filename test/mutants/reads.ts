@@ -8,7 +8,7 @@ const ownTest = 'packages/server/src/consensus/read-index.test.ts';
 export const reads: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/read-index.ts', coreTest, [
     {
-      id: 'read-without-majority',
+      id: 'read-without-quorum',
       fault: 'A leader serves reads without confirming its leadership.',
       like: 'etcd 741',
       from: 'if (tracker.isSingleton && tracker.isVoter(raft.id)) {',

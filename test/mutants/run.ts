@@ -2,11 +2,17 @@
  * Runs mutation tests: injects each known bug, runs the test that should detect it, and reports the
  * mutants that survive. Arguments are mutant ids or areas; by default all mutants run. A path
  * argument, such as `packages/raft`, runs the tests under that path instead.
+ *
+ *   npm run test:mutants -- [NAME...] [PATH] [--sample N] [--seed N] [--jobs N]
  */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { SeededRandom } from '@quorate/base';
+import { summarize } from '../support/tally.ts';
 import { areas, mutants } from './all.ts';
 import type { Mutant } from './mutant.ts';
+import { freshSeed, inParallel, positiveInteger } from './runner.ts';
 import type { Verdict } from './trial.ts';
 
 const trial = fileURLToPath(new URL('trial.js', import.meta.url));
@@ -16,22 +22,47 @@ const timeoutMsMin = 60_000;
 /** Timeout for the first run, when the normal duration is not yet known. */
 const firstMsMax = 30 * 60_000;
 
-const signals = ['SIGINT', 'SIGTERM'] as const;
-
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    sample: { type: 'string', default: String(mutants.length) },
+    seed: { type: 'string', default: freshSeed() },
+    jobs: { type: 'string', default: '1' },
+  },
+});
 const isTest = (name: string): boolean => name.includes('/');
-const names = process.argv.slice(2).filter((name) => !isTest(name));
-const otherTest = process.argv.slice(2).find(isTest);
-const chosen = names.length === 0 ? mutants : names.flatMap(named);
+const names = positionals.filter((name) => !isTest(name));
+const otherTest = positionals.find(isTest);
+const chosen = sampleOf(names.length === 0 ? mutants : names.flatMap(named));
 const survivors: Mutant[] = [];
 const testOf = (mutant: Mutant): string => otherTest ?? mutant.test;
-for (const test of new Set(chosen.map(testOf))) {
-  await tryAll(
+
+/** Functions that kill the running trials. */
+const kills = new Set<() => void>();
+process.on('exit', () => {
+  for (const kill of kills) kill();
+});
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
+
+await inParallel(new Set(chosen.map(testOf)), positiveInteger('jobs', values.jobs), (test) =>
+  tryAll(
     test,
     chosen.filter((mutant) => testOf(mutant) === test),
-  );
-}
-console.log(`\n${chosen.length - survivors.length} of ${chosen.length} mutants were detected`);
+  ),
+);
+const detectedCount = chosen.length - survivors.length;
+summarize(`${detectedCount} of ${chosen.length} mutants detected`);
+if (chosen.length < mutants.length) summarize(`${mutants.length - chosen.length} not run`);
 process.exitCode = survivors.length === 0 ? 0 : 1;
+
+/** Picks `--sample` mutants at random. */
+function sampleOf(all: readonly Mutant[]): readonly Mutant[] {
+  const size = positiveInteger('sample', values.sample);
+  const random = new SeededRandom(positiveInteger('seed', values.seed));
+  const sample = [...all];
+  while (sample.length > size) sample.splice(random.below(sample.length), 1);
+  return sample;
+}
 
 function named(name: string): readonly Mutant[] {
   const found = areas[name] ?? mutants.filter(({ id }) => id === name);
@@ -41,7 +72,6 @@ function named(name: string): readonly Mutant[] {
 
 /** Runs all mutants of a test in one process, and starts a new process after each hang. */
 async function tryAll(test: string, group: readonly Mutant[]): Promise<void> {
-  console.log(`\n${test}`);
   let left = group;
   while (left.length > 0) left = left.slice(await tryUntilHung(test, left));
 }
@@ -52,11 +82,7 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
   const ids = group.map(({ id }) => id);
   const child = fork(trial, [test, ...ids], { detached: true });
   const kill = (): void => void process.kill(-child.pid!, 'SIGKILL');
-  const interrupt = (): void => {
-    kill();
-    process.exit(1);
-  };
-  for (const signal of signals) process.on(signal, interrupt);
+  kills.add(kill);
   let finishedCount = 0;
   let sinceMs = Date.now();
   let limitMs = firstMsMax;
@@ -77,7 +103,7 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
   return new Promise((resolve, reject) => {
     child.on('exit', (code, signal) => {
       clearTimeout(timer);
-      for (const one of signals) process.off(one, interrupt);
+      kills.delete(kill);
       if (signal === 'SIGKILL' && isSound && finishedCount < group.length)
         report(group[finishedCount++]!, 'the test hangs');
       if (isSound && (code === 0 || signal === 'SIGKILL')) resolve(finishedCount);
@@ -88,7 +114,6 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
 
 function report(mutant: Mutant, failure: string | undefined): void {
   if (failure === undefined) survivors.push(mutant);
-  console.log(
-    failure === undefined ? `  SURVIVED ${mutant.id}: ${mutant.fault}` : `  detected ${mutant.id}: ${failure}`,
-  );
+  const verdict = failure === undefined ? 'SURVIVED' : 'detected';
+  console.log(`${verdict} ${mutant.id} (${testOf(mutant)}): ${failure ?? mutant.fault}`);
 }

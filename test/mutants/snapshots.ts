@@ -50,14 +50,14 @@ export const snapshots: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/server/src/consensus/consensus.ts', laggingTest, [
     {
-      id: 'installed-before-the-log-knows',
+      id: 'snapshot-installed-before-wal-sync',
       fault: 'After a crash, the store is ahead of a log that has no record of the snapshot.',
       from: `wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();`,
       to: 'wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });',
     },
     {
-      id: 'request-in-a-snapshot-repeated',
+      id: 'request-in-snapshot-reproposed',
       fault: 'A request already included in a snapshot is proposed again and executes twice.',
       from: 'this.proposals.markOutcomesUnknown();',
       to: '',

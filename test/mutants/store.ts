@@ -11,7 +11,7 @@ const defragmentTest = 'packages/backend/src/defragmenter.test.ts';
 export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/index/tree-index.ts', indexTest, [
     {
-      id: 'tombstone-of-the-compact-revision-goes',
+      id: 'tombstone-at-compact-revision-removed',
       fault: 'A compaction removes a tombstone at the compaction revision, so a watch from that revision misses it.',
       like: 'etcd 18089',
       from: 'tombstone.main >= compactRevision) break;',
@@ -73,7 +73,7 @@ export const store: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/mvcc/src/index/version-table.ts', storeTest, [
     {
-      id: 'version-goes-on-after-delete',
+      id: 'version-survives-delete',
       fault: 'A recreated key keeps the version and create revision from before its deletion.',
       from: 'if (older === none || this.isTombstone(older)) this.#set(',
       to: 'if (older === none) this.#set(',
@@ -81,7 +81,7 @@ export const store: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/mvcc/src/row-checksum.ts', 'packages/mvcc/src/store.test.ts', [
     {
-      id: 'damaged-row-served',
+      id: 'corrupt-row-served',
       fault: 'Corrupt values are returned to clients.',
       from: 'if (stored === computed) return;',
       to: 'if (stored >= 0) return;',

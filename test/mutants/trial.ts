@@ -3,11 +3,10 @@
  * Mutations are applied at load time, so the files on disk are unchanged. run.ts starts this script
  * with the test and the mutant ids, and receives each verdict as an IPC message.
  */
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createVitest, type TestRunResult } from 'vitest/node';
 import { mutants } from './all.ts';
-import { type Mutant, mutated } from './mutant.ts';
+import { checkApplies, type Mutant, mutationPlugin } from './mutant.ts';
 
 export interface Verdict {
   /** The mutant id. Undefined for the baseline run. */
@@ -52,7 +51,7 @@ const vitest = await createVitest(
     logLevel: 'error',
     resolve: fromSource,
     ssr: { resolve: fromSource },
-    plugins: [{ name: 'mutant', enforce: 'pre', transform: (code, id) => mutatedCode(code, id) }],
+    plugins: [mutationPlugin(root, () => active)],
   },
 );
 const specifications = await vitest.globTestSpecifications([test]);
@@ -67,15 +66,11 @@ await vitest.close();
 // Overrides the exit code that vitest set for the failed tests.
 process.exit(0);
 
-function mutatedCode(code: string, id: string): string | undefined {
-  return active !== undefined && id === join(root, active.file) ? mutated(active, code) : undefined;
-}
-
 /** Activates a mutant and invalidates the cached modules of the previous and the new one. */
 function setActive(next: Mutant | undefined): void {
   for (const mutant of [active, next]) if (mutant !== undefined) vitest.invalidateFile(join(root, mutant.file));
   // Validate the mutation now, because an error at load time would count as a detected mutant.
-  if (next !== undefined) mutated(next, readFileSync(join(root, next.file), 'utf8'));
+  if (next !== undefined) checkApplies(root, next);
   active = next;
 }
 

@@ -28,14 +28,14 @@ export const watches: readonly Mutant[] = [
       to: 'watcher.next = compactRevision;',
     },
     {
-      id: 'watch-from-the-compact-revision-refused',
+      id: 'watch-at-compact-revision-canceled',
       fault: 'A watch that starts at the compaction revision is canceled although its events are available.',
       like: 'etcd 19179',
       from: 'if (watcher.next >= compactRevision) continue;',
       to: 'if (watcher.next > compactRevision) continue;',
     },
     {
-      id: 'watch-of-the-future-goes-back',
+      id: 'future-watch-rewound',
       fault: 'A watch on a future revision receives earlier events after a snapshot is installed.',
       from: 'watcher.next = Math.max(watcher.next, delivered + 1);',
       to: 'watcher.next = delivered + 1;',
@@ -78,7 +78,7 @@ export const watches: readonly Mutant[] = [
       to: 'if (this.revision < this.#currentFrom) return false;',
     },
     {
-      id: 'watch-id-given-twice',
+      id: 'watch-id-reused',
       fault: 'A watch is assigned an id that the client chose for another watch on the same stream.',
       from: 'while (this.#watchers.has(this.#nextId)) this.#nextId++;',
       to: '',

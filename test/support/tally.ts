@@ -7,3 +7,8 @@
 export function tally(counts: Readonly<Record<string, number | readonly number[]>>): void {
   console.log(`tally ${JSON.stringify(counts)}`);
 }
+
+/** Prints a result that cannot be summed, such as a score. The results page quotes it. */
+export function summarize(text: string): void {
+  console.log(`summary ${text}`);
+}
