@@ -1,95 +1,124 @@
 /**
- * Repeats the randomized safety tests with new seeds for the given time.
+ * Runs the randomized tests with new seeds, and generates docs/fault-injection.md row by row.
  *
- *   npm run fault-injection -- [--minutes 60] [--seed <number>] [--only <part of a name>] [--write]
+ *   npm run fault-injection -- [STEP[=SIZE]...] [--minutes N] [--seed N] [--jobs N] [--write]
+ *   npm run fault-injection -- --publish STEP...
+ *   npm run fault-injection -- --list
  *
- * Each run's output is saved in bench/results/fault-injection, and failures are printed with the
- * command that reproduces them. `--write` regenerates docs/fault-injection.md.
+ * Logs and rows are saved in bench/results/fault-injection after each batch, so that an interrupted
+ * run keeps what it has finished. See docs/internals/testing.md.
  */
-import { spawn } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { currentCommit, describeHardware, resultsDirectory } from '../results.ts';
 import { root } from '../servers.ts';
-import { resultsPage } from './page.ts';
-import { addTallies, type FaultInjectionRun, type ScenarioResult } from './results.ts';
-import { type Scenario, scenarios } from './scenarios.ts';
+import { type Row, withRow } from './page.ts';
+import { batchesOf, type PlannedStep, planSteps, positiveInteger } from './plan.ts';
+import { StepResult } from './results.ts';
+import { type Batch, type Step, steps } from './steps.ts';
 
-const { values } = parseArgs({
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
   options: {
-    minutes: { type: 'string', default: '60' },
-    seed: { type: 'string', default: String(Math.floor(Date.now() / 1_000) % 1_000_000_000) },
+    minutes: { type: 'string' },
+    seed: { type: 'string', default: String(1 + Math.floor(Math.random() * 1_000_000_000)) },
+    jobs: { type: 'string', default: String(availableParallelism()) },
     only: { type: 'string', default: '' },
     write: { type: 'boolean', default: false },
+    publish: { type: 'boolean', default: false },
+    list: { type: 'boolean', default: false },
   },
 });
-/** Number of seeds reserved for each test run. */
-const seedsPerRun = 1_000;
+const pagePath = 'docs/fault-injection.md';
 const logs = join(resultsDirectory, 'fault-injection');
-const commit = currentCommit();
-const firstSeed = Number(values.seed);
-const startMs = Date.now();
-const endMs = startMs + Number(values.minutes) * 60_000;
+const seed = positiveInteger('--seed', values.seed);
+const jobs = positiveInteger('--jobs', values.jobs);
+const minutes = Number(values.minutes ?? (positionals.length === 0 ? 60 : Number.POSITIVE_INFINITY));
+if (!(minutes >= 0)) throw new Error(`--minutes must be a number, not "${values.minutes}"`);
+const plan = planSteps(positionals, Number.isFinite(minutes)).filter(({ step }) => step.name.includes(values.only));
+if (plan.length === 0) throw new Error(`no step's name contains "${values.only}"`);
 
-const chosen = scenarios.filter(({ name }) => name.includes(values.only));
-if (chosen.length === 0) throw new Error(`no scenario matches "${values.only}"`);
-const results = new Map(chosen.map((scenario) => [scenario, emptyResult(scenario)]));
-mkdirSync(logs, { recursive: true });
-for (let run = 0; run < chosen.length || Date.now() < endMs; run++) {
-  const due = [...results].filter(([scenario, { runs }]) => runs === 0 || scenario.settings !== undefined);
-  if (due.length === 0) break;
-  const [scenario, result] = due.reduce((least, one) => (one[1].seconds < least[1].seconds ? one : least));
-  await repeat(scenario, result, firstSeed + run * seedsPerRun);
-}
-const failed = [...results.values()].flatMap(({ failures }) => failures);
-if (values.write) write();
-process.stdout.write(`${failed.length === 0 ? 'no test failed' : `failed:\n${failed.join('\n')}`}\n`);
-process.exitCode = failed.length === 0 ? 0 : 1;
+if (values.list) list();
+else if (values.publish) publishSavedRows();
+else await runPlan();
 
-async function repeat(scenario: Scenario, result: ScenarioResult, seed: number): Promise<void> {
-  const settings = Object.entries(scenario.settings?.(seed) ?? {}).map(([name, value]) => `${name}=${value}`);
-  const sinceMs = Date.now();
-  const { code, output } = await outputOf(scenario.command, settings);
-  result.runs++;
-  result.seconds += (Date.now() - sinceMs) / 1_000;
-  addTallies(result, output);
-  const log = join(logs, `${scenario.name.replaceAll(/[^a-z]+/gi, '-')}-${seed}.log`);
-  writeFileSync(log, output);
-  if (code !== 0) result.failures.push([...settings, ...scenario.command].join(' '));
-  process.stdout.write(`${scenario.name}, seed ${seed}: ${code === 0 ? 'passed' : `FAILED, see ${log}`}\n`);
-}
-
-function outputOf(
-  [program, ...args]: readonly string[],
-  settings: readonly string[],
-): Promise<{ code: number; output: string }> {
-  const env = { ...process.env, ...Object.fromEntries(settings.map((one) => one.split('='))), NO_COLOR: '1' };
-  const child = spawn(program!, args, { cwd: root, env, stdio: ['ignore', 'pipe', 'pipe'] });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding('utf8');
-    stream.on('data', (text: string) => {
-      output += text;
-    });
+function list(): void {
+  for (const { id, name, size, unit } of steps) {
+    console.log(`${id.padEnd(16)} ${name}${unit === undefined ? '' : ` (${size} ${unit})`}`);
   }
-  return new Promise((resolve) => child.on('close', (code) => resolve({ code: code ?? 1, output })));
 }
 
-function emptyResult({ name, detects }: Scenario): ScenarioResult {
-  return { name, detects, runs: 0, failures: [], counts: {}, times: {}, seconds: 0 };
+function publishSavedRows(): void {
+  if (positionals.length === 0) throw new Error('--publish needs the steps whose last results it should publish');
+  for (const { step } of plan) publish(step, JSON.parse(readFileSync(savedRowPath(step), 'utf8')) as Row);
 }
 
-function write(): void {
-  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
-  const run: FaultInjectionRun = {
-    day: new Date(startMs).toISOString().slice(0, 10),
-    machine: `${describeHardware()}, Node.js ${process.version}`,
-    version,
-    commit,
-    seed: firstSeed,
-    minutes: (Date.now() - startMs) / 60_000,
-    scenarios: [...results.values()],
+async function runPlan(): Promise<void> {
+  mkdirSync(logs, { recursive: true });
+  const tested = describeCheckout();
+  const endMs = Date.now() + minutes * 60_000;
+  for (const [i, planned] of plan.entries()) {
+    // Steps without a size share the remaining time equally.
+    const shares = Number.isFinite(planned.size)
+      ? 1
+      : plan.slice(i).filter(({ size }) => !Number.isFinite(size)).length;
+    const result = await runStep(planned, Date.now() + (endMs - Date.now()) / shares, tested);
+    console.log(`${planned.step.id}: ${result}`);
+    if (result.failures.length > 0) process.exitCode = 1;
+  }
+}
+
+async function runStep(planned: PlannedStep, endMs: number, tested: string): Promise<StepResult> {
+  const { step } = planned;
+  const result = new StepResult();
+  const batches = batchesOf(planned, { seed, jobs }, () => Date.now() >= endMs);
+  const drain = async (): Promise<void> => {
+    for (const batch of batches) {
+      await runBatch(step, batch, result);
+      const argument = step.unit === undefined ? step.id : `${step.id}=${result.size}`;
+      const row = { result: String(result), tested, command: `npm run fault-injection -- ${argument} --seed ${seed}` };
+      writeFileSync(savedRowPath(step), JSON.stringify(row));
+      if (values.write) publish(step, row);
+    }
   };
-  writeFileSync(join(root, 'docs', 'fault-injection.md'), resultsPage(run));
+  await Promise.all(Array.from({ length: step.runs === 'parallel' ? jobs : 1 }, drain));
+  return result;
+}
+
+async function runBatch(step: Step, batch: Batch, result: StepResult): Promise<void> {
+  const command = step.command(batch);
+  const log = join(logs, `${step.id}-${batch.seed}.log`);
+  console.log(`${command} > ${log}`);
+  const startedMs = Date.now();
+  const output = openSync(log, 'w');
+  const env = { ...process.env, NO_COLOR: '1' };
+  const [code] = await once(spawn(command, { shell: true, cwd: root, env, stdio: ['ignore', output, output] }), 'exit');
+  closeSync(output);
+  result.size += batch.size;
+  result.addOutput(readFileSync(log, 'utf8'));
+  if (code !== 0) result.failures.push(command);
+  const seconds = Math.round((Date.now() - startedMs) / 1_000);
+  console.log(`${step.id}, seed ${batch.seed}: ${code === 0 ? 'passed' : 'FAILED'} in ${seconds} s`);
+}
+
+function savedRowPath({ id }: Step): string {
+  return join(logs, `${id}.json`);
+}
+
+function publish({ id }: Step, row: Row): void {
+  const path = join(root, pagePath);
+  writeFileSync(path, withRow(readFileSync(path, 'utf8'), id, row));
+}
+
+function describeCheckout(): string {
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
+  // Rows from an earlier invocation modify the docs, but not the code under test.
+  const isClean = spawnSync('git', ['diff', '--quiet', 'HEAD', '--', ':!docs'], { cwd: root }).status === 0;
+  const commit = isClean ? currentCommit().replace(/-dirty$/, '') : currentCommit();
+  const day = new Date().toISOString().slice(0, 10);
+  return `commit ${commit} (${version}), ${day}; ${describeHardware()}, Node.js ${process.version}`;
 }

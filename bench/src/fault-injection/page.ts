@@ -1,45 +1,42 @@
-/** Generates docs/fault-injection.md from the results of a run. */
-import { count } from '../format.ts';
+/** Updates docs/fault-injection.md. The page itself stores the rows that are not rerun. */
 import { markdownTable } from '../report.ts';
-import type { FaultInjectionRun, ScenarioResult } from './results.ts';
+import { steps } from './steps.ts';
 
-export function resultsPage(run: FaultInjectionRun): string {
-  const failures = run.scenarios.flatMap((scenario) => scenario.failures);
-  const times = run.scenarios.flatMap((scenario) => Object.entries(scenario.times));
-  const minutes = Math.round(run.minutes);
-  const blocks = [
-    '# Fault-injection results',
-    `These results cover **quorate ${run.version}, commit ${run.commit}**, and no later code. Randomized testing can find\n` +
-      'bugs but cannot prove their absence: bugs have been found after clean runs.',
-    `The run took ${minutes} minutes on ${run.day} (${run.machine}). **${verdictOf(failures.length)}.**\n` +
-      'To repeat it, run this command at that commit. `--write` regenerates this page.',
-    codeBlock(`npm run fault-injection -- --minutes ${minutes} --seed ${run.seed}`),
-    tableOf(run.scenarios),
-    ...times.flatMap(([name, values]) => [`## ${name.charAt(0).toUpperCase()}${name.slice(1)}`, percentiles(values)]),
-    ...(failures.length === 0 ? [] : ['## Failures', ...failures.map(codeBlock)]),
-  ];
-  return `${blocks.join('\n\n')}\n`;
+/** The cells of a step's row that come from its run. */
+export interface Row {
+  readonly result: string;
+  /** The commit and the version, the date and the host. */
+  readonly tested: string;
+  readonly command: string;
 }
 
-function verdictOf(failures: number): string {
-  if (failures === 0) return 'No test failed';
-  return failures === 1 ? '1 test run failed' : `${failures} test runs failed`;
-}
+const introduction = `# Fault-injection results
 
-function codeBlock(command: string): string {
-  return `\`\`\`sh\n${command}\n\`\`\``;
-}
+**Each row covers its own commit and no later code.** Randomized testing can find bugs but cannot prove their absence.
+After clean runs of 0.7.0, serious bugs were found and fixed, including store corruption and two standby instances being
+active at the same time on etcd.
 
-function tableOf(scenarios: readonly ScenarioResult[]): string {
-  const lines = scenarios.map(({ name, detects, runs, counts, failures }) => {
-    const totals = Object.entries(counts).map(([what, total]) => `${count(total)} ${what}`);
-    return [name, detects, String(runs), totals.join(', '), String(failures.length)];
+To repeat a row, run its command at its commit. [Testing](internals/testing.md#fault-injection) explains how this page is
+generated. Shorter versions of most steps [run on every change](internals/checks.md).
+
+All members of a cluster ran on one host. Followers therefore saw the connections of a killed leader close immediately;
+detecting an unresponsive host [takes longer](performance.md#failover-time).`;
+
+/** Returns `page` with the row of the step `id` replaced. */
+export function withRow(page: string, id: string, row: Row): string {
+  const lines = steps.map((step) => {
+    const label = `\`${step.id}\`: ${step.name}`;
+    const cells = step.id === id ? [row.result, row.tested, `\`${row.command}\``].map(escaped) : cellsOf(page, step.id);
+    return [label, step.detects, ...cells];
   });
-  return markdownTable(['scenario', 'detects', 'runs', 'totals', 'failures'], lines);
+  return `${introduction}\n\n${markdownTable(['step', 'detects', 'result', 'tested', 'command'], lines)}\n`;
 }
 
-function percentiles(values: readonly number[]): string {
-  const sorted = [...values].sort((a, b) => a - b);
-  const at = (share: number): string => `${Math.round(sorted[Math.ceil(share * sorted.length) - 1] ?? 0)} ms`;
-  return `${sorted.length} samples, with all members on one host: p50 ${at(0.5)}, p90 ${at(0.9)}, maximum ${at(1)}.`;
+function escaped(cell: string): string {
+  return cell.replaceAll('|', '\\|');
+}
+
+function cellsOf(page: string, id: string): string[] {
+  const line = page.split('\n').find((one) => one.startsWith(`| \`${id}\``));
+  return line?.slice(0, -' |'.length).split(' | ').slice(2) ?? ['not run', '–', '–'];
 }

@@ -1,44 +1,46 @@
-/** Aggregates the results of each scenario from the output of its test runs. */
+/** Aggregates the result of a step from the output of its batches, and describes it. */
+import { count } from '../format.ts';
 
-/** Counters and lists of durations, keyed by what they measure. */
-export interface Tally {
-  readonly counts: Record<string, number>;
-  readonly times: Record<string, number[]>;
-}
+export class StepResult {
+  /** Total size of the finished batches. */
+  size = 0;
+  /** The command that reproduces each failed batch. */
+  readonly failures: string[] = [];
+  readonly #summaries: string[] = [];
+  readonly #counts = new Map<string, number>();
+  readonly #timesMs = new Map<string, number[]>();
 
-export interface ScenarioResult extends Tally {
-  readonly name: string;
-  readonly detects: string;
-  runs: number;
-  /** The command that reproduces each failed run. */
-  readonly failures: string[];
-  seconds: number;
-}
-
-export interface FaultInjectionRun {
-  /** Date of the run, such as `2026-12-22`. */
-  readonly day: string;
-  readonly machine: string;
-  readonly version: string;
-  readonly commit: string;
-  readonly seed: number;
-  readonly minutes: number;
-  readonly scenarios: readonly ScenarioResult[];
-}
-
-const marked = /^(?:.*\s)?tally (\{.*\})$/gm;
-
-/** Matches the number of tests that were skipped, usually because a program is not installed. */
-const skipped = /(\d+) skipped$/m;
-
-/** Adds the counters and durations that tests printed to `output` with `tally()`. */
-export function addTallies({ counts, times }: Tally, output: string): void {
-  const skippedCount = Number(skipped.exec(output)?.[1] ?? 0);
-  if (skippedCount > 0) counts['tests skipped'] = (counts['tests skipped'] ?? 0) + skippedCount;
-  for (const [, json] of output.matchAll(marked)) {
-    for (const [name, value] of Object.entries(JSON.parse(json!) as Record<string, number | number[]>)) {
-      if (typeof value === 'number') counts[name] = (counts[name] ?? 0) + value;
-      else times[name] = [...(times[name] ?? []), ...value];
+  /** Adds what the tests printed with `tally` and `summarize`, and the number of skipped tests. */
+  addOutput(output: string): void {
+    for (const [, json] of output.matchAll(/^(?:.*\s)?tally (\{.*\})$/gm)) {
+      for (const [name, value] of Object.entries(JSON.parse(json!) as Record<string, number | number[]>)) {
+        if (typeof value === 'number') this.#count(name, value);
+        else this.#timesMs.set(name, [...(this.#timesMs.get(name) ?? []), ...value]);
+      }
     }
+    for (const [, text] of output.matchAll(/^summary (.*)$/gm)) this.#summaries.push(text!);
+    const skippedCount = Number(/^\d+ passed, \d+ failed, (\d+) skipped$/m.exec(output)?.[1] ?? 0);
+    if (skippedCount > 0) this.#count('tests skipped', skippedCount);
   }
+
+  toString(): string {
+    const failed = this.failures.map((command) => `\`${command}\``).join(', ');
+    const parts = [
+      failed === '' ? 'passed' : `**failed**: ${failed}`,
+      ...this.#summaries,
+      [...this.#counts].map(([name, total]) => `${count(total)} ${name}`).join(', '),
+      ...[...this.#timesMs].map(([name, values]) => `${name}: ${percentiles(values)}`),
+    ];
+    return parts.filter((part) => part !== '').join('; ');
+  }
+
+  #count(name: string, value: number): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + value);
+  }
+}
+
+function percentiles(values: readonly number[]): string {
+  const sorted = [...values].sort((a, b) => a - b);
+  const at = (share: number): string => `${Math.round(sorted[Math.ceil(share * sorted.length) - 1] ?? 0)} ms`;
+  return `p50 ${at(0.5)}, p90 ${at(0.9)}, maximum ${at(1)} in ${sorted.length} samples`;
 }

@@ -1,0 +1,156 @@
+/** The steps of `npm run fault-injection`, in the order in which they run. */
+
+/** The parameters of one run of a step's command. */
+export interface Batch {
+  readonly seed: number;
+  /** In the unit of the step. */
+  readonly size: number;
+  /** Number of cores that the whole step may use. */
+  readonly jobs: number;
+}
+
+export interface Step {
+  /** Selects the step on the command line, and identifies its row on the results page. */
+  readonly id: string;
+  readonly name: string;
+  /** The violations that this step can detect. */
+  readonly detects: string;
+  /** What a size counts. A step without a unit accepts no size. */
+  readonly unit?: string;
+  /** The default size, which is also the maximum of one batch unless the step runs `once`. */
+  readonly size: number;
+  /** Batches that depend on timing are `serial`, and those that only use CPU time `parallel`. */
+  readonly runs: 'once' | 'serial' | 'parallel';
+  /** Returns a shell command. */
+  readonly command: (batch: Batch) => string;
+}
+
+export const steps: readonly Step[] = [
+  {
+    id: 'planted',
+    name: 'planted bugs',
+    detects: 'bugs that the random simulator cannot find',
+    unit: 'seconds of CPU time per bug',
+    size: 60,
+    runs: 'once',
+    command: ({ seed, size, jobs }) => `npm run test:planted -- --cpu-seconds ${size} --seed ${seed} --jobs ${jobs}`,
+  },
+  {
+    id: 'mutants',
+    name: 'mutation testing',
+    detects: 'known classes of bugs that no test catches',
+    unit: 'mutants, sampled at random',
+    size: 1_000,
+    runs: 'once',
+    command: ({ seed, size, jobs }) => `npm run test:mutants -- --sample ${size} --seed ${seed} --jobs ${jobs}`,
+  },
+  {
+    id: 'kubernetes',
+    name: 'Kubernetes storage tests',
+    detects: 'tests that pass on etcd but fail on quorate',
+    size: 1,
+    runs: 'once',
+    command: () => 'npm run test:soak -- test/soak/kubernetes.test.ts',
+  },
+  {
+    id: 'simulator',
+    name: 'simulated clusters',
+    detects: 'lost, duplicated or reordered writes; stale reads; replica divergence',
+    unit: 'seeds',
+    size: 250,
+    runs: 'parallel',
+    command: ({ seed, size }) =>
+      `SIM_FIRST=${seed} SIM_SEEDS=${size} ${tests('sim', 'test/sim/seeds-1', 'test/sim/seeds-2')}`,
+  },
+  {
+    id: 'raft',
+    name: 'randomized Raft histories',
+    detects: 'two leaders in one term; changes to committed entries',
+    unit: 'histories',
+    size: 1_000,
+    runs: 'parallel',
+    command: ({ seed, size }) =>
+      `QUORATE_RAFT_SEED=${seed} QUORATE_RAFT_RUNS=${size} ${tests('unit', 'packages/raft/src/chaos')}`,
+  },
+  {
+    id: 'linearizability',
+    name: 'real clusters under faults, verified by two checkers',
+    detects: 'linearizability violations; checker bugs',
+    unit: 'seconds of faults',
+    size: 60,
+    runs: 'serial',
+    command: ({ size }) => `QUORATE_JUDGED_MS=${size * 1_000} ${tests('crash', 'test/crash/linearizability')}`,
+  },
+  {
+    id: 'kills',
+    name: 'processes killed under load',
+    detects: 'lost writes; reused revisions; replica divergence',
+    unit: 'kills',
+    size: 40,
+    runs: 'serial',
+    command: ({ size }) =>
+      `QUORATE_KILLS=${size} QUORATE_USERS_CHAOS_MS=20000 ${tests('crash', 'test/crash/kill-cluster', 'test/crash/users')}`,
+  },
+  {
+    id: 'crash-points',
+    name: 'processes killed at every crash point',
+    detects: 'unrecoverable on-disk state',
+    unit: 'rounds',
+    size: 1,
+    runs: 'serial',
+    command: ({ seed }) =>
+      `QUORATE_CRASH_SEED=${seed} ${tests('crash', 'test/crash/crash-points', 'test/crash/crash-points-cluster')}`,
+  },
+  {
+    id: 'membership',
+    name: 'members replaced under load',
+    detects: 'quorum loss; writes lost with a removed member',
+    unit: 'rounds',
+    size: 1,
+    runs: 'serial',
+    command: ({ seed }) => `QUORATE_MEMBER_SEED=${seed} ${tests('crash', 'test/crash/membership')}`,
+  },
+  {
+    id: 'chaos',
+    name: 'watches and leases while members are killed',
+    detects: 'missing, duplicated or reordered events; early or late lease expiry',
+    unit: 'rounds',
+    size: 1,
+    runs: 'serial',
+    command: () => tests('chaos', 'test/crash/watch-chaos', 'test/crash/lease-chaos'),
+  },
+  {
+    id: 'disk',
+    name: 'disk faults and power failures',
+    detects: 'writes acknowledged before they are durable',
+    unit: 'power failures',
+    size: 30,
+    runs: 'serial',
+    command: ({ seed, size }) =>
+      `QUORATE_POWER_SEED=${seed} QUORATE_POWER_FAILURES=${size} ${tests('crash', 'test/crash/disk-faults')}`,
+  },
+  {
+    id: 'differential',
+    name: 'differential tests against etcd',
+    detects: 'undocumented differences in responses',
+    unit: 'sequences',
+    size: 1_000,
+    runs: 'serial',
+    command: ({ seed, size }) =>
+      `QUORATE_DIFF_SEED=${seed} QUORATE_DIFF_RUNS=${size} ${tests('differential', 'test/differential/sequences', 'test/differential/users')}`,
+  },
+  {
+    id: 'standby',
+    name: 'standby groups under faults',
+    detects: 'two instances active at the same time',
+    unit: 'faults',
+    size: 9,
+    runs: 'serial',
+    command: ({ size }) => `QUORATE_STANDBY_ROUNDS=${size} ${tests('e2e', 'test/e2e/standby-faults')}`,
+  },
+];
+
+/** Returns the command that runs test files of one vitest project. Names omit `.test.ts`. */
+function tests(project: string, ...names: readonly string[]): string {
+  return `npx vitest run --project ${project} ${names.map((name) => `${name}.test.ts`).join(' ')}`;
+}
