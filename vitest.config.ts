@@ -31,7 +31,7 @@ const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: 
     except: ['packages/*/src/**/*fuzz.test.ts', 'packages/backup/src/continuous/continuity.test.ts'],
   },
   'unit-alone': { suite: 'quick', except: ['test/{legacy-history,suites,summary-reporter}.test.ts'] },
-  sim: { suite: 'full', except: ['test/sim/{crash-replay,seeds-1}.test.ts'] },
+  sim: { suite: 'full', except: ['test/sim/{crash-replay,swarm}.test.ts'] },
   crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },
   e2e: { suite: 'full', except: ['test/e2e/{backup-restore,client-watch,cluster,daemon,embedded,queue,tls}.test.ts'] },
 };

@@ -63,15 +63,15 @@ test(`${runs} runs: after a crash the store equals the replay of the log up to i
           },
         });
         const member = cluster.members[0]!;
-        const { scheduler, history, members, random } = cluster;
-        const client = new Client('c', { scheduler, random, history, members, keyCount: 4, pauseMs: 3 });
+        const { scheduler, random } = cluster;
+        const client = new Client('c', { cluster, random, keyCount: 4, pauseMs: 3 });
         client.start();
         for (const { name, nth, how } of plan) {
-          member.armKind(how);
           member.start();
-          member.arm(name, nth);
+          member.arm(name, nth, how);
           await scheduler.run(scheduler.nowMs + 1_500, () => !member.alive);
           if (member.alive) member.crash(how);
+          member.disarm();
           crashes.count++;
           await expectReplay(cluster);
         }

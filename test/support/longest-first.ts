@@ -5,7 +5,7 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const longest: readonly string[] = [
-  'sim/seeds-1',
+  'sim/swarm',
   ...['e2e/etcdctl-vs-etcd', 'e2e/kvctl-sessions-vs-etcd', 'e2e/install', 'e2e/kvctl-vs-etcd'],
   ...[
     'crash/crash-points',
@@ -16,8 +16,8 @@ const longest: readonly string[] = [
   ],
   ...['crash/membership', 'crash/crash-points-cluster', 'e2e/kvctl-survives', 'e2e/lease', 'e2e/other-clients'],
   ...['e2e/standby-faults', 'e2e/standby-frozen-leader', 'e2e/quota', 'e2e/cluster', 'e2e/space'],
-  ...['crash/lease-chaos', 'differential/sequences', 'sim/seeds-2', 'crash/watch-chaos'],
-  ...['differential/users', 'sim/churn'],
+  ...['crash/lease-chaos', 'differential/sequences', 'crash/watch-chaos'],
+  ...['differential/users'],
 ];
 
 export class LongestFirst extends BaseSequencer {

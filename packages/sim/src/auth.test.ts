@@ -18,7 +18,7 @@ import {
 import type { ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
 import { memberDefaults, memberServices, OwnMetadata } from '@quorate/server';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { SimCluster, type SimConfig } from './sim-cluster.ts';
+import { SimCluster, type SimConfig } from './cluster/sim-cluster.ts';
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 });
 
@@ -108,8 +108,6 @@ let cluster: SimCluster;
 
 async function start(size: number, seed = 1, config: SimConfig = memberDefaults): Promise<void> {
   cluster = new SimCluster({ seed, size, config });
-  // The reference history requires unique values.
-  vi.spyOn(cluster.truth, 'record').mockReturnValue(undefined);
   cluster.start();
   await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
 }

@@ -1,8 +1,8 @@
 /** Crashes and missing data directories while a cluster bootstraps. */
 import { computeClusterId, memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { SimCluster } from './sim-cluster.ts';
-import { SimMember } from './sim-member.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import { SimMember } from './cluster/sim-member.ts';
 
 const limitMs = 30_000;
 
@@ -46,7 +46,10 @@ test.each([1, 2, 3])(
     initialMember.start();
     await holdBack(cluster, [machine(first), undecided], () => initialMember.running !== undefined);
     // The undecided member now sees only the initial member of the former cluster.
-    cluster.network.partition([initialMember.url]);
+    for (const { url } of [first, undecided]) {
+      cluster.network.disturbLink(initialMember.url, url, { isCut: true });
+      cluster.network.disturbLink(url, initialMember.url, { isCut: true });
+    }
     undecided.start();
     first.start();
     await cluster.run(limitMs);
@@ -81,10 +84,7 @@ test.each(['bootstrapBeforeWal', 'walAfterDirectorySync', 'bootstrapAfterWal', '
       const { cluster } = bootstrappingCluster(crashCount);
       cluster.start();
       const victims = cluster.members.slice(-crashCount);
-      for (const victim of victims) {
-        victim.armKind('power');
-        victim.arm(point, 1);
-      }
+      for (const victim of victims) victim.arm(point, 1, 'power');
       const own = await clusterIdsOnceConverged(cluster);
       expect(own).toHaveLength(1);
       expect(victims.map((victim) => victim.crashCount)).toEqual(Array(crashCount).fill(1));

@@ -3,7 +3,7 @@ import { type KvError, PutRequest, RangeRequest } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { SimCluster } from './sim-cluster.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
 
 const versionsMax = 50;
 const key = Buffer.from('key');

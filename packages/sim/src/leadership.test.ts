@@ -2,8 +2,8 @@
 import { MoveLeaderRequest, PutRequest } from '@quorate/proto';
 import { memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { SimCluster } from './sim-cluster.ts';
-import type { SimMember } from './sim-member.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import type { SimMember } from './cluster/sim-member.ts';
 
 const { electionMs } = memberDefaults;
 

@@ -12,8 +12,8 @@ import {
 import type { ClientStream, Reply, ServerCall } from '@quorate/rpc';
 import { type Member, memberDefaults } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
-import { SimCluster } from './sim-cluster.ts';
-import type { SimMember } from './sim-member.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import type { SimMember } from './cluster/sim-member.ts';
 
 // Virtual time is fast, but the test host may be slow.
 vi.setConfig({ testTimeout: 60_000 });

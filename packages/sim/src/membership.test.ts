@@ -10,8 +10,8 @@ import {
 } from '@quorate/proto';
 import { type Member, memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { SimCluster } from './sim-cluster.ts';
-import { SimMember } from './sim-member.ts';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import { SimMember } from './cluster/sim-member.ts';
 
 const config = { ...memberDefaults, strictReconfigCheck: false };
 
@@ -63,8 +63,7 @@ test.each(points)('a member that crashes at %s during its first startup joins on
   const id = await add(cluster, 'n1', true);
   const joined = joiner(cluster, 'n1', cluster.leader()!.running!);
   joined.start();
-  joined.arm(point, 1);
-  joined.armKind('power');
+  joined.arm(point, 1, 'power');
   await cluster.run(2_000);
   expect(joined.crashCount).toBe(1);
   joined.start();

@@ -4,7 +4,7 @@
  * throw while it runs, so an accidental use fails instead of causing flakiness.
  */
 import { nextTick } from 'node:process';
-import { type Clock, Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
+import { Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
 
 interface Event {
   readonly timeMs: number;
@@ -111,21 +111,6 @@ function settled(): Promise<void> {
     nextTick(resolve);
   });
 }
-
-/** Creates a member's clock. Its timers die with the process, and fire late while it is paused. */
-export function clockOf(scheduler: Scheduler, guard: (run: () => void) => () => void): Clock {
-  return {
-    nowMs: () => scheduler.nowMs,
-    wallMs: () => epochMs + scheduler.nowMs,
-    after: (delayMs, run) => scheduler.after(delayMs, guard(run)),
-    soon: (run) => {
-      scheduler.after(0, guard(run));
-    },
-  };
-}
-
-/** Wall-clock time at the start of every simulation. */
-const epochMs = 1_700_000_000_000;
 
 let isPoisoned = false;
 

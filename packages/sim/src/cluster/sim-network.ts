@@ -30,8 +30,8 @@ import type {
   SnapshotChunks,
   SnapshotStream,
 } from '@quorate/server';
+import type { Scheduler } from '../scheduler.ts';
 import type { SimProcess } from './process.ts';
-import type { Scheduler } from './scheduler.ts';
 import { SentEntries } from './sent-entries.ts';
 import type { Trace } from './trace.ts';
 
@@ -44,6 +44,15 @@ export interface NetworkFaults {
   delayMinMs: number;
   delayMaxMs: number;
 }
+
+/** The faults of one direction between two hosts. */
+export interface LinkFaults {
+  readonly isCut: boolean;
+  readonly delayMs: number;
+}
+
+/** Receives each Raft message as it is sent, with the URLs of both hosts. */
+export type SendListener = (message: RaftMessage, from: string, to: string | undefined) => void;
 
 export const normalNetwork: Readonly<NetworkFaults> = {
   lossPerMille: 0,
@@ -100,8 +109,9 @@ export class SimNetwork {
   readonly #endpoints = new Map<MemberId, Endpoint>();
   readonly #newcomers = new Map<string, Newcomer>();
   readonly #cut = new Set<string>();
-  /** URLs of the hosts that are partitioned from the rest. */
-  #partitioned: ReadonlySet<string> = new Set();
+  /** Faults by the URLs of the sending and the receiving host. */
+  readonly #links = new Map<string, Map<string, LinkFaults>>();
+  readonly #sendListeners: SendListener[] = [];
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<string, number>();
   readonly sentEntries: SentEntries = new SentEntries();
@@ -121,14 +131,29 @@ export class SimNetwork {
     this.#cut.add(linkName(from, to));
   }
 
-  /** Partitions these hosts from all others, regardless of which members run on them. */
-  partition(urls: readonly string[]): void {
-    this.#partitioned = new Set(urls);
+  /** Disturbs one direction between two hosts, regardless of which members run on them. */
+  disturbLink(from: string, to: string, faults: Partial<LinkFaults>): void {
+    const outbound = this.#links.get(from) ?? new Map<string, LinkFaults>();
+    this.#links.set(from, outbound.set(to, { isCut: false, delayMs: 0, ...outbound.get(to), ...faults }));
+  }
+
+  /** Undoes {@link disturbLink} for all links. */
+  clearLinks(): void {
+    this.#links.clear();
+  }
+
+  /** Whether messages from one host arrive at another. */
+  connects(from: string, to: string): boolean {
+    return this.#links.get(from)?.get(to)?.isCut !== true;
   }
 
   heal(): void {
     this.#cut.clear();
-    this.#partitioned = new Set();
+    this.clearLinks();
+  }
+
+  onSent(listener: SendListener): void {
+    this.#sendListeners.push(listener);
   }
 
   /** Registers a member without data at `url`. */
@@ -170,19 +195,30 @@ export class SimNetwork {
   }
 
   #isCut(from: MemberId, to: MemberId): boolean {
-    if (this.#cut.has(linkName(from, to))) return true;
-    if (inDifferentClusters(this.#endpoints.get(from), this.#endpoints.get(to))) return true;
-    if (this.#partitioned.size === 0) return false;
-    const homes = [from, to].map((id) => this.#endpoints.get(id)?.home ?? '');
-    return this.#isPartitioned(homes[0]!, homes[1]!);
+    if (this.#cut.size > 0 && this.#cut.has(linkName(from, to))) return true;
+    const sender = this.#endpoints.get(from);
+    const receiver = this.#endpoints.get(to);
+    if (sender === undefined || receiver === undefined) return false;
+    return inDifferentClusters(sender, receiver) || !this.connects(sender.home, receiver.home);
   }
 
   #isPartitioned(one: string, other: string): boolean {
-    return this.#partitioned.has(one) !== this.#partitioned.has(other);
+    return !this.connects(one, other) || !this.connects(other, one);
+  }
+
+  #announce(message: RaftMessage): void {
+    const from = this.#endpoints.get(message.from)?.home ?? '';
+    const to = this.#endpoints.get(message.to)?.home;
+    for (const listener of this.#sendListeners) listener(message, from, to);
+  }
+
+  #nameOf(id: MemberId): string {
+    return /\/\/([^:]+)/.exec(this.#endpoints.get(id)?.home ?? '')?.[1] ?? formatId(id);
   }
 
   send(from: MemberId, message: RaftMessage, onLost: () => void): void {
     this.#checkLeader(message);
+    this.#announce(message);
     this.sentEntries.sent(message);
     const bytes = Message.encode(message);
     const { lossPerMille, duplicatePerMille } = this.faults;
@@ -208,7 +244,8 @@ export class SimNetwork {
     if (target === undefined || !this.reaches(from, message.to) || this.#isRefused(own, target)) {
       throw new Error('peer is not reachable');
     }
-    this.#trace.add(`snapshot ${formatId(from)} -> ${formatId(message.to)} at ${message.snapshot?.metadata?.index}`);
+    this.#trace.add(`${this.#nameOf(from)} sends a snapshot to ${this.#nameOf(message.to)}`);
+    this.#announce(message);
     const copy = Message.decode(Message.encode(message));
     const self = this;
     // A dead sender has no timers and sends nothing more, so the receiver sees a closed connection.
@@ -281,7 +318,7 @@ export class SimNetwork {
     }
     if (!target.handler.isMember(own.memberId)) throw new Error('not a member of the cluster');
     const { message, chunks } = await target.handler.state();
-    this.#trace.add(`state ${formatId(peer)} -> ${formatId(own.memberId)} at ${message.snapshot?.metadata?.index}`);
+    this.#trace.add(`${this.#nameOf(peer)} sends a snapshot to rebuild ${this.#nameOf(own.memberId)}`);
     const self = this;
     async function* delayed(): AsyncGenerator<Buffer> {
       for await (const chunk of chunks) {
@@ -408,7 +445,10 @@ export class SimNetwork {
     }
     const link = linkName(from, to);
     const previousMs = this.#arrivalsMs.get(link) ?? 0;
-    const arrivalMs = Math.max(nowMs + this.#directDelay(), previousMs + leastGapMs);
+    const extraMs = this.#links
+      .get(this.#endpoints.get(from)?.home ?? '')
+      ?.get(this.#endpoints.get(to)?.home ?? '')?.delayMs;
+    const arrivalMs = Math.max(nowMs + (extraMs ?? 0) + this.#directDelay(), previousMs + leastGapMs);
     this.#arrivalsMs.set(link, arrivalMs);
     return arrivalMs - nowMs;
   }
@@ -465,7 +505,7 @@ export class SimNetwork {
     const known = this.#leaders.get(term);
     if (known === undefined) {
       this.#leaders.set(term, message.from);
-      this.#trace.add(`leader ${formatId(message.from)} term ${message.term}`);
+      this.#trace.add(`${this.#nameOf(message.from)} leads term ${message.term}`);
     } else if (known !== message.from) {
       const both = `${formatId(known)} and ${formatId(message.from)}`;
       this.#scheduler.fail(new Error(`two leaders in term ${message.term}: ${both}`));

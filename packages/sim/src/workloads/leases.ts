@@ -15,9 +15,10 @@ import {
 } from '@quorate/proto';
 import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
-import type { Scheduler } from './scheduler.ts';
-import type { SimMember } from './sim-member.ts';
-import type { Truth } from './truth.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Truth } from '../cluster/truth.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { WorkloadType } from './workload.ts';
 
 export interface LeaseClientOptions {
   readonly scheduler: Scheduler;
@@ -44,7 +45,18 @@ const ttlMin = 2;
 const ttlSpread = 4;
 const tickMs = 500;
 
-export class LeaseClient {
+export const leaseWorkload: WorkloadType = {
+  name: 'leases',
+  percent: 40,
+  excludes: ['clock-drift'],
+  start({ cluster: { members, truth }, scheduler, random }) {
+    const client = new LeaseClient({ scheduler, random, members, truth });
+    client.start();
+    return { stop: () => client.stop() };
+  },
+};
+
+class LeaseClient {
   readonly #options: LeaseClientOptions;
   readonly #leases: Held[] = [];
   #grants = 0;

@@ -19,6 +19,7 @@ function remove(key: string, revision: number): Change {
 /** a=1 at revision 2, b=2 at 3, a deleted at 4, a=3 at 5; revision r was applied at r × 10 ms. */
 function sampleTruth(): Truth {
   const truth = new Truth();
+  truth.expectUniqueValues('');
   truth.record('m1', 2, [put('a', '1', 2)], 20);
   truth.record('m1', 3, [put('b', '2', 3)], 30);
   truth.record('m1', 4, [remove('a', 4)], 40);

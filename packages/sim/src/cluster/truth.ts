@@ -29,7 +29,13 @@ export class Truth implements KnownTruth {
   readonly #versions = new Map<Key, Version[]>();
   readonly #byValue = new Map<string, number>();
   readonly #listeners: ((changes: readonly Change[]) => void)[] = [];
+  readonly #uniquePrefixes = new Set<Key>();
   #last = firstRevision;
+
+  /** Declares that no value is written twice under `prefix`, which {@link revisionOf} requires. */
+  expectUniqueValues(prefix: Key): void {
+    this.#uniquePrefixes.add(prefix);
+  }
 
   /** Calls `fn` with the changes of each revision when it is first applied. */
   onRecorded(fn: (changes: readonly Change[]) => void): void {
@@ -83,7 +89,7 @@ export class Truth implements KnownTruth {
     return last !== undefined && last.value === undefined ? last.revision : undefined;
   }
 
-  /** Returns the revision that wrote this value, if any. Values are unique within a simulation. */
+  /** Returns the revision that wrote this unique value, if any. */
   revisionOf(value: string): number | undefined {
     return this.#byValue.get(value);
   }
@@ -110,7 +116,7 @@ export class Truth implements KnownTruth {
   #recordChange(revision: number, change: Change): void {
     const record = KeyValue.decode(change.record);
     const value = change.type === 'put' ? record.value.toString('latin1') : undefined;
-    if (value !== undefined) {
+    if (value !== undefined && [...this.#uniquePrefixes].some((prefix) => change.key.startsWith(prefix))) {
       const earlier = this.#byValue.get(value);
       if (earlier !== undefined) throw new Error(`value ${value} was written at ${earlier} and again at ${revision}`);
       this.#byValue.set(value, revision);

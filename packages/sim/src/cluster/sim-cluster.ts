@@ -6,25 +6,21 @@ import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/bas
 import { checkHistory, type Finding, History } from '@quorate/checker';
 import { KeyValue } from '@quorate/proto';
 import { type InitialMember, initialMemberIds, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
-import { Scheduler } from './scheduler.ts';
+import { Scheduler } from '../scheduler.ts';
+import { forkRandom } from './random.ts';
 import { checkSentBytes } from './sent-entries.ts';
-import { normalDiskMs, SimMember } from './sim-member.ts';
+import { normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { Trace } from './trace.ts';
 import { Truth } from './truth.ts';
 
-/** The settings that seeds vary. All others keep their defaults. */
-export type SimConfig = Pick<
-  MemberConfig,
-  | 'snapshotCount'
-  | 'snapshotCatchUpEntries'
-  | 'keptLogBytes'
-  | 'backendBatchIntervalMs'
-  | 'backendBatchLimit'
-  | 'compactionBatchLimit'
-  | 'walSegmentBytes'
-> &
-  Partial<MemberConfig>;
+/** Member settings that differ from the defaults. */
+export type SimConfig = Partial<MemberConfig>;
+
+/** Interval at which {@link SimCluster.waitFor} checks its condition. */
+const pollMs = 25;
+/** Number of events after which {@link SimCluster.simulate} reports a livelock. */
+const eventsMax = 3_000_000;
 
 export interface SimClusterOptions {
   readonly seed: number;
@@ -39,32 +35,55 @@ export class SimCluster {
   readonly truth: Truth = new Truth();
   readonly history: History = new History();
   readonly network: SimNetwork;
+  /** The settings that all members share. */
+  readonly config: typeof memberDefaults;
+  /** Number of times each crash point was reached. */
+  readonly hits: Map<string, number> = new Map();
+  /** The largest deviation of any member's clock rate so far, as a fraction. */
+  clockDrift = 0;
   /** Disk latency in the absence of faults. */
   normalDiskMs: number = normalDiskMs;
   /** The current members, from which clients and faults choose. */
   readonly members: SimMember[];
+  /** IDs of the initial members. */
   readonly ids: readonly MemberId[];
+  readonly #seed: number;
+  #createdCount = 0;
 
   constructor(options: SimClusterOptions) {
+    this.#seed = options.seed;
+    this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
     this.trace = new Trace(this.scheduler);
-    this.network = new SimNetwork(this.scheduler, this.random, this.trace);
+    this.network = new SimNetwork(this.scheduler, this.fork('network'), this.trace);
     const initialCluster: InitialMember[] = Array.from({ length: options.size }, (_, i) => ({
       name: `m${i + 1}`,
       peerUrls: [`http://m${i + 1}:2380`],
     }));
     const configs = initialCluster.map(
       (member): MemberConfig => ({
-        ...memberDefaults,
-        ...options.config,
+        ...this.config,
         name: member.name,
         initialCluster,
         advertiseClientUrls: [`http://${member.name}:2379`],
       }),
     );
     this.ids = [...initialMemberIds(configs[0]!).values()];
-    const { scheduler, random, network, trace, truth } = this;
-    this.members = configs.map((config) => new SimMember({ config, scheduler, random, network, trace, truth }));
+    this.members = configs.map((config) => this.createMember(config));
+  }
+
+  /** Returns the independent random stream `label` of this cluster's seed. */
+  fork(label: string): Random {
+    return forkRandom(this.#seed, label);
+  }
+
+  /** Creates a host with an empty disk. The caller starts it and adds it to {@link members}. */
+  createMember(config: MemberConfig, options: Pick<SimMemberOptions, 'findPeers' | 'logger'> = {}): SimMember {
+    const { scheduler, network, trace, truth, hits } = this;
+    const random = this.fork(`member ${this.#createdCount++}`);
+    const member = new SimMember({ ...options, config, scheduler, random, network, trace, truth, hits });
+    member.diskDelayMs = this.normalDiskMs;
+    return member;
   }
 
   start(): void {
@@ -90,8 +109,44 @@ export class SimCluster {
     if (!done()) throw new Error(`timed out after ${limitMs} ms waiting for: ${what}; ${this.describe()}`);
   }
 
+  /** Runs virtual time until `main` settles, and settles like it. */
+  async simulate(main: () => Promise<void>): Promise<void> {
+    const { scheduler } = this;
+    let isDone = false;
+    let events = 0;
+    scheduler.after(0, () => {
+      main().then(
+        () => (isDone = true),
+        (error: unknown) => scheduler.fail(error),
+      );
+    });
+    await scheduler.run(scheduler.nowMs + 3_600_000, () => isDone || ++events > eventsMax);
+    if (!isDone) throw new Error(`the simulation did not finish after ${events} events`);
+  }
+
+  /**
+   * Resolves once `missing` returns undefined, and rejects with what it names after `limitMs`. Unlike
+   * {@link runUntil}, it is for code that runs inside the simulation.
+   */
+  async waitFor(missing: () => string | undefined, limitMs: number): Promise<void> {
+    const endMs = this.scheduler.nowMs + limitMs;
+    for (let what = missing(); what !== undefined; what = missing()) {
+      if (this.scheduler.nowMs >= endMs) throw new Error(`timed out after ${limitMs} ms waiting for ${what}`);
+      await this.scheduler.sleep(pollMs);
+    }
+  }
+
+  /** Returns the leader with the highest term. */
   leader(): SimMember | undefined {
-    return this.members.find((member) => member.running?.leadership.isLeader === true);
+    const leaders = this.members.filter((member) => member.running?.leadership.isLeader === true);
+    return leaders.sort((a, b) => b.term - a.term)[0];
+  }
+
+  /** Returns the one of `members` that all of them follow, if any. */
+  leaderOf(members: readonly SimMember[]): SimMember | undefined {
+    return members.find(
+      ({ id }) => id !== undefined && members.every(({ running }) => running?.leadership.leader === id),
+    );
   }
 
   /** Whether all members are serving, follow one leader and have the same applied index. */
@@ -166,7 +221,8 @@ export class SimCluster {
       .map((member) => {
         const running = member.running;
         if (running === undefined) return `${member.name} ${member.alive ? 'starting' : 'down'}`;
-        return `${member.name} applied ${running.appliedIndex} leader ${formatId(running.leadership.leader)}`;
+        const leader = this.members.find(({ id }) => id === running.leadership.leader)?.name ?? 'none';
+        return `${member.name} (term ${member.term}, leader ${leader}, applied ${running.appliedIndex})`;
       })
       .join(', ');
   }

@@ -2,22 +2,19 @@
  * A simulated operating-system process: its code stops when it dies, and all its callbacks are
  * delayed while it is paused. Every callback into a member passes through here.
  */
-import { type CrashPointName, type CrashPoints, SimulatedCrash } from '@quorate/base';
-import type { Scheduler } from './scheduler.ts';
+import type { Scheduler } from '../scheduler.ts';
+import { Gate } from './gate.ts';
 
 export class SimProcess {
   readonly #scheduler: Scheduler;
-  readonly #onCrash: (where: string) => void;
+  readonly #frozen: Gate;
   readonly #deathListeners: (() => void)[] = [];
   #alive = true;
   #pausedUntilMs = 0;
-  #armed: { readonly name: CrashPointName; hits: number } | undefined;
-  /** Number of times each crash point was reached, for coverage across seeds. */
-  readonly hits: Map<CrashPointName, number> = new Map();
 
-  constructor(scheduler: Scheduler, onCrash: (where: string) => void) {
+  constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
-    this.#onCrash = onCrash;
+    this.#frozen = new Gate(scheduler);
   }
 
   get alive(): boolean {
@@ -32,6 +29,7 @@ export class SimProcess {
       if (!this.#alive) return;
       const waitMs = this.#pausedUntilMs - this.#scheduler.nowMs;
       if (waitMs > 0) this.#scheduler.after(waitMs, guarded);
+      else if (this.#frozen.isClosed) this.#frozen.pass(guarded);
       else run();
     };
     return guarded;
@@ -61,13 +59,9 @@ export class SimProcess {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#scheduler.nowMs + durationMs);
   }
 
-  /** Crashes the process the `nth` time that it reaches the crash point `name`. */
-  arm(name: CrashPointName, nth: number): void {
-    this.#armed = { name, hits: nth };
-  }
-
-  disarm(): void {
-    this.#armed = undefined;
+  /** Pauses or resumes the process, for a pause of unknown duration. */
+  setPaused(isPaused: boolean): void {
+    this.#frozen.setClosed(isPaused);
   }
 
   /** Calls `fn` when the process dies. */
@@ -80,17 +74,4 @@ export class SimProcess {
     this.#alive = false;
     for (const listener of this.#deathListeners.splice(0)) listener();
   }
-
-  readonly crashPoints: CrashPoints = {
-    hit: (name) => {
-      // A pending promise can still run code of a dead process, which must stop here.
-      if (!this.#alive) throw new SimulatedCrash(name);
-      this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
-      const armed = this.#armed;
-      if (armed === undefined || armed.name !== name || --armed.hits > 0) return;
-      this.#armed = undefined;
-      this.#onCrash(name);
-      throw new SimulatedCrash(name);
-    },
-  };
 }

@@ -4,7 +4,7 @@
  * can be traced to its operation.
  */
 import type { Random } from '@quorate/base';
-import type { Call as AnyCall, CallResult, History, Outcome } from '@quorate/checker';
+import type { Call as AnyCall, CallResult, Outcome } from '@quorate/checker';
 import {
   Compare,
   CompareCompareResult,
@@ -23,19 +23,18 @@ import {
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
-import type { Scheduler } from './scheduler.ts';
-import type { SimMember } from './sim-member.ts';
+import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { WorkloadType } from './workload.ts';
 
-export interface WorkloadOptions {
-  readonly scheduler: Scheduler;
+export interface ClientOptions {
+  readonly cluster: SimCluster;
   readonly random: Random;
-  readonly history: History;
-  readonly members: readonly SimMember[];
-  /**
-   * Chooses the member for the next call, or undefined if there is none. Defaults to a random
-   * member.
-   */
+  /** Chooses the member for the next call, if there is one. Default: a random member. */
   readonly pickMember?: () => SimMember | undefined;
+  /** Whether to send a call now. Default: always. */
+  readonly isActive?: () => boolean;
   readonly keyCount: number;
   /** Mean pause between two calls, in virtual milliseconds. */
   readonly pauseMs: number;
@@ -43,25 +42,65 @@ export interface WorkloadOptions {
 
 type Call = Exclude<AnyCall, { kind: 'fill' }>;
 
-/** End of the key range. All keys of these clients start with k. */
-const endOfAll = Buffer.from('l');
+const prefix = 'kv/';
+const endOfAll = Buffer.from('kv0');
 
 /** Error codes that guarantee that the call had no effect. */
 const definiteFailures = new Set(['tooManyRequests', 'requestTooLarge', 'noSpace', 'compacted', 'futureRev']);
-/** Client timeout, after which the outcome of a call is unknown. */
-const timeoutMs = 4_000;
+/** Time after which a client sends its next call. A later response is still recorded. */
+const patienceMs = 500;
+
+export const kvWorkload: WorkloadType = {
+  name: 'kv',
+  percent: 90,
+  start({ cluster, scheduler, random, faultsMs, tally }) {
+    const count = 2 + random.below(5);
+    const keyCount = logUniform(random, 1, 12);
+    // The same number of calls is either spread evenly, or sent back to back in short bursts.
+    const meanPauseMs = (count * faultsMs) / logUniform(random, 150, 700);
+    const dutyCycle = pick(random, [1, 1, 0.2, 0.05]);
+    const isActive = (): boolean => scheduler.nowMs % 700 < 700 * dutyCycle;
+    let healthy: readonly SimMember[] | undefined;
+    const clients = Array.from({ length: count }, (_, i) => {
+      const prefersLeader = chance(random, 25);
+      const pickMember = (): SimMember | undefined =>
+        healthy === undefined && prefersLeader ? cluster.leader() : pick(random, cluster.members);
+      return new Client(`c${i}`, { cluster, random, keyCount, pickMember, isActive, pauseMs: meanPauseMs * dutyCycle });
+    });
+    for (const client of clients) client.start();
+    let okBefore = 0;
+    return {
+      healed(members) {
+        healthy = members;
+        okBefore = cluster.history.okCount;
+      },
+      waitingFor: () => (cluster.history.okCount > okBefore + 5 ? undefined : 'key-value calls to succeed'),
+      stop() {
+        for (const client of clients) client.stop();
+        tally('successful requests', cluster.history.okCount);
+      },
+    };
+  },
+};
 
 export class Client {
-  readonly #options: WorkloadOptions;
+  readonly #options: ClientOptions;
+  readonly #weights: readonly (readonly [Call['kind'], number])[];
   readonly #name: string;
   #calls = 0;
   #stopped = false;
   /** The last mod revision that this client saw for each key, so that its swaps can succeed. */
   readonly #seen = new Map<string, number>();
 
-  constructor(name: string, options: WorkloadOptions) {
+  constructor(name: string, options: ClientOptions) {
     this.#name = name;
     this.#options = options;
+    options.cluster.truth.expectUniqueValues(prefix);
+    const weights = { put: 12, get: 8, swap: 4, delete: 3, list: 2, clear: 1 };
+    this.#weights = Object.entries(weights).map(([kind, weight]) => [
+      kind as Call['kind'],
+      weight * logUniform(options.random, 1, 8),
+    ]);
   }
 
   start(): void {
@@ -73,55 +112,69 @@ export class Client {
   }
 
   #rest(): void {
-    const { scheduler, random, pauseMs } = this.#options;
-    scheduler.after(random.below(2 * pauseMs * 1000) / 1000, () => this.#next());
+    const { cluster, random, pauseMs } = this.#options;
+    cluster.scheduler.after(random.below(Math.ceil(2 * pauseMs * 1000)) / 1000, () => this.#next());
   }
 
   #next(): void {
     if (this.#stopped) return;
-    const { members, random, pickMember } = this.#options;
-    const member = (pickMember === undefined ? members[random.below(members.length)] : pickMember())?.running;
-    if (member === undefined) this.#rest();
-    else this.#issue(member, this.#pick());
+    const { cluster, random, pickMember, isActive } = this.#options;
+    const host = pickMember === undefined ? pick(random, cluster.members) : pickMember();
+    if (host?.running === undefined || isActive?.() === false) cluster.scheduler.after(20, () => this.#next());
+    else this.#issue(host, host.running, this.#pick());
   }
 
   #pick(): Call {
     const { random, keyCount } = this.#options;
-    const key = `k${random.below(keyCount)}`;
-    const value = `${this.#name}-${++this.#calls}`;
-    const dice = random.below(100);
-    if (dice < 45) return { kind: 'put', key, value };
-    if (dice < 52) return { kind: 'delete', key };
-    if (dice < 55) return { kind: 'clear', key: 'k' };
-    if (dice < 60) return { kind: 'list', key: 'k', serializable: dice < 58 };
-    if (dice < 80) return { kind: 'get', key, serializable: false };
-    if (dice < 88) return { kind: 'get', key, serializable: true };
-    return { kind: 'swap', key, expectModRevision: this.#seen.get(key) ?? 0, value };
+    const key = `${prefix}${random.below(keyCount)}`;
+    // Some values span several disk sectors, so that a power failure can tear them.
+    const value = `${this.#name}-${++this.#calls}`.padEnd(chance(random, 5) ? random.below(1_500) : 0, '.');
+    const kind = pickWeighted(random, this.#weights);
+    switch (kind) {
+      case 'put':
+        return { kind, key, value };
+      case 'delete':
+        return { kind, key };
+      case 'clear':
+        return { kind, key: prefix };
+      case 'list':
+        return { kind, key: prefix, serializable: chance(random, 40) };
+      case 'get':
+        return { kind, key, serializable: chance(random, 20) };
+      case 'swap':
+        return { kind, key, expectModRevision: this.#seen.get(key) ?? 0, value };
+    }
   }
 
-  #issue(member: Member, call: Call): void {
-    const { scheduler, history } = this.#options;
+  #issue(host: SimMember, member: Member, call: Call): void {
+    const { scheduler, history } = this.#options.cluster;
+    const simProcess = host.process!;
     const operation = history.begin(call, scheduler.nowMs);
     if (member.isServing && member.state.applyLoop.isWithinEntry) history.midEntryCount++;
-    let ended = false;
+    let hasMovedOn = false;
+    const moveOn = (): void => {
+      if (!hasMovedOn) this.#rest();
+      hasMovedOn = true;
+    };
+    const timeout = scheduler.after(patienceMs, moveOn);
     const end = (outcome: Outcome): void => {
-      if (ended) return;
-      ended = true;
+      if (!simProcess.alive) return;
       timeout.cancel();
       history.end(operation, outcome, scheduler.nowMs);
       if (outcome.at === 'ok' && outcome.result.kind === 'get') {
         this.#seen.set(call.key, outcome.result.found?.modRevision ?? 0);
       }
-      this.#rest();
+      moveOn();
     };
-    const timeout = scheduler.after(timeoutMs, () => end({ at: 'unknown' }));
     const encoded = (bytes: Buffer): void => end({ at: 'ok', result: decodeResult(call, bytes) });
-    send(member, call, {
+    const reply = {
       ok: () => end({ at: 'unknown' }),
       encoded,
-      pieces: (pieces) => encoded(Buffer.concat(pieces)),
-      fail: (error) => end(outcomeOf(error)),
-    });
+      pieces: (pieces: readonly Buffer[]) => encoded(Buffer.concat(pieces)),
+      fail: (error: unknown) => end(outcomeOf(error)),
+    };
+    // A paused member receives the request when it resumes.
+    simProcess.guard(() => send(member, call, reply))();
   }
 }
 

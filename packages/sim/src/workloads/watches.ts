@@ -16,9 +16,10 @@ import {
 } from '@quorate/proto';
 import type { ServerCall, ServerStream } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
-import type { Scheduler } from './scheduler.ts';
-import type { SimMember } from './sim-member.ts';
-import type { Truth } from './truth.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Truth } from '../cluster/truth.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { WorkloadType } from './workload.ts';
 
 export interface WatchClientOptions {
   readonly name: string;
@@ -51,7 +52,25 @@ const tickMs = 400;
 /** Maximum time for which a client stops reading. */
 const readPauseMaxMs = 3_000;
 
-export class WatchClient {
+export const watchWorkload: WorkloadType = {
+  name: 'watches',
+  percent: 50,
+  start({ cluster: { members, truth }, scheduler, random, tally }) {
+    const clients = [1, 2, 3].map((i) => new WatchClient({ name: `watcher ${i}`, scheduler, random, members, truth }));
+    for (const client of clients) client.start();
+    return {
+      stop() {
+        for (const client of clients) client.calm();
+      },
+      check() {
+        for (const client of clients) tally('watch events', client.eventCount);
+        return [];
+      },
+    };
+  },
+};
+
+class WatchClient {
   readonly #options: WatchClientOptions;
   readonly #shape: Shape;
   #connection: Connection | undefined;
@@ -66,12 +85,12 @@ export class WatchClient {
   constructor(options: WatchClientOptions) {
     const { random } = options;
     this.#options = options;
-    this.#next = [0, 1, 1 + random.below(500)][random.below(3)]!;
+    this.#next = [0, 1, 1 + random.below(100)][random.below(3)]!;
     const [key, end] = (
       [
         ['\0', '\0'],
-        ['k', 'l'],
-        ['k1', ''],
+        ['kv/', 'kv0'],
+        ['kv/1', ''],
         ['l', '\0'],
       ] as const
     )[random.below(4)]!;

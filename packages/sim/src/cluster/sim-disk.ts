@@ -3,18 +3,42 @@
  * Writes reach the cache first and become durable when the sync completes, so a crash in between
  * can tear them.
  */
-import type { Disk, DiskFile, MemoryDisk } from '@quorate/base';
-import type { SimProcess } from './process.ts';
+import { type Disk, type DiskFile, type MemoryDisk, StorageError, type StorageSubject } from '@quorate/base';
+
+/** The hardware below a disk, whose behavior faults change. */
+export interface Device {
+  /** Resolves after this fraction of a sync's latency. Never settles if the process is dead. */
+  wait(fraction: number): Promise<void>;
+  isFull(): boolean;
+  failsSyncs(): boolean;
+}
+
+/** The cause of every injected I/O error. */
+class InjectedError extends Error {
+  readonly code: string;
+
+  constructor(code: string) {
+    super(code);
+    this.code = code;
+  }
+}
+
+export function injectedError(subject: StorageSubject, code: 'ENOSPC' | 'EIO'): StorageError {
+  return new StorageError(subject, code === 'EIO' ? 'sync' : 'write', code, {}, new InjectedError(code));
+}
+
+/** Whether an injected I/O error caused `error`. */
+export function isInjected(error: unknown): boolean {
+  return error instanceof InjectedError || (error instanceof Error && isInjected(error.cause));
+}
 
 export class SimDisk implements Disk {
   readonly #disk: MemoryDisk;
-  readonly #process: SimProcess;
-  readonly #delayMs: () => number;
+  readonly #device: Device;
 
-  constructor(disk: MemoryDisk, process: SimProcess, delayMs: () => number) {
+  constructor(disk: MemoryDisk, device: Device) {
     this.#disk = disk;
-    this.#process = process;
-    this.#delayMs = delayMs;
+    this.#device = device;
   }
 
   async open(path: string, options: { readonly write: boolean }): Promise<DiskFile> {
@@ -38,7 +62,7 @@ export class SimDisk implements Disk {
   }
 
   freeBytes(): Promise<number> {
-    return this.#disk.freeBytes();
+    return this.#device.isFull() ? Promise.resolve(0) : this.#disk.freeBytes();
   }
 
   async makeDirectory(path: string): Promise<void> {
@@ -61,14 +85,25 @@ export class SimDisk implements Disk {
     await this.#disk.syncDirectory(path);
   }
 
-  /** Waits for the disk latency. Never settles if the process is dead. */
   #wait(): Promise<void> {
-    return this.#process.later(this.#delayMs() / 4, () => undefined);
+    return this.#device.wait(1 / 4);
   }
 
   #wrap(file: DiskFile): DiskFile {
+    const device = this.#device;
     const wait = (): Promise<void> => this.#wait();
-    const slow = (): Promise<void> => this.#process.later(this.#delayMs(), () => undefined);
+    // A full disk still overwrites allocated space, so a write can succeed in part.
+    const write = async (position: number, bytes: Uint8Array): Promise<void> => {
+      const fitting = device.isFull() ? Math.max(0, (await file.size()) - position) : bytes.length;
+      if (fitting >= bytes.length) return file.write(position, bytes);
+      if (fitting > 0) await file.write(position, bytes.subarray(0, fitting));
+      throw injectedError('wal', 'ENOSPC');
+    };
+    const sync = async (): Promise<void> => {
+      await device.wait(1);
+      if (device.failsSyncs()) throw injectedError('wal', 'EIO');
+      await file.sync();
+    };
     return {
       path: file.path,
       async read(position, length, target) {
@@ -77,22 +112,18 @@ export class SimDisk implements Disk {
       },
       async write(position, bytes) {
         await wait();
-        await file.write(position, bytes);
+        await write(position, bytes);
       },
       async writeAndSync(position, chunks) {
         // Cached now and durable later: a power loss in between may keep any part of the write.
         let at = position;
         for (const chunk of chunks) {
-          await file.write(at, chunk);
+          await write(at, chunk);
           at += chunk.length;
         }
-        await slow();
-        await file.sync();
+        await sync();
       },
-      async sync() {
-        await slow();
-        await file.sync();
-      },
+      sync,
       async truncate(sizeBytes) {
         await wait();
         await file.truncate(sizeBytes);

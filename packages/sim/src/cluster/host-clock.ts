@@ -1,0 +1,71 @@
+/** The clock of one simulated host, which can drift from virtual time and whose wall time can jump. */
+import type { Clock, Timer } from '@quorate/base';
+import type { Scheduler } from '../scheduler.ts';
+
+/** Wall-clock time at the start of every simulation. */
+const epochMs = 1_700_000_000_000;
+/** Added to the timers of a drifting clock, so that rounding never makes them fire early. */
+const roundingMs = 1e-6;
+
+export class HostClock {
+  /** Offset of the wall clock. Changing it does not affect monotonic time or timers. */
+  wallOffsetMs = 0;
+  readonly #scheduler: Scheduler;
+  #rate = 1;
+  #hasDrifted = false;
+  /** Virtual time and local time at the last change of rate. */
+  #since = { virtualMs: 0, localMs: 0 };
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler;
+  }
+
+  get nowMs(): number {
+    return this.#since.localMs + (this.#scheduler.nowMs - this.#since.virtualMs) * this.#rate;
+  }
+
+  /** Sets how many local milliseconds pass per virtual millisecond. */
+  setRate(rate: number): void {
+    if (rate === this.#rate) return;
+    this.#since = { virtualMs: this.#scheduler.nowMs, localMs: this.nowMs };
+    this.#rate = rate;
+    this.#hasDrifted = true;
+  }
+
+  /** Creates a process's clock. Its timers die with the process, and fire late during a pause. */
+  forProcess(guard: (run: () => void) => () => void): Clock {
+    return {
+      nowMs: () => this.nowMs,
+      wallMs: () => Math.floor(epochMs + this.wallOffsetMs + this.nowMs),
+      after: (delayMs, run) => this.#after(delayMs, run, guard),
+      soon: (run) => void this.#scheduler.after(0, guard(run)),
+    };
+  }
+
+  #after(delayMs: number, run: () => void, guard: (run: () => void) => () => void): Timer {
+    const dueMs = this.nowMs + delayMs;
+    let isCanceled = false;
+    const fire = guard(() => {
+      // A paused process can cancel a timer that is already due.
+      if (isCanceled) return;
+      if (this.#hasDrifted && this.nowMs < dueMs) timer = this.#schedule(dueMs - this.nowMs, fire);
+      else run();
+    });
+    let timer = this.#schedule(delayMs, fire);
+    return {
+      cancel: () => {
+        isCanceled = true;
+        timer.cancel();
+      },
+    };
+  }
+
+  #schedule(localMs: number, run: () => void): Timer {
+    return this.#scheduler.after(this.#hasDrifted ? localMs / this.#rate + roundingMs : localMs, run);
+  }
+}
+
+/** Creates an accurate clock for a process that has no host of its own. */
+export function clockOf(scheduler: Scheduler, guard: (run: () => void) => () => void): Clock {
+  return new HostClock(scheduler).forProcess(guard);
+}

@@ -1,0 +1,304 @@
+/**
+ * One member of a simulated cluster, whose disks persist across restarts. It runs the production
+ * Member class; only the Runtime is simulated.
+ */
+import { MemoryBackendFactory } from '@quorate/backend';
+import {
+  type CrashPointName,
+  type Logger,
+  type MemberId,
+  MemoryDisk,
+  type Random,
+  SimulatedCrash,
+  silentLogger,
+  silentMeter,
+} from '@quorate/base';
+import { Member, type MemberConfig, type PasswordHasher, type Runtime, StartError } from '@quorate/server';
+import { crc32c } from '@quorate/wal';
+import type { Scheduler } from '../scheduler.ts';
+import { Gate } from './gate.ts';
+import { HostClock } from './host-clock.ts';
+import { SimProcess } from './process.ts';
+import { injectedError, isInjected, SimDisk } from './sim-disk.ts';
+import type { SimNetwork } from './sim-network.ts';
+import { SimPeers } from './sim-peers.ts';
+import type { Trace } from './trace.ts';
+import type { Truth } from './truth.ts';
+
+export interface SimMemberOptions {
+  readonly config: MemberConfig;
+  readonly scheduler: Scheduler;
+  readonly random: Random;
+  readonly network: SimNetwork;
+  readonly trace: Trace;
+  readonly truth: Truth;
+  readonly logger?: Logger;
+  /** Counts how often each crash point is reached. */
+  readonly hits?: Map<string, number>;
+  /** Peer discovery for automatic bootstrap. */
+  readonly findPeers?: Runtime['findPeers'];
+}
+
+/** Stores passwords in plaintext, because bcrypt takes real time. */
+const plainPasswords: PasswordHasher = {
+  hash: (password) => Promise.resolve(password),
+  matches: (password, hash) => Promise.resolve(password === hash),
+};
+
+/** Sync latency of a healthy simulated disk, in milliseconds. */
+export const normalDiskMs = 1;
+
+/** Whether only the process crashes, or its host loses power. */
+export type CrashKind = 'process' | 'power';
+
+/** The lasting faults of a host. */
+export interface HostConditions {
+  /** Whether the supervisor leaves the process down. */
+  isDown: boolean;
+  isPaused: boolean;
+  /** Sync latency, if it exceeds the normal one. */
+  diskDelayMs: number;
+  isDiskStalled: boolean;
+  isDiskFull: boolean;
+  failsSyncs: boolean;
+}
+
+const healthy: Readonly<HostConditions> = {
+  isDown: false,
+  isPaused: false,
+  diskDelayMs: 0,
+  isDiskStalled: false,
+  isDiskFull: false,
+  failsSyncs: false,
+};
+
+/** A data directory: the log and other files, and the stores. */
+export class Volume {
+  readonly disk: MemoryDisk = new MemoryDisk();
+  readonly backends: MemoryBackendFactory = new MemoryBackendFactory();
+}
+
+export class SimMember {
+  readonly name: string;
+  readonly config: MemberConfig;
+  readonly clock: HostClock;
+  /** Call {@link enforceConditions} after changing them. */
+  readonly conditions: HostConditions = { ...healthy };
+  /** The data directory of the next startup. Replace it only while the member is down. */
+  volume: Volume = new Volume();
+  /** Normal disk latency in milliseconds. */
+  diskDelayMs: number = normalDiskMs;
+  crashCount = 0;
+  readonly #options: SimMemberOptions;
+  readonly #diskStall: Gate;
+  /** Armed crash points and their remaining hits. They stay armed across restarts. */
+  readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
+  #process: SimProcess | undefined;
+  #member: Member | undefined;
+  #memberId: MemberId | undefined;
+  #diskHangsUntilMs = 0;
+  #startError: string | undefined;
+
+  constructor(options: SimMemberOptions) {
+    this.name = options.config.name;
+    this.config = options.config;
+    this.clock = new HostClock(options.scheduler);
+    this.#options = options;
+    this.#diskStall = new Gate(options.scheduler);
+  }
+
+  get disk(): MemoryDisk {
+    return this.volume.disk;
+  }
+
+  get backends(): MemoryBackendFactory {
+    return this.volume.backends;
+  }
+
+  /** The member ID at the last completed startup. */
+  get id(): MemberId | undefined {
+    return this.#memberId;
+  }
+
+  /** The Raft term, or 0 if the member is not running. */
+  get term(): number {
+    return this.running?.headers.header(0).raftTerm ?? 0;
+  }
+
+  /** The member's peer URL. */
+  get url(): string {
+    return this.config.initialCluster.find(({ name }) => name === this.name)?.peerUrls[0] ?? '';
+  }
+
+  /** The Member, if its process is alive and has finished starting. */
+  get running(): Member | undefined {
+    return this.#process?.alive === true ? this.#member : undefined;
+  }
+
+  /** The Member, if it can process a request now: it is running, not paused, and has its state. */
+  get serving(): Member | undefined {
+    const member = this.running;
+    return member?.isServing === true && !this.conditions.isPaused ? member : undefined;
+  }
+
+  /** The current or last process. */
+  get process(): SimProcess | undefined {
+    return this.#process;
+  }
+
+  /** Why the cluster rejected this member, during or after its last startup. */
+  get startError(): string | undefined {
+    return this.#startError;
+  }
+
+  get alive(): boolean {
+    return this.#process?.alive === true;
+  }
+
+  /** Starts a new process on the existing disks. */
+  start(): void {
+    const { scheduler, config } = this.#options;
+    if (this.alive) return;
+    const simProcess = new SimProcess(scheduler);
+    simProcess.setPaused(this.conditions.isPaused);
+    this.#process = simProcess;
+    this.#member = undefined;
+    this.#startError = undefined;
+    Member.start(config, this.#runtime(simProcess)).then(
+      (member) => this.#started(simProcess, member),
+      (error: unknown) => this.#failed(simProcess, error),
+    );
+  }
+
+  /** Kills the process. `power` also discards unsynced writes. */
+  crash(kind: CrashKind): void {
+    if (this.#process?.alive === true) this.#died(this.#process, kind);
+  }
+
+  /** Stops the member gracefully, like SIGTERM. */
+  shutDown(): void {
+    const simProcess = this.#process;
+    const member = this.running;
+    if (simProcess === undefined || member === undefined) return;
+    this.#member = undefined;
+    simProcess.guard(() => {
+      member.stop().then(
+        () => this.#died(simProcess, 'process', 'has shut down'),
+        (error: unknown) => this.#failed(simProcess, error),
+      );
+    })();
+  }
+
+  /** Crashes the process the `nth` time that it reaches the crash point `name` from now on. */
+  arm(name: CrashPointName, nth: number, kind: CrashKind = 'process'): void {
+    this.#armed.set(name, { hits: nth, kind });
+  }
+
+  /** Disarms all crash points. */
+  disarm(): void {
+    this.#armed.clear();
+  }
+
+  clearConditions(): void {
+    Object.assign(this.conditions, healthy);
+  }
+
+  enforceConditions(): void {
+    this.#process?.setPaused(this.conditions.isPaused);
+    this.#diskStall.setClosed(this.conditions.isDiskStalled);
+  }
+
+  pause(durationMs: number): void {
+    this.#process?.pause(durationMs);
+  }
+
+  /** Stalls the disk: no new write becomes durable until this time has passed. */
+  hangDisk(durationMs: number): void {
+    this.#diskHangsUntilMs = this.#options.scheduler.nowMs + durationMs;
+  }
+
+  #died(simProcess: SimProcess, kind: CrashKind, how?: string): void {
+    if (!simProcess.alive) return;
+    simProcess.kill();
+    this.crashCount++;
+    if (how !== undefined) this.#options.trace.add(`${this.name} ${how}`);
+    if (this.#memberId !== undefined) this.#options.network.died(this.#memberId);
+    this.#member = undefined;
+    if (kind === 'power') {
+      this.disk.crash(this.#options.random);
+      this.backends.crash({ keepUnflushed: this.#options.random.below(3) });
+    } else {
+      this.backends.crash({ keepUnflushed: true });
+    }
+  }
+
+  #started(simProcess: SimProcess, member: Member): void {
+    if (!simProcess.alive) return;
+    this.#member = member;
+    this.#memberId = member.identity.memberId;
+    this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
+    member.published().catch((error: unknown) => this.#failed(simProcess, error));
+  }
+
+  #failed(simProcess: SimProcess, error: unknown): void {
+    if (!simProcess.alive || error instanceof SimulatedCrash) return;
+    // The member cannot start or continue. The process exits, and the operator decides what to do.
+    if (error instanceof StartError) {
+      this.#died(simProcess, 'process', `exits: ${error.message}`);
+      this.#startError = error.message;
+      return;
+    }
+    if (isInjected(error)) {
+      this.#died(simProcess, 'process', `exits: ${(error as Error).message}`);
+      return;
+    }
+    this.#options.scheduler.fail(new Error(`${this.name} failed: ${String(error)}`, { cause: error }));
+  }
+
+  #hit(simProcess: SimProcess, name: CrashPointName): void {
+    // A pending promise can still run code of a dead process, which must stop here.
+    if (!simProcess.alive) throw new SimulatedCrash(name);
+    const { hits } = this.#options;
+    hits?.set(name, (hits.get(name) ?? 0) + 1);
+    if (name === 'backendBeforeCommit' && this.conditions.isDiskFull) throw injectedError('backend', 'ENOSPC');
+    const armed = this.#armed.get(name);
+    if (armed === undefined || --armed.hits > 0) return;
+    this.#armed.delete(name);
+    this.#died(simProcess, armed.kind, `crashes at ${name} (${armed.kind})`);
+    throw new SimulatedCrash(name);
+  }
+
+  /** Runs `run` after a fraction of the disk's latency, and after any stall has ended. */
+  #afterDisk(simProcess: SimProcess, fraction: number, run: () => void): void {
+    const { scheduler } = this.#options;
+    const delayMs = Math.max(this.diskDelayMs, this.conditions.diskDelayMs, this.#diskHangsUntilMs - scheduler.nowMs);
+    scheduler.after(fraction * delayMs, () => this.#diskStall.pass(simProcess.guard(run)));
+  }
+
+  #runtime(simProcess: SimProcess): Runtime {
+    const { scheduler, random, network, truth, logger } = this.#options;
+    const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
+    return {
+      clock: this.clock.forProcess(simProcess.guard),
+      random,
+      disk: new SimDisk(this.disk, {
+        wait: (fraction) => new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve)),
+        isFull: () => this.conditions.isDiskFull,
+        failsSyncs: () => this.conditions.failsSyncs,
+      }),
+      backends: this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run) }),
+      peers: new SimPeers(network, simProcess, this.url),
+      findPeers: this.#options.findPeers,
+      logger: logger ?? silentLogger,
+      meter: silentMeter,
+      crash,
+      checksum: crc32c,
+      passwords: plainPasswords,
+      onRejected: (error) => this.#failed(simProcess, error),
+      onFatal: (error) => this.#failed(simProcess, error),
+      onChanges: (revision, changes) => {
+        if (simProcess.alive) truth.record(this.name, revision, changes, scheduler.nowMs);
+      },
+    };
+  }
+}

@@ -1,0 +1,163 @@
+/**
+ * Injects planned faults into a cluster, tracks the conditions that they cause, and restarts crashed
+ * members like a process supervisor. Conditions can overlap: the state of the hosts and the network
+ * is recomputed from all active ones.
+ */
+import { type Random, SeededRandom, type Timer } from '@quorate/base';
+import type { Message } from '@quorate/proto';
+import { chance, logUniform, pick } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+
+/** One kind of fault. */
+export interface FaultType {
+  readonly name: string;
+  /** Relative frequency among the types that a seed enables. */
+  readonly weight: number;
+  /** Injects the fault now. Returns its description, or undefined if it does not apply. */
+  inject(context: FaultContext): string | undefined;
+}
+
+export interface FaultContext {
+  readonly cluster: SimCluster;
+  /** This fault's own random stream. */
+  readonly random: Random;
+  /** The member to disturb. The leader is more likely than the others. */
+  readonly victim: SimMember;
+  /** How long the fault lasts. */
+  readonly forMs: number;
+  readonly injector: FaultInjector;
+}
+
+/** A fault in a plan. Its details are drawn from `seed` when it is injected. */
+export interface PlannedFault {
+  /** Position in the original plan. */
+  readonly id: number;
+  /** Time from the start of the plan. */
+  readonly atMs: number;
+  readonly type: FaultType;
+  readonly seed: number;
+  /** Delays the fault until a Raft message of this type is sent, and aims it at one of its ends. */
+  readonly trigger?: number | undefined;
+}
+
+/** A lasting effect of a fault. */
+export interface Condition {
+  /** The affected members. If the healthy quorum includes all of them, the condition ends. */
+  readonly members: readonly SimMember[];
+  /** Sets the condition on healthy hosts and links. Called whenever any condition starts or ends. */
+  apply?(): void;
+  end?(): void;
+}
+
+/** Interval at which crashed members are restarted. */
+const restartMs = 200;
+
+export class FaultInjector {
+  /** Number of injected faults by type. */
+  readonly counts: Map<string, number> = new Map();
+  readonly #cluster: SimCluster;
+  readonly #conditions = new Map<Condition, Timer>();
+  /** Members whose state the last {@link #refresh} set. */
+  readonly #affected = new Set<SimMember>();
+  #waiting: PlannedFault[] = [];
+  #isInjecting = true;
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+    cluster.network.onSent((message, from, to) => this.#sent(message, from, to));
+    this.#supervise();
+  }
+
+  /** Whether more faults may follow. */
+  get isInjecting(): boolean {
+    return this.#isInjecting;
+  }
+
+  schedule(plan: readonly PlannedFault[]): void {
+    for (const fault of plan) {
+      this.#cluster.scheduler.after(fault.atMs, () => {
+        if (fault.trigger === undefined) this.#inject(fault);
+        else this.#waiting.push(fault);
+      });
+    }
+  }
+
+  /** Starts a condition that ends after `forMs`, unless {@link heal} makes it permanent. */
+  hold(condition: Condition, forMs: number): void {
+    const timer = this.#cluster.scheduler.after(forMs, () => this.#end([condition]));
+    this.#conditions.set(condition, timer);
+    this.#refresh();
+  }
+
+  /**
+   * Stops injecting faults, and ends the conditions on `members` and the links between them. All
+   * other conditions stay in place until a later call includes their members. Default: all.
+   */
+  heal(members?: readonly SimMember[]): void {
+    this.#isInjecting = false;
+    this.#waiting = [];
+    for (const timer of this.#conditions.values()) timer.cancel();
+    for (const member of this.#cluster.members) member.disarm();
+    const isHealed = (member: SimMember): boolean => members?.includes(member) ?? true;
+    this.#end([...this.#conditions.keys()].filter((condition) => condition.members.every(isHealed)));
+  }
+
+  #inject({ type, seed }: PlannedFault, among?: readonly SimMember[]): void {
+    const cluster = this.#cluster;
+    if (!this.#isInjecting || cluster.members.length === 0) return;
+    const random = new SeededRandom(seed);
+    const { electionMs } = cluster.config;
+    const forMs = chance(random, 25)
+      ? logUniform(random, 1, electionMs)
+      : logUniform(random, electionMs / 2, 6 * electionMs);
+    const leader = chance(random, 35) && among === undefined ? cluster.leader() : undefined;
+    const anyone = pick(random, among ?? cluster.members);
+    const text = type.inject({ cluster, random, victim: leader ?? anyone, forMs, injector: this });
+    if (text === undefined) return;
+    this.counts.set(type.name, (this.counts.get(type.name) ?? 0) + 1);
+    cluster.trace.addFault(text);
+  }
+
+  #sent(message: Message, from: string, to: string | undefined): void {
+    if (this.#waiting.length === 0) return;
+    const at = this.#waiting.findIndex(({ trigger }) => trigger === message.type);
+    if (at < 0) return;
+    const [fault] = this.#waiting.splice(at, 1);
+    const { members, scheduler } = this.#cluster;
+    const ends = members.filter(({ url }) => url === from || url === to);
+    // Strikes either before the message arrives or while it is being processed.
+    const delayMs = fault!.seed % 2 === 0 ? 0 : (fault!.seed % 4_096) / 512;
+    if (ends.length > 0) scheduler.after(delayMs, () => this.#inject(fault!, ends));
+  }
+
+  #end(conditions: readonly Condition[]): void {
+    for (const condition of conditions) {
+      this.#conditions.delete(condition);
+      condition.end?.();
+    }
+    this.#refresh();
+    this.#restart();
+  }
+
+  #refresh(): void {
+    const { members, network } = this.#cluster;
+    for (const member of members) this.#affected.add(member);
+    network.calm();
+    network.clearLinks();
+    for (const member of this.#affected) member.clearConditions();
+    for (const condition of this.#conditions.keys()) condition.apply?.();
+    for (const member of this.#affected) member.enforceConditions();
+  }
+
+  #supervise(): void {
+    this.#cluster.scheduler.after(restartMs, () => {
+      this.#restart();
+      this.#supervise();
+    });
+  }
+
+  #restart(): void {
+    for (const member of this.#cluster.members) if (!member.conditions.isDown) member.start();
+  }
+}

@@ -1,0 +1,59 @@
+/** Draws a fault plan: which types occur, how often, when, and in reaction to which messages. */
+import type { Random } from '@quorate/base';
+import { MessageType } from '@quorate/proto';
+import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
+import type { FaultType, PlannedFault } from './injector.ts';
+
+export interface PlanOptions {
+  readonly types: readonly FaultType[];
+  readonly count: number;
+  readonly durationMs: number;
+}
+
+/** Messages that mark a critical step of the protocol. */
+const triggers = [
+  MessageType.MSG_VOTE,
+  MessageType.MSG_VOTE_RESP,
+  MessageType.MSG_VOTE_RESP,
+  MessageType.MSG_PRE_VOTE_RESP,
+  MessageType.MSG_APP,
+  MessageType.MSG_APP_RESP,
+  MessageType.MSG_APP_RESP,
+  MessageType.MSG_PROP,
+  MessageType.MSG_READ_INDEX,
+  MessageType.MSG_TIMEOUT_NOW,
+  MessageType.MSG_SNAP,
+  MessageType.MSG_SNAP,
+];
+
+/**
+ * Enables a random subset of `types`, with random weights. Leaving types out matters: frequent
+ * crashes, for example, would clear any state that another fault leaves stuck.
+ */
+export function drawFaultTypes(random: Random, types: readonly FaultType[]): FaultType[] {
+  const percent = pick(random, [15, 30, 50, 80]);
+  const enabled = types.filter(() => chance(random, percent));
+  if (types.length > 0)
+    enabled.push(
+      pickWeighted(
+        random,
+        types.map((type) => [type, type.weight]),
+      ),
+    );
+  return enabled.map((type) => ({ ...type, weight: type.weight * logUniform(random, 1, 8) }));
+}
+
+export function planFaults(random: Random, { types, count, durationMs }: PlanOptions): PlannedFault[] {
+  if (types.length === 0) return [];
+  const weighted = types.map((type) => [type, type.weight] as const);
+  const triggerPercent = pick(random, [0, 20, 50]);
+  let previousMs = 0;
+  const faults = Array.from({ length: count }, () => {
+    // Faults often come in bursts, so that one strikes during the recovery from another.
+    const atMs = chance(random, 25) ? previousMs + logUniform(random, 1, 500) : random.below(durationMs);
+    previousMs = atMs;
+    const trigger = chance(random, triggerPercent) ? pick(random, triggers) : undefined;
+    return { atMs, type: pickWeighted(random, weighted), seed: random.below(2 ** 32), trigger };
+  });
+  return faults.sort((a, b) => a.atMs - b.atMs).map((fault, id) => ({ ...fault, id }));
+}

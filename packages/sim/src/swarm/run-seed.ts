@@ -1,0 +1,173 @@
+/**
+ * Runs one seed through all phases: faults, a healthy quorum amid lasting faults, full recovery and
+ * final checks. Everything derives from the seed.
+ */
+import { chance } from '../cluster/random.ts';
+import { SimCluster } from '../cluster/sim-cluster.ts';
+import { HealthyQuorum, recoveryLimitMs } from '../faults/healthy-quorum.ts';
+import { FaultInjector } from '../faults/injector.ts';
+import { shrink } from '../faults/shrink.ts';
+import type { Workload } from '../workloads/workload.ts';
+import { drawSettings, type SeedSettings } from './settings.ts';
+
+export interface SeedOptions {
+  readonly seed: number;
+  /** A workload that runs even if the seed does not draw it. */
+  readonly workload?: string | undefined;
+  /** The workload names and fault numbers to run, as shrinking found them. Default: all. */
+  readonly only?: readonly string[] | undefined;
+  /** Receives the cluster before it starts. */
+  readonly onCluster?: ((cluster: SimCluster) => void) | undefined;
+}
+
+export interface SeedReport {
+  /** Counts of faults, operations and notable events, by name. */
+  readonly tallies: ReadonlyMap<string, number>;
+  /** Number of injected faults by type. */
+  readonly faults: ReadonlyMap<string, number>;
+  /** Number of times each crash point was reached. */
+  readonly hits: ReadonlyMap<string, number>;
+  /** Trace digest, identical for all runs of a seed. */
+  readonly digest: string;
+}
+
+/** A seed found a violation. The message has the timeline and the command that replays it. */
+export class SeedFailure extends Error {
+  readonly options: SeedOptions;
+  /** The violation alone. */
+  readonly violation: string;
+
+  constructor(options: SeedOptions, settings: SeedSettings, cluster: SimCluster, cause: unknown) {
+    const { seed, workload, only } = options;
+    const violation = cause instanceof Error ? cause.message : String(cause);
+    const flags = [`--seed ${seed}`];
+    if (workload !== undefined) flags.push(`--workload ${workload}`);
+    if (only !== undefined) flags.push(`--only ${only.join() || 'none'}`);
+    const lines = [
+      `seed ${seed} failed: ${violation}`,
+      `members: ${settings.size}; workloads: ${settings.workloads.map(({ name }) => name).join(', ') || 'none'}`,
+      cluster.trace.timeline(),
+      `at ${(cluster.scheduler.nowMs / 1_000).toFixed(3)} s: ${cluster.describe()}`,
+      `replay: npm run sim -- ${flags.join(' ')}`,
+    ];
+    super(lines.join('\n'), { cause });
+    this.name = 'SeedFailure';
+    this.options = options;
+    this.violation = violation;
+  }
+}
+
+/** Runs a seed. Rejects with SeedFailure if it finds a violation. */
+export async function runSeed(options: SeedOptions): Promise<SeedReport> {
+  const { seed, workload, only } = options;
+  const all = drawSettings(seed, workload);
+  const settings = {
+    ...all,
+    workloads: all.workloads.filter(({ name }) => only?.includes(name) ?? true),
+    plan: all.plan.filter(({ id }) => only?.includes(String(id)) ?? true),
+  };
+  const run = new SeedRun(seed, settings);
+  options.onCluster?.(run.cluster);
+  try {
+    await run.cluster.simulate(() => run.runPhases());
+  } catch (error) {
+    throw new SeedFailure(options, settings, run.cluster, error);
+  }
+  return run.report();
+}
+
+/** Removes as many faults and workloads as possible from a failing seed. */
+export async function shrinkSeed(failure: SeedFailure): Promise<SeedFailure> {
+  const { options } = failure;
+  const { workloads, plan } = drawSettings(options.seed, options.workload);
+  let smallest = failure;
+  await shrink(options.only ?? [...workloads.map(({ name }) => name), ...plan.map(({ id }) => String(id))], (only) =>
+    runSeed({ ...options, only }).then(
+      () => false,
+      (error: unknown) => {
+        if (!(error instanceof SeedFailure)) throw error;
+        smallest = error;
+        return true;
+      },
+    ),
+  );
+  return smallest;
+}
+
+class SeedRun {
+  readonly cluster: SimCluster;
+  readonly #settings: SeedSettings;
+  readonly #injector: FaultInjector;
+  readonly #tallies = new Map<string, number>();
+  #workloads: readonly Workload[] = [];
+
+  constructor(seed: number, settings: SeedSettings) {
+    this.#settings = settings;
+    this.cluster = new SimCluster({ seed, size: settings.size, config: settings.config });
+    if (settings.isLowLatency) this.cluster.useLowLatency();
+    this.#injector = new FaultInjector(this.cluster);
+  }
+
+  async runPhases(): Promise<void> {
+    const { cluster } = this;
+    const { scheduler, trace } = cluster;
+    const { workloads, faultsMs, plan } = this.#settings;
+    const random = cluster.fork('phases');
+    const tally = (name: string, count = 1): void => this.#tally(name, count);
+    this.#workloads = workloads.map((type) =>
+      type.start({ cluster, scheduler, trace, faultsMs, tally, random: cluster.fork(`workload ${type.name}`) }),
+    );
+    cluster.start();
+    this.#injector.schedule(plan);
+    await scheduler.sleep(faultsMs);
+
+    const changesMembers = workloads.some((type) => type.changesMembers === true);
+    const quorum = new HealthyQuorum(cluster, this.#injector, random, changesMembers);
+    await quorum.elect();
+    for (const workload of this.#workloads) workload.healed?.(quorum.members);
+    await this.#waitForWorkloads();
+
+    if (quorum.members.length < cluster.members.length) quorum.healAll();
+    for (const workload of this.#workloads) workload.stop();
+    await this.#waitForWorkloads();
+    await this.#converge();
+
+    if (chance(random, 50)) {
+      trace.addFault('every member loses power and restarts');
+      for (const member of cluster.members) member.crash('power');
+      await this.#converge();
+    }
+    for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
+    await this.#converge();
+    mustHold(cluster.checkAll());
+  }
+
+  report(): SeedReport {
+    const { cluster } = this;
+    const faults = this.#injector.counts;
+    for (const count of faults.values()) this.#tally('faults', count);
+    this.#tally('snapshots installed', cluster.hits.get('snapshotAfterSwap') ?? 0);
+    this.#tally('revisions', cluster.truth.lastRevision);
+    this.#tally('virtual seconds', Math.round(cluster.scheduler.nowMs / 1_000));
+    return { tallies: this.#tallies, faults, hits: cluster.hits, digest: cluster.trace.digest };
+  }
+
+  async #waitForWorkloads(): Promise<void> {
+    for (const workload of this.#workloads) await this.cluster.waitFor(() => workload.waitingFor?.(), recoveryLimitMs);
+  }
+
+  async #converge(): Promise<void> {
+    const { cluster } = this;
+    const isDone = (): boolean =>
+      cluster.converged() && cluster.members[0]!.serving!.state.store.currentRevision === cluster.truth.lastRevision;
+    await cluster.waitFor(() => (isDone() ? undefined : 'all members to converge'), recoveryLimitMs);
+  }
+
+  #tally(name: string, count: number): void {
+    this.#tallies.set(name, (this.#tallies.get(name) ?? 0) + count);
+  }
+}
+
+function mustHold(violations: readonly string[]): void {
+  if (violations.length > 0) throw new Error(violations.slice(0, 5).join('\n'));
+}

@@ -1,0 +1,98 @@
+/**
+ * Draws everything that varies between seeds: the workloads, the cluster, its settings and the fault
+ * plan. Each seed enables only a subset of what exists, which is known as swarm testing.
+ */
+import type { Random } from '@quorate/base';
+import { chance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
+import type { SimConfig } from '../cluster/sim-cluster.ts';
+import { faultTypes } from '../faults/fault-types.ts';
+import type { FaultType, PlannedFault } from '../faults/injector.ts';
+import { drawFaultTypes, planFaults } from '../faults/plan.ts';
+import type { WorkloadType } from '../workloads/workload.ts';
+import { workloadTypes } from '../workloads/workload-types.ts';
+
+export interface SeedSettings {
+  readonly size: number;
+  readonly config: SimConfig;
+  readonly isLowLatency: boolean;
+  readonly workloads: readonly WorkloadType[];
+  readonly faultsMs: number;
+  readonly plan: readonly PlannedFault[];
+}
+
+/** `required` names a workload that must run. */
+export function drawSettings(seed: number, required?: string): SeedSettings {
+  const workloads = drawWorkloads(seed, required);
+  const random = forkRandom(seed, 'settings');
+  const size = pick(
+    random,
+    workloads.find(({ sizes }) => sizes !== undefined)?.sizes ?? [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5],
+  );
+  const overrides = workloads.map((type) => type.settings?.(forkRandom(seed, `settings of ${type.name}`)));
+  const config: SimConfig = Object.assign(drawConfig(random), ...overrides);
+  const faultsMs = logUniform(random, 4_000, 16_000);
+  const allowed = faultTypes.filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
+  const count = Math.ceil(faultsMs / logUniform(random, 200, 1_500));
+  const types = drawFaultTypes(random, allowed);
+  const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
+  const plan = planFaults(random, { types: balanced(types, own), count, durationMs: faultsMs });
+  return { size, config, isLowLatency: chance(random, 25), workloads, faultsMs, plan };
+}
+
+/** Joins two lists of fault types, so that both have the same total weight. */
+function balanced(a: readonly FaultType[], b: readonly FaultType[]): FaultType[] {
+  const scaled = (types: readonly FaultType[], others: readonly FaultType[]): FaultType[] => {
+    const factor = others.reduce((sum, { weight }) => sum + weight, 0) || 1;
+    return types.map((type) => ({ ...type, weight: type.weight * factor }));
+  };
+  return [...scaled(a, b), ...scaled(b, a)];
+}
+
+function drawWorkloads(seed: number, required: string | undefined): WorkloadType[] {
+  const chosen = workloadTypes.filter(({ name }) => name === required);
+  if (required !== undefined && chosen.length === 0) {
+    throw new Error(`unknown workload ${required}; use one of ${workloadTypes.map(({ name }) => name).join(', ')}`);
+  }
+  const drawn = workloadTypes.filter(({ name, percent }) => chance(forkRandom(seed, `runs ${name}`), percent));
+  for (const type of shuffled(forkRandom(seed, 'workloads'), drawn)) {
+    if (chosen.every((other) => areCompatible(type, other))) chosen.push(type);
+  }
+  return workloadTypes.filter((type) => chosen.includes(type));
+}
+
+function areCompatible(a: WorkloadType, b: WorkloadType): boolean {
+  if (a === b || (a.changesMembers === true && b.changesMembers === true)) return false;
+  return a.excludes?.includes(b.name) !== true && b.excludes?.includes(a.name) !== true;
+}
+
+/** Tiny limits make rare paths common: snapshots, spilled logs, saved indexes, sliced applies. */
+function drawConfig(random: Random): SimConfig {
+  const between = (min: number, max: number): number => logUniform(random, min, max);
+  return {
+    electionMs: pick(random, [500, 500, 1_000]),
+    preVote: chance(random, 90),
+    initialElectionTickAdvance: chance(random, 80),
+    snapshotCount: chance(random, 85) ? between(2, 100) : 10_000,
+    snapshotCatchUpEntries: between(1, 40),
+    snapshotBytesPerSecond: chance(random, 60) ? 0 : between(10_000, 100_000),
+    keptLogBytes: pick(random, [0, 0, 0, -1, 2_000, 2 ** 30]),
+    logWindowBytesMax: pick(random, [500, 4_000, 2 ** 26]),
+    walSegmentBytes: 4_096 * between(1, 8),
+    backendBatchIntervalMs: between(5, 2_000),
+    backendBatchLimit: between(1, 1_000),
+    compactionBatchLimit: between(1, 30),
+    compactionSleepMs: between(1, 50),
+    applySliceMs: chance(random, 75) ? 0 : 4,
+    applySliceKeys: between(1, 5),
+    indexFileVersionsMin: between(1, 60),
+    watchProgressIntervalMs: between(200, 5_000),
+    scrubIntervalMs: between(2_000, 30_000),
+    initialCorruptCheck: chance(random, 10),
+    corruptCheckMs: chance(random, 20) ? between(500, 5_000) : 0,
+    compactHashCheck: chance(random, 20),
+    compactHashCheckMs: between(500, 5_000),
+    autoCompaction: chance(random, 20)
+      ? { mode: 'periodic', periodMs: 10_000, versionsMax: between(10, 100) }
+      : undefined,
+  };
+}

@@ -1,0 +1,64 @@
+/** The interface between a simulation and the clients or operators that run in it. */
+import type { Random } from '@quorate/base';
+import type { SimCluster, SimConfig } from '../cluster/sim-cluster.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Trace } from '../cluster/trace.ts';
+import type { FaultType } from '../faults/injector.ts';
+import type { Scheduler } from '../scheduler.ts';
+
+export interface WorkloadType {
+  readonly name: string;
+  /** Share of the seeds that run it. */
+  readonly percent: number;
+  /** Names of the workloads and fault types that cannot run in the same seed. */
+  readonly excludes?: readonly string[];
+  /**
+   * Whether it adds, removes or replaces members. The healthy quorum is then the whole cluster, and
+   * the leader may change. At most one such workload runs in a seed.
+   */
+  readonly changesMembers?: boolean;
+  /** Cluster sizes to draw from, if it needs particular ones. */
+  readonly sizes?: readonly number[];
+  /** Fault types of its own, which make up about half of the plan. */
+  readonly faults?: readonly FaultType[];
+  /** Overrides member settings. */
+  settings?(random: Random): Partial<SimConfig>;
+  /** Called at time 0, just before the members start. */
+  start(context: WorkloadContext): Workload;
+}
+
+export interface WorkloadContext {
+  readonly cluster: SimCluster;
+  readonly scheduler: Scheduler;
+  /** This workload's own random stream. */
+  readonly random: Random;
+  readonly trace: Trace;
+  /** Duration of the fault phase. */
+  readonly faultsMs: number;
+  /** Adds to a count in the report, such as `leases granted`. */
+  tally(name: string, count?: number): void;
+}
+
+/**
+ * A running workload. It uses keys under its own prefix, and reports a violation at any time with
+ * `scheduler.fail(error)`.
+ */
+export interface Workload {
+  /**
+   * Announces that `members` are a connected quorum with a stable leader, and will have no more
+   * faults. Faults of the other members stay in place.
+   */
+  healed?(members: readonly SimMember[]): void;
+  /**
+   * Names the progress that is still missing, or returns undefined. It is polled after
+   * {@link healed} and again after {@link stop}, and must return undefined within a minute.
+   */
+  waitingFor?(): string | undefined;
+  /** Starts no more operations. All members are healthy from now on. */
+  stop(): void;
+  /**
+   * Returns the violations, once the cluster has converged and possibly restarted. It may make
+   * requests, because virtual time still runs.
+   */
+  check?(): readonly string[] | Promise<readonly string[]>;
+}

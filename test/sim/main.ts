@@ -1,0 +1,97 @@
+/** `npm run sim`: runs simulator seeds until one fails, then shrinks it and prints its timeline. */
+import { randomInt } from 'node:crypto';
+import { parseArgs } from 'node:util';
+import { SimulatedCrash } from '@quorate/base';
+import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
+import { tally } from '../support/tally.ts';
+
+const usage = `Usage: npm run sim -- [options]
+
+  --seeds COUNT     run this many seeds (default: 100)
+  --cpu-seconds S   run seeds until the process has used this much CPU time
+  --first N         start at seed N (default: a random one)
+  --seed N          run only seed N
+  --workload NAME   always include this workload: ${workloadTypes.map(({ name }) => name).join(', ')}
+  --only LIST       with --seed, run only these workloads and fault numbers
+  --no-shrink       print a failure without shrinking it
+  --keep-going      continue after a failure, and print one line for each
+
+Exits with 1 if a seed fails, and with 2 for invalid options.`;
+
+const flags = parseFlags();
+const cpuLimit = numberOf('cpu-seconds');
+const single = numberOf('seed');
+const first = single ?? numberOf('first') ?? randomInt(2 ** 40);
+const count = single === undefined ? (numberOf('seeds') ?? (cpuLimit === undefined ? 100 : Infinity)) : 1;
+const only = flags.only?.split(',');
+if (single !== undefined && [flags.seeds, flags.first, cpuLimit].some((value) => value !== undefined)) {
+  reject('--seed cannot be combined with --seeds, --first or --cpu-seconds');
+}
+if (only !== undefined && single === undefined) reject('--only requires --seed');
+if (flags.workload !== undefined && !workloadTypes.some(({ name }) => name === flags.workload)) {
+  reject(`unknown workload ${flags.workload}`);
+}
+
+let current: SimCluster | undefined;
+// An unhandled rejection would end a real member, so it fails the seed.
+process.on('unhandledRejection', (error) => {
+  if (!(error instanceof SimulatedCrash)) current?.scheduler.fail(error);
+});
+
+const totals = new Map([
+  ['clusters', 0],
+  ['failures', 0],
+]);
+console.log(`first seed: ${first}`);
+for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
+  add('clusters', 1);
+  try {
+    const { tallies } = await runSeed({ seed, workload: flags.workload, only, onCluster: (one) => (current = one) });
+    for (const [name, value] of tallies) add(name, value);
+  } catch (error) {
+    if (!(error instanceof SeedFailure)) throw error;
+    add('failures', 1);
+    process.exitCode = 1;
+    console.log(`seed ${seed} failed after ${cpuSeconds().toFixed(1)} s of CPU: ${error.violation.split('\n')[0]}`);
+    if (flags['keep-going'] === true) continue;
+    const smallest = flags['no-shrink'] === true || only !== undefined ? error : await shrinkSeed(error);
+    console.log(`\n${smallest.message}\n`);
+    if (single !== undefined) console.log(smallest.cause);
+    break;
+  }
+}
+tally({ ...Object.fromEntries(totals), 'CPU seconds': Number(cpuSeconds().toFixed(1)) });
+
+function parseFlags() {
+  const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const;
+  const numbers = { seed: text, seeds: text, first: text, 'cpu-seconds': text };
+  const options = { ...numbers, workload: text, only: text, 'no-shrink': flag, 'keep-going': flag, help: flag };
+  try {
+    const { values } = parseArgs({ options });
+    if (values.help !== true) return values;
+  } catch (error) {
+    reject((error as Error).message);
+  }
+  console.log(usage);
+  process.exit(0);
+}
+
+function numberOf(name: 'seed' | 'seeds' | 'first' | 'cpu-seconds'): number | undefined {
+  const text = flags[name];
+  if (text !== undefined && !/^\d{1,15}$/.test(text)) reject(`--${name} must be a non-negative integer, not ${text}`);
+  return text === undefined ? undefined : Number(text);
+}
+
+function reject(message: string): never {
+  console.error(`${message}\n\n${usage}`);
+  process.exit(2);
+}
+
+function add(name: string, value: number): void {
+  totals.set(name, (totals.get(name) ?? 0) + value);
+}
+
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1e6;
+}
