@@ -12,7 +12,7 @@ const { get } = url.startsWith('https:') ? https : http;
 
 const request = get(`${url}/livez`, { rejectUnauthorized: false, agent: false }, ({ statusCode }) => {
   // 421: the member serves other host names than this.
-  end(statusCode === 200 || statusCode === 421, `/livez answers ${statusCode}`);
+  end(statusCode === 200 || statusCode === 421, `/livez returned ${statusCode}`);
 });
 // A member that asks for the certificate of a client is there to ask.
 request.on('error', ({ code, message }) => end(/_ALERT_.*(CERTIFICATE|HANDSHAKE)/.test(code), message));

@@ -6,6 +6,6 @@ import { RateLimiter } from 'quorate/rate-limiter';
 const client = new Client({ endpoints: (process.env.ENDPOINTS ?? '127.0.0.1:2379').split(',') });
 const calls = new RateLimiter(client, 'calls', { points: 5, duration: 60 });
 
-const { isAllowed } = await calls.consume(process.argv[2] ?? 'somebody');
+const { isAllowed } = await calls.consume(process.argv[2] ?? 'anonymous');
 console.log(isAllowed ? 'allowed' : 'too many');
 client.close();

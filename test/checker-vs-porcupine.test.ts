@@ -29,7 +29,7 @@ const faults: Readonly<Record<string, (store: SeenStore) => void>> = {
     store.state = before;
     store.call(get);
   },
-  'one read is answered from an old state': (store) => {
+  'one read is served from an old state': (store) => {
     const before = store.state;
     store.call(put('new'));
     const now = store.state;

@@ -29,7 +29,7 @@ const files: Readonly<Record<string, string>> = {
   'unhandled.test.mjs': `
     import { test } from 'vitest';
     setTimeout(() => Promise.reject(new Error('x')), 0);
-    test('passes meanwhile', () => new Promise((resolve) => setTimeout(resolve, 100)));`,
+    test('passes concurrently', () => new Promise((resolve) => setTimeout(resolve, 100)));`,
 };
 
 beforeAll(() => {

@@ -35,10 +35,10 @@ interface Group {
 }
 
 /**
- * `intact` opens with all data, `torn` opens without the last empty group, and `refused` fails to
+ * `intact` opens with all data, `torn` opens without the last empty group, and `rejected` fails to
  * open and changes nothing.
  */
-type Verdict = 'intact' | 'torn' | 'refused';
+type Verdict = 'intact' | 'torn' | 'rejected';
 
 const random = new SeededRandom(2024);
 const root = mkdtempSync(join(tmpdir(), 'wal-damage-'));
@@ -113,10 +113,10 @@ function verdictFor(file: string, from: number, to: number): Verdict {
   const hit = own.filter((group) => from < group.to && to > group.from);
   if (isLast) {
     if (hit.length === 0) return 'torn';
-    return hit[0] === own.at(-1) ? 'torn' : 'refused';
+    return hit[0] === own.at(-1) ? 'torn' : 'rejected';
   }
   // Any change to a closed segment is corruption, because a seal follows its last group.
-  return 'refused';
+  return 'rejected';
 }
 
 interface Corruption {
@@ -151,22 +151,22 @@ function corrupt(directory: string, kind: number): Corruption {
     case 2: {
       const size = random.below(bytes.length);
       truncateSync(path, size);
-      return { what: `${file} cut to ${size}`, verdict: 'refused' };
+      return { what: `${file} cut to ${size}`, verdict: 'rejected' };
     }
     case 3:
       rmSync(path);
-      return { what: `${file} missing`, verdict: 'refused' };
+      return { what: `${file} missing`, verdict: 'rejected' };
     case 4: {
       const other = files[(files.indexOf(file) + 1 + random.below(files.length - 1)) % files.length]!;
       renameSync(path, at('aside'));
       renameSync(at(other), path);
       renameSync(at('aside'), at(other));
-      return { what: `${file} and ${other} swapped`, verdict: 'refused' };
+      return { what: `${file} and ${other} swapped`, verdict: 'rejected' };
     }
     default: {
       const other = files[(files.indexOf(file) + 1 + random.below(files.length - 1)) % files.length]!;
       writeFileSync(at(other), bytes);
-      return { what: `${file} in the place of ${other}`, verdict: 'refused' };
+      return { what: `${file} in the place of ${other}`, verdict: 'rejected' };
     }
   }
 }
@@ -177,7 +177,7 @@ function contentsOf(directory: string): Map<string, string> {
 }
 
 test(`${copies} corrupt copies each have the expected outcome and lose no acknowledged entry`, async () => {
-  const seen: Record<Verdict, number> = { intact: 0, torn: 0, refused: 0 };
+  const seen: Record<Verdict, number> = { intact: 0, torn: 0, rejected: 0 };
   for (let i = 0; i < copies; i++) {
     const directory = join(root, `copy-${i}`);
     cpSync(original, directory, { recursive: true });
@@ -185,7 +185,7 @@ test(`${copies} corrupt copies each have the expected outcome and lose no acknow
     const { what, verdict } = corrupt(directory, random.below(4) === 0 ? 2 + random.below(4) : random.below(2));
     const before = contentsOf(directory);
     const options = optionsFor(directory);
-    if (verdict === 'refused') {
+    if (verdict === 'rejected') {
       await expect(verifyWal(options), what).rejects.toThrow(CorruptionError);
       await expect(Wal.open(options), what).rejects.toThrow(CorruptionError);
       expect(contentsOf(directory), what).toEqual(before);
@@ -203,6 +203,6 @@ test(`${copies} corrupt copies each have the expected outcome and lose no acknow
     seen[verdict]++;
     rmSync(directory, { recursive: true, force: true });
   }
-  expect(seen.refused).toBeGreaterThan(copies / 2);
+  expect(seen.rejected).toBeGreaterThan(copies / 2);
   expect(seen.torn + seen.intact).toBeGreaterThan(0);
 }, 120_000);

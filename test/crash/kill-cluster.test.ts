@@ -121,7 +121,7 @@ test(`${kills} kills under load lose no acknowledged write and use no revision t
 
   const sorted = [...recoveries].sort((a, b) => a - b);
   const median = sorted[Math.floor(sorted.length / 2)]!;
-  tally({ kills, 'acknowledged writes': load.acked.size, 'time from the death of a leader to the next write': sorted });
+  tally({ kills, 'acknowledged writes': load.acked.size, 'write outage after the leader is killed': sorted });
   expect(median).toBeLessThanOrEqual(2 * electionMs);
 });
 

@@ -128,7 +128,7 @@ test('role changes apply immediately on all members despite crashes', async () =
   expect(changing.flatMap(({ mistakes }) => mistakes)).toEqual([]);
   const sum = (counts: readonly number[]): number => counts.reduce((all, count) => all + count, 0);
   const [changes, checks] = [sum(changing.map((one) => one.changes)), sum(changing.map((one) => one.checks))];
-  tally({ kills: deaths, 'changes of users': changes, 'permissions checked': checks });
+  tally({ kills: deaths, 'user changes': changes, 'permissions checked': checks });
   expect(checks).toBeGreaterThan(10);
 
   const known = await Promise.all(

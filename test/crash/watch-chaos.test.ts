@@ -1,7 +1,7 @@
 /**
  * Runs 50 watchers against three real members that are repeatedly killed, with a compaction every
  * 200 ms. Each watcher must receive every revision once, in order and complete, across failovers.
- * `QUORATE_WATCH_CHAOS_MS` sets the duration (default: 60,000).
+ * `QUORATE_WATCH_CHAOS_MS` sets the duration (default: 40,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
@@ -219,11 +219,11 @@ function report(
     kills: run.deaths.length,
     compactions: run.compactions,
     revisions: run.lastRevision,
-    'writes without an answer': history.unknown.length,
-    'revisions nobody knows': run.unknownCount,
-    'events to watchers': events,
-    'responses in fragments': fragmented,
-    'watches overtaken by compaction': gaps,
+    'writes with an unknown outcome': history.unknown.length,
+    'unverified revisions': run.unknownCount,
+    'watch events': events,
+    'fragmented responses': fragmented,
+    'compacted watches': gaps,
   });
   const seconds = durationMs / 1_000;
   expect(run.deaths.length).toBeGreaterThan(deathsMin);

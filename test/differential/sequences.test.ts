@@ -129,7 +129,7 @@ describe('kvd returns the same responses as etcd', needs(`etcd ${wanted ?? ''}`.
         await lane.stop();
       }
       const { sequences, operations, watched } = lane.count;
-      tally({ sequences, 'answers compared': operations, 'events compared': watched });
+      tally({ sequences, 'responses compared': operations, 'events compared': watched });
       if (path !== undefined) return;
       expect(lane.count.sequences).toBeGreaterThanOrEqual(numRuns);
       expect(lane.count.operations).toBeGreaterThanOrEqual(numRuns * operationsMin);

@@ -349,7 +349,7 @@ async function playAll(isOn: boolean): Promise<Set<string>> {
 
 async function mustAgree(one: Step): Promise<string> {
   const [ours, theirs] = (await Promise.all(sides.map((side) => side.play(one)))) as [string, string];
-  if (ours !== theirs) expect({ ...one, answer: ours }).toEqual({ ...one, answer: theirs });
+  if (ours !== theirs) expect({ ...one, reply: ours }).toEqual({ ...one, reply: theirs });
   return ours;
 }
 

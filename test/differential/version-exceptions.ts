@@ -55,7 +55,7 @@ export function exceptionsFor({ minor }: EtcdInstallation): VersionExceptions {
       !is36 && hasUnknownSort(operation) ? '3 etcdserver: invalid sort option' : undefined,
     normalize: (operation, response) => {
       // If several operations are invalid, etcd before 3.7 reports the error of a different one.
-      if (!is37) return operation.kind === 'txn' ? response.replace(faultsOfTxn, 'refused') : response;
+      if (!is37) return operation.kind === 'txn' ? response.replace(faultsOfTxn, 'rejected') : response;
       return hasKeysOnly(operation) ? response.replace(leaseWithoutValue, '') : response;
     },
   };

@@ -22,13 +22,13 @@ async function kvd(size: number): Promise<KvdCluster> {
   return cluster;
 }
 
-/** Runs the check until `meanwhile` finishes. */
-async function checkDuring(endpoints: readonly string[], meanwhile: () => Promise<unknown>): Promise<CommandResult> {
+/** Runs the check until `scenario` finishes. */
+async function checkDuring(endpoints: readonly string[], scenario: () => Promise<unknown>): Promise<CommandResult> {
   const stop = new AbortController();
   const args = ['check', 'consistency', '--endpoints', endpoints.join(), '--duration', '10m'];
   const checking = runKvctl(args, { limitMs: 110_000, stop: stop.signal });
   try {
-    await meanwhile();
+    await scenario();
   } finally {
     stop.abort();
   }

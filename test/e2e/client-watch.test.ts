@@ -137,7 +137,7 @@ describe('three members, one of them killed under load', () => {
     const client = connect(cluster.endpoints);
     const { id } = await client.lease.grant(3);
     const alive = client.lease.keepAlive(id);
-    await waitFor('an answer', 30_000, async () => (alive.isAlive ? true : undefined));
+    await waitFor('a renewal', 30_000, async () => (alive.isAlive ? true : undefined));
     await connect(cluster.endpoints).lease.revoke(id);
     await waitFor('the loss', 30_000, async () => (alive.lost.aborted ? true : undefined));
     expect(alive.lost.reason).toEqual(new LeaseLostError(id, 'gone'));

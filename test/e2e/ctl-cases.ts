@@ -14,7 +14,7 @@ type Compared =
   /**
    * Standard output, the first line of standard error (without the help text), and the exit code.
    */
-  | 'refusal'
+  | 'rejection'
   /** Like `all`, but only with the endpoint status columns that all versions have. */
   | 'status';
 
@@ -58,8 +58,8 @@ function txn(stdin: string, more: Partial<CtlCase> = {}): CtlCase {
   return { args: ['txn'], stdin, ...more };
 }
 
-function refused(text: string, more: Partial<CtlCase> = {}): CtlCase {
-  return line(text, { compared: 'refusal', ...more });
+function rejected(text: string, more: Partial<CtlCase> = {}): CtlCase {
+  return line(text, { compared: 'rejection', ...more });
 }
 
 const formats = ['simple', 'json', 'fields'] as const;
@@ -123,7 +123,7 @@ const putCases: readonly CtlCase[] = [
   { args: ['put', '', 'v'] },
   { args: ['put', '--', '-dash', '--value'] },
   { args: ['put', 'dash', '--', '-v'] },
-  refused('put -zeta v'),
+  rejected('put -zeta v'),
   line('put stdin', { stdin: 'from\nstdin\n' }),
   line('put stdin-bytes', { stdin: allBytes }),
   line('put stdin-empty', { stdin: '' }),
@@ -368,7 +368,7 @@ const compactionCases: readonly CtlCase[] = [
   line('compaction 0x10'),
   line('compaction 99999999'),
   line('compaction 99999999999999999999'),
-  refused('compaction -1'),
+  rejected('compaction -1'),
   line('get a --rev 4'),
   line('get a --rev 7'),
   line('get a --rev 2 -w json'),
@@ -495,7 +495,7 @@ export const leaseCases: readonly CtlCase[] = [
   line('lease grant 0x10'),
   line('lease grant 99999999999999999999'),
   line('lease grant 9000000001'),
-  refused('lease grant -1'),
+  rejected('lease grant -1'),
   line('put l/1 v --lease $0'),
   { args: ['put', 'l/with "quote', 'v', '--lease', '$0'] },
   line('get l/1 -w json'),
@@ -522,7 +522,7 @@ export const leaseCases: readonly CtlCase[] = [
   line('lease revoke $1 -w json'),
   line('lease revoke $2 -w fields'),
   line('lease nonsense', {
-    compared: 'refusal',
+    compared: 'rejection',
     kvctlDiffers: {
       from: always,
       because: 'etcdctl shows the help of lease and ends well',
@@ -545,30 +545,30 @@ export const checkCases: readonly CtlCase[] = [
   ...['perf', 'datascale'].flatMap((name) => [
     line(`check ${name} --load q`),
     { args: ['check', name, '--load', ''] },
-    refused(`check ${name} --no-such-flag`),
+    rejected(`check ${name} --no-such-flag`),
     line(`check ${name} --prefix p/ --load small`, { kvctlDiffers: namesItself }),
   ]),
 ];
 
 const errorCases: readonly CtlCase[] = [
-  refused('get --no-such-flag k'),
-  refused('get --no-such-flag=x k'),
-  refused('get -z k'),
-  refused('get -xw json k'),
-  refused('get k --limit'),
-  refused('get k -w'),
-  refused('get k --limit x'),
-  refused('get k --limit 99999999999999999999'),
-  refused('get k --prefix=maybe'),
-  refused('get k --command-timeout 5'),
-  refused('get k --command-timeout soon'),
-  refused('get k --command-timeout 5parsecs'),
-  { args: ['get', 'k', '--command-timeout', ''], compared: 'refusal' },
-  refused('get k --=x'),
-  refused('get k ---x'),
-  refused('nonsense'),
-  refused('gett k'),
-  { args: ['nonsense with spaces'], compared: 'refusal' },
+  rejected('get --no-such-flag k'),
+  rejected('get --no-such-flag=x k'),
+  rejected('get -z k'),
+  rejected('get -xw json k'),
+  rejected('get k --limit'),
+  rejected('get k -w'),
+  rejected('get k --limit x'),
+  rejected('get k --limit 99999999999999999999'),
+  rejected('get k --prefix=maybe'),
+  rejected('get k --command-timeout 5'),
+  rejected('get k --command-timeout soon'),
+  rejected('get k --command-timeout 5parsecs'),
+  { args: ['get', 'k', '--command-timeout', ''], compared: 'rejection' },
+  rejected('get k --=x'),
+  rejected('get k ---x'),
+  rejected('nonsense'),
+  rejected('gett k'),
+  { args: ['nonsense with spaces'], compared: 'rejection' },
   line('get k -w=json'),
   line('get k -wjson'),
   line('-w json get k'),

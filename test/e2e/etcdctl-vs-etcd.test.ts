@@ -8,7 +8,7 @@ import { runEtcdctl } from '../support/etcdctl.ts';
 import { grpcJsFlags } from '../support/kvd-process.ts';
 import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 import { type CtlCase, ctlCases, quotaCases } from './ctl-cases.ts';
-import { afterQuotaCases, refusedEverywhere, serverCases } from './server-cases.ts';
+import { afterQuotaCases, rejectedEverywhere, serverCases } from './server-cases.ts';
 
 const installations = newestEtcds();
 const server = installations.at(-1)!;
@@ -32,7 +32,7 @@ const knownDifferences: readonly {
 for (const client of installations) {
   describe(`etcdctl ${client.version}, etcd ${server.version}`, needsEtcd, () => {
     // Commands that etcdctl rejects locally do not test the server.
-    const asking = ctlCases.filter((line) => line.endpoints === undefined && line.compared !== 'refusal');
+    const asking = ctlCases.filter((line) => line.endpoints === undefined && line.compared !== 'rejection');
     compare(client, [...serverCases, ...asking], []);
   });
   describe(`etcdctl ${client.version}, etcd ${server.version}, with a full store`, needsEtcd, () => {
@@ -53,7 +53,7 @@ describe('transactions that make etcd members diverge', needsEtcd, () => {
 
   // In etcd, all members except the serving one drop a transaction's reads before validating it
   // (etcd issue 18667), so they apply a write that the serving member rejects.
-  test.each(refusedEverywhere.map((line) => ({ line, name: nameOf(line) })))(
+  test.each(rejectedEverywhere.map((line) => ({ line, name: nameOf(line) })))(
     '$name changes nothing on any kvd member',
     async ({ line }) => {
       const hashes: CtlCase = { args: ['endpoint', 'hashkv'] };

@@ -91,8 +91,8 @@ test('0.1.0 programs use watches, locks, elections and transactional memory', as
 });
 
 test('0.1.0 programs distinguish errors by class, code and status', async () => {
-  const refused: unknown = await db.kv.put('', 'v').catch((error: unknown) => error);
-  expect(refused instanceof KvError && refused.code).toBe('emptyKey');
+  const rejected: unknown = await db.kv.put('', 'v').catch((error: unknown) => error);
+  expect(rejected instanceof KvError && rejected.code).toBe('emptyKey');
   const closed = new Client({ endpoints: ['127.0.0.1:1'] });
   closed.close();
   const error: unknown = await closed.kv.get('k').catch((reason: unknown) => reason);

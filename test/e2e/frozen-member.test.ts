@@ -44,10 +44,10 @@ test('reads and writes continue while either follower is frozen', async () => {
   for (const follower of cluster.members.filter((member) => member !== leader)) {
     await putAndRead(client, 'before', 20);
     follower.signal('SIGSTOP');
-    await putAndRead(client, 'meanwhile', 100);
+    await putAndRead(client, 'concurrent', 100);
     follower.signal('SIGCONT');
     await follower.healthy();
-    expect(await read(clientOf(follower), 'k')).toBe('meanwhile 99');
+    expect(await read(clientOf(follower), 'k')).toBe('concurrent 99');
   }
   expect(await leaderOf(cluster)).toBe(leader);
 });
@@ -66,7 +66,7 @@ test('a frozen leader that was replaced serves no stale read when it resumes', a
     ),
   );
   // These requests are in its socket when it resumes, before it can learn about its successor.
-  const responses = Array.from({ length: 20 }, () => read(sleeping, 'k').catch(() => 'refused'));
+  const responses = Array.from({ length: 20 }, () => read(sleeping, 'k').catch(() => 'rejected'));
   former.signal('SIGCONT');
   expect(new Set(await Promise.all(responses))).not.toContain('old');
   await waitFor('a read by the former leader', 30_000, async () => {

@@ -40,12 +40,12 @@ async function start(opens: readonly (typeof open)[]): Promise<void> {
  * writes.
  */
 async function update(db: Quorate, bytes: number): Promise<number> {
-  let refused = 0;
+  let rejected = 0;
   for (let written = 0; written < bytes; written += 10 * value.length) {
     const puts = Array.from({ length: 10 }, (_, i) => db.text.put(`counter/${i}`, value));
-    for (const { status } of await Promise.allSettled(puts)) refused += Number(status === 'rejected');
+    for (const { status } of await Promise.allSettled(puts)) rejected += Number(status === 'rejected');
   }
-  return refused;
+  return rejected;
 }
 
 test('every member accepts updates that total many times its quota', async () => {

@@ -84,10 +84,10 @@ describe('keyv', () => {
     const keyv = new Keyv({ store: store(), throwOnErrors: true });
     expect(await keyv.setMany([{ key: 'a', value: 1, ttl: 60_000 }])).toEqual([true]);
     expect((await db.kv.get('keyv/keyv:a')).kvs[0]!.lease).not.toBe(0n);
-    const refused: unknown = await store()
+    const rejected: unknown = await store()
       .set('a', { value: 1 })
       .catch((error) => error);
-    expect(refused).toMatchObject({
+    expect(rejected).toMatchObject({
       message: expect.stringContaining('a Keyv must serialize its values'),
       // Confirms that the installed package was tested.
       stack: expect.stringContaining(process.env['QUORATE_INSTALLED'] ?? ''),

@@ -92,7 +92,7 @@ describe('while members are killed one after the other', () => {
     const holder = start('lock', 'l', '--ttl', '20');
     const [held] = await holder.says(/^l\/.*\n/);
     const worker = start('lock', 'l', '--ttl', '20', 'sh', '--', '-c', 'echo "got $ETCD_LOCK_KEY"; exit 7');
-    await waitFor('somebody to wait', 30_000, async () => ((await keys('l/')).length === 2 ? true : undefined));
+    await waitFor('a waiter', 30_000, async () => ((await keys('l/')).length === 2 ? true : undefined));
     await killEach(async () => {
       expect(await keys('l/')).toContain(held.trimEnd());
       expect(worker.stdout).toBe('');

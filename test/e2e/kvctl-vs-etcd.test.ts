@@ -52,8 +52,8 @@ function comparable(line: CtlCase, result: CtlResult, endpoint: string): unknown
   );
   const stdout = asciiBoxes(named.stdout);
   switch (line.compared ?? 'all') {
-    case 'refusal':
-      return { code: named.code, refusal: named.stderr.split('\n', 1)[0]!.replace('"etcdctl"', '"kvctl"') };
+    case 'rejection':
+      return { code: named.code, rejection: named.stderr.split('\n', 1)[0]!.replace('"etcdctl"', '"kvctl"') };
     case 'status':
       return { ...named, stdout: statusColumns(line, stdout) };
     default:

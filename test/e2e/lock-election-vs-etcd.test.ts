@@ -144,7 +144,7 @@ const scenarios: Readonly<Record<string, (side: Side) => Promise<void>>> = {
     await side.report(range, { key: held!.key });
     await side.report(unlock, { key: held!.key });
   },
-  'an unknown lease is refused': async (side) => {
+  'an unknown lease is rejected': async (side) => {
     await side.report(lock, { name: b('u'), lease: 0x12345n });
     await side.report(campaign, { name: b('u'), lease: 0x12345n, value: b('v') });
   },

@@ -59,7 +59,7 @@ function mustBeRight({ header, kvs, count }: RangeResponse): void {
 }
 
 /** Puts until `until` settles. */
-async function writeMeanwhile(until: Promise<unknown>): Promise<void> {
+async function writeUntil(until: Promise<unknown>): Promise<void> {
   let isOver = false;
   const over = (): void => {
     isOver = true;
@@ -79,7 +79,7 @@ test('a long list under writes equals the short lists at its revision', async ()
   await withThread();
   for (let round = 0; round < 5; round++) {
     const response = send();
-    await writeMeanwhile(response);
+    await writeUntil(response);
     const whole = await response;
     mustBeRight(whole);
     const revision = whole.header!.revision;
@@ -102,7 +102,7 @@ test('lists stay correct during compaction and defragmentation', async () => {
       await raw.call(defragment, DefragmentRequest.create(), limitMs);
     }
   })();
-  await Promise.all([lists, upkeep, writeMeanwhile(Promise.allSettled([lists, upkeep]))]);
+  await Promise.all([lists, upkeep, writeUntil(Promise.allSettled([lists, upkeep]))]);
 });
 
 test.each(['SIGKILL', 'SIGTERM'] as const)('lists interrupted by %s are either correct or fail', async (signal) => {

@@ -33,7 +33,7 @@ async function rejectionOf(call: Promise<unknown>): Promise<Pick<ServiceError, '
     const { code, details } = error as ServiceError;
     return { code, details };
   }
-  throw new Error('was not refused');
+  throw new Error('was not rejected');
 }
 
 /** Starts a process, and returns its exit status and run time. */

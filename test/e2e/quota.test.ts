@@ -39,7 +39,7 @@ async function waitUntilServing({ members }: KvdCluster): Promise<void> {
   };
   await Promise.all(
     members.map((member) =>
-      waitFor(`${member.options.name} answers`, 30_000, () => collectResponses(member)).catch((error: unknown) => {
+      waitFor(`${member.options.name} responds`, 30_000, () => collectResponses(member)).catch((error: unknown) => {
         throw new Error(member.log().slice(-4_000), { cause: error });
       }),
     ),
@@ -50,7 +50,7 @@ function kvctlAt(cluster: KvdCluster, words: string): Promise<CommandResult> {
   return runKvctlHere({ args: words.split(' ') }, cluster.endpoints.join(','));
 }
 
-async function expectAllRefuse(clients: readonly RawClient[]): Promise<void> {
+async function expectAllReject(clients: readonly RawClient[]): Promise<void> {
   for (const client of clients) await expect(client.put('more', 'x')).rejects.toMatchObject(noSpace);
 }
 
@@ -74,7 +74,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
 
   test('a full store rejects writes on every member with the reason, and serves reads and deletes', async () => {
     expect(written).toBeGreaterThan((0.8 * quotaBytes) / valueBytes);
-    await expectAllRefuse(clients);
+    await expectAllReject(clients);
     for (const [i, client] of clients.entries()) {
       const { kvs } = await client.range({ key: Buffer.from(`fill${i}`) });
       expect(kvs[0]?.value).toHaveLength(valueBytes);
@@ -103,20 +103,20 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
 
   test('the alarm survives a larger quota, deletes and compaction until it is disarmed', async () => {
     expect(await kvctlAt(cluster, 'del fill --prefix')).toMatchObject({ code: 0, stdout: `${written}\n` });
-    await expectAllRefuse(clients);
+    await expectAllReject(clients);
 
     await Promise.all(cluster.members.map((member) => member.kill('SIGKILL')));
     startAll(cluster, raisedBytes);
     await waitUntilServing(cluster);
     await Promise.all(clients.map((client) => client.ready()));
-    await expectAllRefuse(clients);
+    await expectAllReject(clients);
 
     const { revision } = (await clients[0]!.range({ key: Buffer.from('a') })).header!;
     expect(await kvctlAt(cluster, `compaction ${revision} --physical`)).toMatchObject({
       code: 0,
       stdout: `compacted revision ${revision}\n`,
     });
-    await expectAllRefuse(clients);
+    await expectAllReject(clients);
 
     expect(await kvctlAt(cluster, 'alarm disarm')).toMatchObject({
       code: 0,

@@ -96,7 +96,7 @@ export const afterQuotaCases: readonly CtlCase[] = [
 ];
 
 /** Transactions that combine a write with a read that must fail. */
-export const refusedEverywhere: readonly CtlCase[] = [
+export const rejectedEverywhere: readonly CtlCase[] = [
   txn('\nget s/u --rev 99999\nput s/u 4\n\n\n'),
   txn('\nput s/u 4\nget s/u --rev 99999\n\n\n'),
   txn('\ndel guarded\nget s/u --rev 99999\n\n\n'),

@@ -88,7 +88,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
 
     /** Returns the milliseconds until `name` responds at both addresses. */
     async function isServedBy(name: string, sinceMs: number): Promise<number> {
-      return waitFor(`answers of ${name}`, 60_000, async () => {
+      return waitFor(`responses from ${name}`, 60_000, async () => {
         const found = responses.split('\n').map((line) => line.split(' ') as [string, string, string]);
         const first = ['10.0.0.100', '[fd00::100]'].map((host) =>
           found.find(([at, to, who]) => Number(at) > sinceMs && to === host && who === name),

@@ -165,7 +165,7 @@ test('a Node.js service joins a group without kvctl', async () => {
   start([process.execPath, '--input-type=module', '-e', here(code!)], root);
   await becomes('c', 'standby');
   await admin.switch('c');
-  await waitFor('its answer', 60_000, async () => ((await send(ports[2]!)) === 'served by c\n' ? true : undefined));
+  await waitFor('its response', 60_000, async () => ((await send(ports[2]!)) === 'served by c\n' ? true : undefined));
   // It leaves the group, which allows an immediate failover, and exits cleanly.
   const service = started.pop()!;
   const exit = once(service, 'exit');

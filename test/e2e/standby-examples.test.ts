@@ -11,7 +11,7 @@ import { NetworkHosts, needsNetworkHosts } from '../support/network-hosts.ts';
 
 const examples = fileURLToPath(new URL('../../examples/standby/', import.meta.url));
 /** An HTTP server that responds with its hostname. */
-const server = `exec '${process.execPath}' -e "require('http').createServer((_, answer) => answer.end(os.hostname())).listen(80, '::')"`;
+const server = `exec '${process.execPath}' -e "require('http').createServer((_, response) => response.end(os.hostname())).listen(80, '::')"`;
 
 /** An example, its hosts, and a cluster that they share. */
 class Site {

@@ -37,7 +37,7 @@ await group.run(async ({ token, signal, isActive }) => {
     if (!succeeded) break;
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
-  console.log('refused ' + token);
+  console.log('rejected ' + token);
   if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve));
 });
 `;
@@ -146,8 +146,8 @@ for (const { name, isThere, start } of stores) {
       const third = await next(second.token);
       expect(third.name).not.toBe(second.name);
       stopped.signal('SIGCONT');
-      const rejection = `refused ${second.token}`;
-      await until('a refused write', async () => (stopped.lines.includes(rejection) ? true : undefined));
+      const rejection = `rejected ${second.token}`;
+      await until('a rejected write', async () => (stopped.lines.includes(rejection) ? true : undefined));
 
       // The newest holder wrote last, and no stale write came in between.
       const { kvs, header } = await client.kv.get('writer');

@@ -101,7 +101,7 @@ function given(endpoint: string, options: ConnectionOptions | 'none', says: keyo
     const socket: Socket =
       options === 'none' ? connectTcp(address) : connectTls({ ca, servername: 'localhost', ...address, ...options });
     const limit = setTimeout(
-      () => done(new Error(`neither answered nor closed: ${response.toString('latin1')}`)),
+      () => done(new Error(`neither responded nor closed: ${response.toString('latin1')}`)),
       60_000,
     );
     const done = (outcome: string | Error): void => {

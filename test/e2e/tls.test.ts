@@ -38,7 +38,7 @@ function httpsGet(url: string, own: { cert: string; key: string } | 'none' = ali
       response.on('end', () => resolve(`${response.statusCode} ${Buffer.concat(chunks)}`));
     });
     request.on('error', reject);
-    request.setTimeout(10_000, () => request.destroy(new Error('no answer')));
+    request.setTimeout(10_000, () => request.destroy(new Error('no response')));
   });
 }
 

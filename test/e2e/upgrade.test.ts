@@ -125,8 +125,8 @@ test('an old learner or a stopped member blocks users, also through the gateway 
   const learner = { name: 'm2', dataDir, cluster: { members, state: 'existing' } } as const;
   const old = await second.open!(learner);
   running.push(old);
-  const refused = `Error: rpc error: code = FailedPrecondition desc = ${capable} m2 has 0.2.0\n`;
-  await expect.poll(async () => (await kvctl('user add root --no-password')).stderr, soon).toBe(refused);
+  const rejected = `Error: rpc error: code = FailedPrecondition desc = ${capable} m2 has 0.2.0\n`;
+  await expect.poll(async () => (await kvctl('user add root --no-password')).stderr, soon).toBe(rejected);
   await old.close();
   await expect.poll(addUser, soon).toBe(`400 9 ${capable} m2 is not connected`);
   const before = join(directory, 'm2 before');

@@ -66,7 +66,7 @@ class RawWatch {
     this.#stream.end();
   }
 
-  answered(count: number): Promise<unknown> {
+  waitForResponses(count: number): Promise<unknown> {
     return waitFor(`${count} responses`, 30_000, async () => (this.responses.length >= count ? true : undefined));
   }
 
@@ -156,37 +156,37 @@ describe('watches respond as in etcd', needsEtcd, () => {
       watch.create({ key: b('k2'), rangeEnd: b('\0') });
       watch.create({});
       watch.create({ key: b(''), rangeEnd: b('\0') });
-      await watch.answered(5);
+      await watch.waitForResponses(5);
       await raw.put('k1', 'one');
-      await watch.answered(8);
+      await watch.waitForResponses(8);
       watch.responses.push(...watch.responses.splice(5).sort((x, y) => Number(x.watchId - y.watchId)));
     }));
 
   test('consecutive revisions, deletes, previous values and filters', () =>
     same(async (watch, raw) => {
       watch.create({ key: b('k2'), prevKv: true });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
       await raw.put('k2', 'one');
       await raw.put('k2', 'two');
       await remove(raw, 'k2');
-      await watch.answered(4);
+      await watch.waitForResponses(4);
       watch.create({ key: b('k2'), filters: [WatchCreateRequestFilterType.NOPUT], startRevision: 3 });
-      await watch.answered(6);
+      await watch.waitForResponses(6);
       watch.create({ key: b('k2'), filters: [WatchCreateRequestFilterType.NODELETE], startRevision: 3, prevKv: true });
-      await watch.answered(8);
+      await watch.waitForResponses(8);
     }));
 
   test('client-chosen watch ids, both free and in use', () =>
     same(async (watch) => {
       for (const watchId of [0n, 1n, 0n, 1n, 7n, 0n, -9n]) watch.create({ key: b('k'), watchId });
-      await watch.answered(7);
+      await watch.waitForResponses(7);
       watch.send({ cancelRequest: WatchCancelRequest.create({ watchId: 0n }) });
       watch.send({ cancelRequest: WatchCancelRequest.create({ watchId: 0n }) });
       watch.send({ cancelRequest: WatchCancelRequest.create({ watchId: 99n }) });
       watch.send({ cancelRequest: WatchCancelRequest.create({ watchId: 7n }) });
-      await watch.answered(9);
+      await watch.waitForResponses(9);
       watch.create({ key: b('k'), watchId: 7n });
-      await watch.answered(10);
+      await watch.waitForResponses(10);
     }));
 
   test('empty ranges', () =>
@@ -195,22 +195,22 @@ describe('watches respond as in etcd', needsEtcd, () => {
       watch.create({ key: b('k'), rangeEnd: b('a') });
       watch.send({});
       watch.create({ key: b('k'), rangeEnd: b('k\0') });
-      await watch.answered(3);
+      await watch.waitForResponses(3);
     }));
 
   test('a negative start revision', () =>
     same(async (watch) => {
       watch.create({ key: b('k'), startRevision: -1 });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
     }));
 
   test('a future start revision', () =>
     same(async (watch, raw) => {
       const { header } = await raw.range({ key: b('k') });
       watch.create({ key: b('f'), startRevision: header!.revision + 2 });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
       for (const value of ['1', '2', '3']) await raw.put('f', value);
-      await watch.answered(3);
+      await watch.waitForResponses(3);
     }));
 
   test('a start revision before, at and after the compact revision', () =>
@@ -221,22 +221,22 @@ describe('watches respond as in etcd', needsEtcd, () => {
       const deleted = header!.revision - 1;
       await raw.compact(deleted);
       watch.create({ key: b('c'), startRevision: deleted - 1 });
-      await watch.answered(2);
+      await watch.waitForResponses(2);
       watch.create({ key: b('c'), startRevision: deleted, prevKv: true });
-      await watch.answered(4);
+      await watch.waitForResponses(4);
       watch.create({ key: b('c'), startRevision: 1 });
-      await watch.answered(6);
+      await watch.waitForResponses(6);
     }));
 
   test('a progress request, with and without watches', () =>
     same(async (watch, raw) => {
       watch.send({ progressRequest: WatchProgressRequest.create() });
       watch.create({ key: b('p') });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
       await raw.put('p', '1');
-      await watch.answered(2);
+      await watch.waitForResponses(2);
       watch.send({ progressRequest: WatchProgressRequest.create() });
-      await watch.answered(3);
+      await watch.waitForResponses(3);
     }));
 
   test(
@@ -264,12 +264,12 @@ describe('watches respond as in etcd', needsEtcd, () => {
     const responses = await same(async (watch, raw) => {
       await txn(raw, ...keys);
       watch.create({ key: b('big/'), rangeEnd: b('big0'), prevKv: true, fragment: true });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
       await txn(raw, ...keys);
-      await watch.answered(3);
+      await watch.waitForResponses(3);
       const { revision } = watch.responses[1]!.header!;
       watch.create({ key: b('big/'), rangeEnd: b('big0'), prevKv: true, startRevision: revision });
-      await watch.answered(5);
+      await watch.waitForResponses(5);
     });
     expect(responses.map(({ events, fragment }) => [events.length, fragment])).toEqual([
       [0, false],
@@ -283,10 +283,10 @@ describe('watches respond as in etcd', needsEtcd, () => {
   test('a client that half-closes its stream still gets events', () =>
     same(async (watch, raw) => {
       watch.create({ key: b('half') });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
       watch.end();
       await raw.put('half', '1');
-      await watch.answered(2);
+      await watch.waitForResponses(2);
     }));
 
   test.each([
@@ -328,7 +328,7 @@ describe('watches respond as in etcd', needsEtcd, () => {
     const [slow, quick] = [new RawWatch(endpoint), new RawWatch(endpoint)];
     for (const watch of [slow, quick]) {
       watch.create({ key: b('s/'), rangeEnd: b('s0') });
-      await watch.answered(1);
+      await watch.waitForResponses(1);
     }
     const keysOf = (watch: RawWatch): string[] =>
       watch.responses.flatMap(({ events }) => events.map(({ kv }) => kv!.key.toString()));

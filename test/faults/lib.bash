@@ -120,8 +120,8 @@ serves() {
 		  for (let isServing = false; !isServing; ) {
 		    await new Promise((resolve) => setTimeout(resolve, 100));
 		    const signal = AbortSignal.timeout(1000);
-		    const answer = await fetch(`http://127.0.0.1:${port}/health`, { signal }).catch(() => {});
-		    isServing = answer?.ok === true;
+		    const response = await fetch(`http://127.0.0.1:${port}/health`, { signal }).catch(() => {});
+		    isServing = response?.ok === true;
 		  }
 		}
 		process.exit(0);

@@ -54,7 +54,7 @@ test(`${rounds} backups under load (seed ${seed})`, async () => {
     await verify(file, size, { history, revision, hash });
     await expectCorruptionRejected(file, random);
     const bytes = readFileSync(file).length;
-    console.log(JSON.stringify({ round, bytes, tookMs, writesMeanwhile: during, revision, restoredTo: size }));
+    console.log(JSON.stringify({ round, bytes, tookMs, concurrentWrites: during, revision, restoredTo: size }));
     expect(during).toBeGreaterThan(0);
     rmSync(file);
   }

@@ -42,23 +42,23 @@ test(`a follower catches up after ${writes} writes while the leader keeps servin
   const startMs = performance.now();
   follower.start();
   const levelMs = await waitFor('the follower to be level', 600_000, () => levelSince(follower, leader, startMs));
-  const meanwhile = load.take();
+  const during = load.take();
   await load.stop();
   const metrics = await (await fetch(`http://${leader.endpoint}/metrics`)).text();
   const sent = /etcd_network_snapshot_send_success\{[^}]*\} (\d+)/.exec(metrics)?.[1];
   const figures = {
     levelS: levelMs / 1_000,
     usualP99Ms: quantile(usual, 0.99),
-    meanwhileP99Ms: quantile(meanwhile, 0.99),
+    duringP99Ms: quantile(during, 0.99),
     usualMaxMs: usual.at(-1),
-    meanwhileMaxMs: meanwhile.at(-1),
+    duringMaxMs: during.at(-1),
     failures: load.failures,
   };
   console.log(JSON.stringify(figures));
   await expectEqual(cluster);
   expect(sent).toBe('1');
   expect(figures.failures).toBe(0);
-  expect(figures.meanwhileP99Ms).toBeLessThanOrEqual(goal.slowdown * figures.usualP99Ms);
+  expect(figures.duringP99Ms).toBeLessThanOrEqual(goal.slowdown * figures.usualP99Ms);
   expect(levelMs).toBeLessThan(goal.levelMs);
   client.close();
 });

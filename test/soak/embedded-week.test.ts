@@ -15,7 +15,7 @@ test(
   async () => {
     const report = await live(updates, minutesPerWeek);
     console.log(JSON.stringify(report));
-    expect(report).toMatchObject({ updates, refused: 0, next: { keys: 1_000, updates } });
+    expect(report).toMatchObject({ updates, rejected: 0, next: { keys: 1_000, updates } });
     expect(report.residentBytes).toBeLessThanOrEqual(300_000_000);
     expect(report.fileBytes).toBeLessThanOrEqual(1_000_000_000);
     // Measures CPU time, because wall-clock time includes other processes.

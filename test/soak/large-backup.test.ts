@@ -115,9 +115,9 @@ test(`${totalMb} MB go from kvd to etcd and back`, needs('etcdutl', installation
   const before = memoryOf(member);
   const memory = watchMemory(member);
   await kvctl('snapshot save from kvd', '--endpoints', first.endpoints[0]!, 'snapshot', 'save', ofKvd);
-  const meanwhile = memory.stop();
-  console.log(`kvd: ${Math.round(before / 1e6)} MB before, ${Math.round(meanwhile / 1e6)} MB meanwhile`);
-  expect(meanwhile - before).toBeLessThan(sendingBytesMax);
+  const peak = memory.stop();
+  console.log(`kvd: ${Math.round(before / 1e6)} MB before, ${Math.round(peak / 1e6)} MB during the backup`);
+  expect(peak - before).toBeLessThan(sendingBytesMax);
   await first.close();
   const statusOf = async (file: string): Promise<readonly object[]> => {
     const args = ['snapshot', 'status', file, '-w', 'json'];

@@ -108,8 +108,8 @@ public final class JavaScenario {
     }
     byte[] many = new byte[400_000];
     for (int i = 0; i < 20; i++) unary(PUT, put("java/many/" + (char) ('a' + i), many));
-    byte[] answer = unary(RANGE, join(field(1, "java/many/"), field(2, "java/many0")));
-    say("answer of 8 MB", answer.length > 8_000_000);
+    byte[] response = unary(RANGE, join(field(1, "java/many/"), field(2, "java/many0")));
+    say("response of 8 MB", response.length > 8_000_000);
   }
 
   private void concurrent() throws Exception {
@@ -183,8 +183,8 @@ public final class JavaScenario {
     fields.put(Metadata.Key.of("hasleader", Metadata.ASCII_STRING_MARSHALLER), "true");
     fields.put(Metadata.Key.of("trace-bin", Metadata.BINARY_BYTE_MARSHALLER), new byte[] {0, (byte) 0xff});
     Channel with = ClientInterceptors.intercept(channel, MetadataUtils.newAttachHeadersInterceptor(fields));
-    byte[] answer = ClientCalls.blockingUnaryCall(with, RANGE, options(), field(1, "java/a"));
-    say("with metadata", value(answer));
+    byte[] response = ClientCalls.blockingUnaryCall(with, RANGE, options(), field(1, "java/a"));
+    say("with metadata", value(response));
   }
 
   private void snapshot() {
@@ -339,12 +339,12 @@ public final class JavaScenario {
   }
 
   /** Returns the value of the first key in a range response. */
-  private static String value(byte[] answer) {
-    return innerValue(answer, 2);
+  private static String value(byte[] response) {
+    return innerValue(response, 2);
   }
 
-  private static String innerValue(byte[] answer, int field) {
-    return read(answer).stream().filter(part -> part.field == field).map(kv -> text(kv.bytes, 5)).findFirst().orElse("none");
+  private static String innerValue(byte[] response, int field) {
+    return read(response).stream().filter(part -> part.field == field).map(kv -> text(kv.bytes, 5)).findFirst().orElse("none");
   }
 
   private static void say(String step, Object heard) {

@@ -106,7 +106,7 @@ public final class JetcdScenario {
     get(kv.put(bytes("l"), bytes("1"), PutOption.builder().withLeaseId(id).build()));
     BlockingQueue<Long> renewed = new LinkedBlockingQueue<>();
     CloseableClient renewal =
-        leases.keepAlive(id, Observers.observer((LeaseKeepAliveResponse answer) -> renewed.add(answer.getTTL())));
+        leases.keepAlive(id, Observers.observer((LeaseKeepAliveResponse response) -> renewed.add(response.getTTL())));
     say("kept alive", next(renewed));
     renewal.close();
     LeaseOption withKeys = LeaseOption.builder().withAttachedKeys().build();
@@ -121,7 +121,7 @@ public final class JetcdScenario {
     BlockingQueue<WatchEvent> heard = new LinkedBlockingQueue<>();
     WatchOption fromFirst = WatchOption.builder().isPrefix(true).withRevision(first).withPrevKV(true).build();
     try (Watch.Watcher watcher =
-        client.getWatchClient().watch(bytes("w/"), fromFirst, answer -> heard.addAll(answer.getEvents()))) {
+        client.getWatchClient().watch(bytes("w/"), fromFirst, response -> heard.addAll(response.getEvents()))) {
       get(kv.put(bytes("w/2"), bytes("2")));
       for (int i = 0; i < 3; i++) {
         WatchEvent event = next(heard);
@@ -166,14 +166,14 @@ public final class JetcdScenario {
     say("compacted", errorOf(kv.get(bytes("c"), GetOption.builder().withRevision(base).build())));
     BlockingQueue<String> ends = new LinkedBlockingQueue<>();
     WatchOption past = WatchOption.builder().withRevision(base).build();
-    client.getWatchClient().watch(bytes("c"), past, answer -> ends.add("events"), error -> ends.add(String.valueOf(error)));
+    client.getWatchClient().watch(bytes("c"), past, response -> ends.add("events"), error -> ends.add(String.valueOf(error)));
     say("watch of the past", next(ends));
   }
 
   // ---- responses
 
-  private static <T> T get(CompletableFuture<T> answer) throws Exception {
-    return answer.get(60, TimeUnit.SECONDS);
+  private static <T> T get(CompletableFuture<T> response) throws Exception {
+    return response.get(60, TimeUnit.SECONDS);
   }
 
   private static <T> T next(BlockingQueue<T> heard) throws InterruptedException {
@@ -182,9 +182,9 @@ public final class JetcdScenario {
     return one;
   }
 
-  private static String errorOf(CompletableFuture<?> answer) throws Exception {
+  private static String errorOf(CompletableFuture<?> response) throws Exception {
     try {
-      get(answer);
+      get(response);
       return "no error";
     } catch (ExecutionException error) {
       // Ids differ between clusters.
@@ -192,8 +192,8 @@ public final class JetcdScenario {
     }
   }
 
-  private String texts(GetResponse answer) {
-    return answer.getKvs().stream().map(this::text).collect(Collectors.joining(", "));
+  private String texts(GetResponse response) {
+    return response.getKvs().stream().map(this::text).collect(Collectors.joining(", "));
   }
 
   private String text(KeyValue one) {

@@ -146,7 +146,7 @@ class Visit {
   #receive(response: WatchResponse): void {
     const revision = response.header!.revision;
     if (response.watchId === -1n) {
-      if (response.canceled) this.#options.logs[0]!.problems.push(`refused: ${response.cancelReason}`);
+      if (response.canceled) this.#options.logs[0]!.problems.push(`rejected: ${response.cancelReason}`);
       for (const log of this.#created) log.progress(revision);
       return;
     }

@@ -16,7 +16,7 @@ const program = join(packages, 'quorate', 'dist', 'testing', 'long-run-child.js'
 /** Totals and peak resource usage of a run. */
 export interface RunReport {
   readonly updates: number;
-  readonly refused: number;
+  readonly rejected: number;
   readonly residentBytes: number;
   readonly fileBytes: number;
   readonly updatesPerSecond: number;

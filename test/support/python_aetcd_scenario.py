@@ -35,12 +35,12 @@ async def transactions(client):
     of = client.transactions
     await client.put(b"t", b"1")
     for _ in range(2):
-        succeeded, answers = await client.transaction(
+        succeeded, responses = await client.transaction(
             compare=[of.value(b"t") == b"1", of.version(b"t") > 0],
             success=[of.put(b"t", b"2"), of.get(b"t")],
             failure=[of.get(b"t"), of.delete(b"t")],
         )
-        tell("txn", succeeded, [[text(kv) for _, kv in one] if isinstance(one, list) else "done" for one in answers])
+        tell("txn", succeeded, [[text(kv) for _, kv in one] if isinstance(one, list) else "done" for one in responses])
 
 
 async def leases(client):

@@ -64,9 +64,9 @@ except Exception as error:  # noqa: BLE001 - the exception type is the result
 lease = client.lease(60)
 client.put("l", "1", lease=lease)
 tell("lease", lease.ttl, [text(key) for key in lease.keys], lease.granted_ttl, lease.remaining_ttl > 50)
-tell("refresh", [answer.TTL for answer in lease.refresh()])
+tell("refresh", [response.TTL for response in lease.refresh()])
 lease.revoke()
-tell("revoked", client.get("l")[0], [answer.TTL for answer in client.refresh_lease(lease.id)])
+tell("revoked", client.get("l")[0], [response.TTL for response in client.refresh_lease(lease.id)])
 
 # Watches: past and future events.
 first = client.put("w/1", "1").header.revision

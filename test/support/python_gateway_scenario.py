@@ -12,8 +12,8 @@ user = sys.argv[2] if len(sys.argv) > 2 else None
 def logged_in(client):
     """The library has no authentication support, but its session sends custom headers."""
     if user:
-        answer = client.post(client.get_url("/auth/authenticate"), json={"name": user, "password": user})
-        client.session.headers["Authorization"] = answer["token"]
+        reply = client.post(client.get_url("/auth/authenticate"), json={"name": user, "password": user})
+        client.session.headers["Authorization"] = reply["token"]
     return client
 
 

@@ -116,19 +116,19 @@ const cases: readonly Golden[] = [
   golden('a negative limit', RangeRequest, { limit: -1 }, `18 ${minusOne}`),
   golden('all keys', RangeRequest, { key: bytes('\0'), rangeEnd: bytes('\0') }, '0a 01 00 12 01 00'),
   golden(
-    'an answer to a range',
+    'a response to a range',
     RangeResponse,
     { header, kvs: [kv], more: true, count: 5 },
     `0a 12 ${headerWire} 12 0c ${kvWire} 18 01 20 05`,
   ),
   golden(
-    'an answer to a put with the former value',
+    'a response to a put with the former value',
     PutResponse,
     { header, prevKv: kv },
     `0a 12 ${headerWire} 12 0c ${kvWire}`,
   ),
   golden(
-    'an answer with an empty header: present, and two bytes',
+    'a response with an empty header: present, and two bytes',
     PutResponse,
     { header: ResponseHeader.create() },
     '0a 00',
@@ -139,7 +139,7 @@ const cases: readonly Golden[] = [
     { key: bytes('a'), rangeEnd: bytes('b'), prevKv: true },
     '0a 01 61 12 01 62 18 01',
   ),
-  golden('an answer to a delete', DeleteRangeResponse, { deleted: 1, prevKvs: [kv] }, `10 01 1a 0c ${kvWire}`),
+  golden('a response to a delete', DeleteRangeResponse, { deleted: 1, prevKvs: [kv] }, `10 01 1a 0c ${kvWire}`),
   golden(
     'a compare of a lease is field 8, its range end field 64',
     Compare,
@@ -187,7 +187,7 @@ const cases: readonly Golden[] = [
     '0a 07 10 01 1a 01 6b 28 00 12 05 12 03 0a 01 6b 1a 05 0a 03 0a 01 6b 1a 05 1a 03 0a 01 6b 1a 02 22 00',
   ),
   golden(
-    'an answer to a transaction',
+    'a response to a transaction',
     TxnResponse,
     {
       succeeded: true,
@@ -251,7 +251,7 @@ const cases: readonly Golden[] = [
     `10 01 5a 0e 12 0c ${kvWire} 5a 17 08 01 12 05 0a 01 6b 18 04 1a 0c ${kvWire}`,
   ),
   golden(
-    'a watch refused',
+    'a rejected watch',
     WatchResponse,
     {
       watchId: -1n,

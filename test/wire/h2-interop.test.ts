@@ -292,7 +292,7 @@ describe('nghttp2 command-line tools', needs('nghttp'), () => {
 describe('curl', needs('curl'), () => {
   test('puts with prior knowledge, and sees the trailers', async () => {
     const { body, url, fields } = putByHand();
-    const args = ['--silent', '--http2-prior-knowledge', '--dump-header', '-', '--output', join(directory, 'answer')];
+    const args = ['--silent', '--http2-prior-knowledge', '--dump-header', '-', '--output', join(directory, 'result')];
     const { code, stdout } = await run('curl', [...args, '--data-binary', `@${body}`, ...fields, url]);
     expect(code).toBe(0);
     expect(stdout.split(/\r?\n/).filter((line) => line !== '')).toEqual([
@@ -334,8 +334,8 @@ for size in (0, 10, 100000, 1500000):
     put(field(1, b'py') + field(2, b'v' * size), timeout=10, wait_for_ready=True)
     print(size, get(field(1, b'py'), timeout=10).count(b'v') >= size)
 print('gzip', len(put(field(1, b'z') + field(2, b'a' * 100000), compression=grpc.Compression.Gzip, timeout=10)) > 0)
-answer, call = get.with_call(field(1, b'metadata'), metadata=(('token', 'abc'), ('trace-bin', b'\\x00\\xff')), timeout=10)
-print(b'abc AP8=' in answer, dict(call.trailing_metadata()).get('x-last'))
+result, call = get.with_call(field(1, b'metadata'), metadata=(('token', 'abc'), ('trace-bin', b'\\x00\\xff')), timeout=10)
+print(b'abc AP8=' in result, dict(call.trailing_metadata()).get('x-last'))
 print(status(lambda: get(field(1, b'compacted'), timeout=10)))
 print(status(lambda: get(field(1, b'never'), timeout=0.2)))
 print(status(lambda: channel.unary_unary('/a.B/C', same, same)(b'', timeout=10)))

@@ -151,7 +151,7 @@ test('a full disk fails the commit and all later ones, the process exits, and th
   const { done, begun, output } = await runChild(run);
   expect(printed, 'what lmdb prints itself').toBe('');
   expect(output).toMatch(/^failed cannot write backend: .+$/m);
-  expect(output).toMatch(/^then refused: cannot write backend: .+$/m);
+  expect(output).toMatch(/^then rejected: cannot write backend: .+$/m);
   expect(run.exitCode).toBe(0);
   expect([done > 2, begun]).toEqual([true, done + 1]);
   expect(await examine(directory)).toEqual({ batch: done, fault: undefined });

@@ -88,7 +88,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
   async function told(channel: Channel): Promise<Told> {
     const attempt = { timeoutMs: 20_000, signal: undefined, metadata: {} };
     const error = await channel.unary('/a/b', Buffer.from('x'), attempt).then(
-      (handler) => expect.unreachable(`answered ${handler}`),
+      (handler) => expect.unreachable(`responded with ${handler}`),
       (reason: RpcError) => reason,
     );
     const { status, details, sent } = error;
@@ -223,10 +223,10 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     const channel = open(await listening(server));
     await channel.connect(20_000, undefined);
     const attempt = { timeoutMs: 20_000, signal: undefined, metadata: {} };
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: 50 }, () => channel.unary('/a/b', Buffer.from('x'), attempt)),
     );
-    expect(answers.map(String)).toEqual(new Array(50).fill('a'));
+    expect(responses.map(String)).toEqual(new Array(50).fill('a'));
     expect(most).toBeLessThanOrEqual(3);
   });
 

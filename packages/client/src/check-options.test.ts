@@ -203,11 +203,11 @@ test('names the option whose value has the wrong type', () => {
 });
 
 test('responses can be serialized with JSON.stringify, with ids as strings', () => {
-  const answer = PutResponse.create({
+  const response = PutResponse.create({
     header: ResponseHeader.create({ clusterId: 1n, memberId: 2n ** 63n, revision: 3, raftTerm: 4 }),
   });
-  expect(JSON.parse(JSON.stringify({ answer }))).toEqual({
-    answer: { header: { clusterId: '1', memberId: '9223372036854775808', revision: 3, raftTerm: 4 } },
+  expect(JSON.parse(JSON.stringify({ response }))).toEqual({
+    response: { header: { clusterId: '1', memberId: '9223372036854775808', revision: 3, raftTerm: 4 } },
   });
 });
 

@@ -15,14 +15,14 @@ import { LazyChannel } from './lazy-channel.ts';
 import { fakeClient, rejection } from './testing/fake-client.ts';
 
 const header = ResponseHeader.create({ revision: 7 });
-const putAnswer = PutResponse.encode(PutResponse.create({ header }));
-const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header, count: 1 }));
+const encodedPut = PutResponse.encode(PutResponse.create({ header }));
+const encodedRange = RangeResponse.encode(RangeResponse.create({ header, count: 1 }));
 const dropped = { status: Status.UNAVAILABLE, details: 'Connection dropped' } as const;
 
 describe('unary calls', () => {
   test('sends an encoded request and returns the decoded response', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behavior.set('a:1', putAnswer);
+    network.behavior.set('a:1', encodedPut);
     const result = await clock.outcome(client.kv.put('k', 'v', { prevKv: true }));
     expect(result).toMatchObject({ value: { header: { revision: 7 }, prevKv: undefined } });
     expect(network.seen[0]!.path).toBe('/etcdserverpb.KV/Put');
@@ -31,7 +31,7 @@ describe('unary calls', () => {
 
   test('kv.get and rpc.kv.range send the same request', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behavior.set('a:1', putAnswer);
+    network.behavior.set('a:1', encodedPut);
     await clock.outcome(client.kv.put('k', 'v'));
     await clock.outcome(client.rpc.kv.put({ key: Buffer.from('k'), value: Buffer.from('v') }));
     expect(network.seen[1]!.request).toEqual(network.seen[0]!.request);
@@ -39,7 +39,7 @@ describe('unary calls', () => {
 
   test('an overridden client method intercepts all calls', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     const unary = vi.spyOn(client, 'unary');
     await clock.outcome(
       Promise.all([client.kv.get('k'), client.namespace('a/').text.get('k'), client.rpc.kv.range({})]),
@@ -50,7 +50,7 @@ describe('unary calls', () => {
   test('retries on another member when a learner rejects a call, and reports the error if there is none', async () => {
     const refused = { status: Status.UNAVAILABLE, details: 'etcdserver: rpc not supported for learner' } as const;
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('a:1', refused).set('b:1', putAnswer);
+    network.behavior.set('a:1', refused).set('b:1', encodedPut);
     expect(await clock.outcome(client.kv.put('k', 'v'))).toMatchObject({ value: { header: { revision: 7 } } });
     expect(at()).toEqual(['a:1', 'b:1']);
     const alone = fakeClient(['a:1']);
@@ -61,7 +61,7 @@ describe('unary calls', () => {
 
   test('sends the hasleader metadata only with requireLeader', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     await clock.outcome(client.kv.get('k', {}, { requireLeader: true }));
     await clock.outcome(client.kv.get('k'));
     expect(network.seen.map((seen) => seen.attempt.metadata)).toEqual([{ hasleader: 'true' }, {}]);
@@ -69,7 +69,7 @@ describe('unary calls', () => {
 
   test('passes the remaining timeout to the transport', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { timeoutMs: 900 });
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     await clock.outcome(client.kv.get('k'));
     await clock.outcome(client.kv.get('k', {}, { timeoutMs: 100 }));
     expect(network.seen.map((seen) => seen.attempt.timeoutMs)).toEqual([900, 100]);
@@ -101,7 +101,7 @@ describe('unary calls', () => {
 describe('endpoints', () => {
   test('balances calls round robin across endpoints', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1', 'c:1']);
-    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, encodedRange);
     for (let i = 0; i < 6; i += 1) await clock.outcome(client.kv.get('k'));
     expect(at()).toEqual(['a:1', 'b:1', 'c:1', 'a:1', 'b:1', 'c:1']);
     expect(network.dialed).toEqual(['a:1', 'b:1', 'c:1']);
@@ -109,11 +109,11 @@ describe('endpoints', () => {
 
   test('skips endpoints that refuse connections, even for writes, and retries them later', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('b:1', putAnswer);
+    network.behavior.set('b:1', encodedPut);
     for (let i = 0; i < 3; i += 1) await clock.outcome(client.kv.put('k', 'v'));
     expect(at()).toEqual(['b:1', 'b:1', 'b:1']);
     expect(network.dialed).toEqual(['a:1', 'b:1']);
-    network.behavior.set('a:1', putAnswer);
+    network.behavior.set('a:1', encodedPut);
     clock.skip(100);
     for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.put('k', 'v'));
     expect(at().slice(3).sort()).toEqual(['a:1', 'b:1']);
@@ -121,7 +121,7 @@ describe('endpoints', () => {
 
   test('an unresponsive endpoint delays no call while another one is connected', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 200 });
-    network.behavior.set('a:1', 'blackhole').set('b:1', putAnswer);
+    network.behavior.set('a:1', 'blackhole').set('b:1', encodedPut);
     const result = await clock.outcome(client.kv.put('k', 'v', {}, { timeoutMs: 1_000 }));
     expect(result.status).toBe('fulfilled');
     expect(at()).toEqual(['b:1']);
@@ -130,9 +130,9 @@ describe('endpoints', () => {
 
   test('concurrent failures on an endpoint count as one for its backoff', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('a:1', dropped).set('b:1', rangeAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', encodedRange);
     await clock.outcome(Promise.all(Array.from({ length: 200 }, () => client.kv.get('k'))));
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     clock.skip(50);
     const before = at().length;
     for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.get('k'));
@@ -160,14 +160,14 @@ describe('endpoints', () => {
 describe('retries', () => {
   test('retries a read on another endpoint when the connection breaks', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('a:1', dropped).set('b:1', rangeAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', encodedRange);
     expect(await clock.outcome(client.kv.get('k'))).toMatchObject({ value: { count: 1 } });
     expect(at()).toEqual(['a:1', 'b:1']);
   });
 
   test('does not retry a write when the connection breaks, and reports it as sent', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('a:1', dropped).set('b:1', putAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', encodedPut);
     const error = await rejection(clock, client.kv.put('k', 'v'));
     expect(error).toBeInstanceOf(RpcError);
     expect(error).toMatchObject({ sent: true, status: Status.UNAVAILABLE, endpoint: 'a:1' });
@@ -176,7 +176,7 @@ describe('retries', () => {
 
   test('retries a sent write with retry "always"', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behavior.set('a:1', dropped).set('b:1', putAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', encodedPut);
     expect(await clock.outcome(client.kv.put('k', 'v', {}, { retry: 'always' }))).toMatchObject({
       status: 'fulfilled',
     });
@@ -260,7 +260,7 @@ describe('retries', () => {
 
   test('a call with an infinite timeout survives a long outage', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    clock.after(60_000, () => network.behavior.set('a:1', rangeAnswer));
+    clock.after(60_000, () => network.behavior.set('a:1', encodedRange));
     const patient = client.kv.get('k', {}, { timeoutMs: Number.POSITIVE_INFINITY });
     expect(await clock.outcome(patient)).toMatchObject({ value: { count: 1 } });
   });
@@ -268,7 +268,7 @@ describe('retries', () => {
   test('a read without a quorum waits for a leader', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behavior.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
-    clock.after(700, () => network.behavior.set('a:1', rangeAnswer));
+    clock.after(700, () => network.behavior.set('a:1', encodedRange));
     expect(await clock.outcome(client.kv.get('k', {}, { timeoutMs: 5_000 }))).toMatchObject({ value: { count: 1 } });
   });
 });
@@ -332,7 +332,7 @@ describe('bidirectional streams', () => {
 
   test('balances bidirectional streams across endpoints and avoids one whose connection broke', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
-    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, encodedRange);
     network.serveStream = (stream) => {
       if (stream.endpoint === 'a:1') stream.fail(Status.UNAVAILABLE, 'Connection dropped');
     };
@@ -345,7 +345,7 @@ describe('bidirectional streams', () => {
 
   test('backs off from an endpoint when a stream is canceled with a failure', async () => {
     const { network, client } = fakeClient(['a:1', 'b:1']);
-    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, encodedRange);
     (await client.bidiStream(leaseKeepAlive)).cancel(new Error('too slow'));
     expect(network.openStreams.size).toBe(0);
     const others = [await client.bidiStream(leaseKeepAlive), await client.bidiStream(leaseKeepAlive)];
@@ -354,7 +354,7 @@ describe('bidirectional streams', () => {
 
   test('a bidirectional stream has no deadline by default', async () => {
     const { network, client } = fakeClient(['a:1'], { timeoutMs: 500 });
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     await client.bidiStream(leaseKeepAlive);
     await client.bidiStream(leaseKeepAlive, { timeoutMs: 700, requireLeader: true });
     expect([...network.openStreams].map(({ attempt }) => [attempt.timeoutMs, attempt.metadata])).toEqual([
@@ -365,7 +365,7 @@ describe('bidirectional streams', () => {
 
   test('closing the client ends its streams and rejects new ones', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     const call = await client.bidiStream(leaseKeepAlive);
     const next = call.responses.next();
     client.close();

@@ -4,12 +4,12 @@ import { describe, expect, test } from 'vitest';
 import { deadlineError } from './errors.ts';
 import { fakeClient, rejection } from './testing/fake-client.ts';
 
-const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header: ResponseHeader.create({ revision: 7 }) }));
+const encodedRange = RangeResponse.encode(RangeResponse.create({ header: ResponseHeader.create({ revision: 7 }) }));
 
 describe('an unresponsive endpoint', () => {
   function frozen() {
     const world = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 2_000 });
-    for (const endpoint of ['a:1', 'b:1']) world.network.behavior.set(endpoint, rangeAnswer);
+    for (const endpoint of ['a:1', 'b:1']) world.network.behavior.set(endpoint, encodedRange);
     const read = (timeoutMs: number) => world.clock.outcome(world.client.kv.get('k', {}, { timeoutMs }));
     return { ...world, read };
   }
@@ -24,7 +24,7 @@ describe('an unresponsive endpoint', () => {
       clock.skip(200);
     }
     expect(outcomes.filter((status) => status === 'rejected')).toHaveLength(1);
-    network.behavior.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', encodedRange);
     await clock.run(4_000);
     const before = at().length;
     for (let i = 0; i < 4; i += 1) await read(1_000);

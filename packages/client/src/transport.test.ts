@@ -67,7 +67,7 @@ async function callUnary(channel: Channel, attempt: Partial<Attempt> = {}): Prom
 
 async function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
-    (value) => expect.unreachable(`answered ${String(value)}`),
+    (value) => expect.unreachable(`responded with ${String(value)}`),
     (error: unknown) => error,
   );
 }
@@ -137,10 +137,10 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     test('runs thousands of concurrent calls, even above the stream limit of the server', async () => {
       const { port } = await serve({ unary: echo }, { streamsMax: 100 });
       const channel = open(`127.0.0.1:${port}`);
-      const answers = await Promise.all(
+      const results = await Promise.all(
         Array.from({ length: 8_000 }, () => callUnary(channel, { timeoutMs: undefined })),
       );
-      expect(new Set(answers)).toEqual(new Set(['got x']));
+      expect(new Set(results)).toEqual(new Set(['got x']));
     });
 
     test('a call carries bytes and metadata', async () => {
@@ -256,11 +256,11 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const channel = open(`127.0.0.1:${port}`);
       await channel.connect(10_000, undefined);
       expect(socketsAwaited(port)).toBe(0);
-      const answer = callUnary(channel);
+      const pending = callUnary(channel);
       await vi.waitFor(() => expect(calls).toHaveLength(1), 10_000);
       expect(socketsAwaited(port)).toBe(1);
       calls[0]!();
-      await answer;
+      await pending;
       await vi.waitFor(() => expect(socketsAwaited(port)).toBe(0), 10_000);
     });
 
@@ -287,9 +287,9 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     });
 
     test('frees the messages that a slow reader has consumed', async () => {
-      const answer = Buffer.alloc(32 * 1024);
+      const chunk = Buffer.alloc(32 * 1024);
       const total = 600;
-      const { port } = await serve({ stream: (call) => writeAll(call, answer, total) });
+      const { port } = await serve({ stream: (call) => writeAll(call, chunk, total) });
       const before = buffersInUse();
       let read = 0;
       let most = 0;
@@ -301,7 +301,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
         if (read % (total / 4) === 0) most = Math.max(most, buffersInUse() - before);
       }
       expect(read).toBe(total);
-      expect(most).toBeLessThan((total * answer.length) / 2);
+      expect(most).toBeLessThan((total * chunk.length) / 2);
     });
 
     test('cancels a stream when its reader leaves', async () => {

@@ -94,8 +94,8 @@ describe('check consistency', () => {
     expect([code, stderr]).toEqual([3, `Error: prefix "/" has keys. Delete with 'kvctl del --prefix /' first\n`]);
     expect(requests.map(({ path }) => path)).toEqual([range.path]);
     for (const line of ['--rate 0', '--duration 0s', '--history /nowhere/file', '-w table']) {
-      const refused = await new FakeCluster().run(`check consistency ${line}`);
-      expect([refused.code > 2, refused.requests]).toEqual([true, []]);
+      const rejected = await new FakeCluster().run(`check consistency ${line}`);
+      expect([rejected.code > 2, rejected.requests]).toEqual([true, []]);
     }
   });
 });

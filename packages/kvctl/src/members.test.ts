@@ -46,15 +46,15 @@ test('move-leader without a leader exits with 128 only if every endpoint respond
     .reject(status, Status.PERMISSION_DENIED, 'no', 'b:1');
   const notGiven = (list: string): string => `Error: no leader endpoint given at [${list}]\n`;
   expect(await cluster.run('move-leader 8 --endpoints a:1')).toMatchObject({ code: 128, stderr: notGiven('a:1') });
-  const refused = 'rpc error: code = PermissionDenied desc = no';
-  const failed = `Failed to get the status of endpoint b:1 (${refused})\n`;
+  const rejected = 'rpc error: code = PermissionDenied desc = no';
+  const failed = `Failed to get the status of endpoint b:1 (${rejected})\n`;
   expect(await cluster.run('move-leader 8 --endpoints a:1,b:1')).toMatchObject({
     code: 1,
     stderr: failed + notGiven('a:1 b:1'),
   });
   expect(await cluster.run('move-leader 8 --endpoints b:1')).toMatchObject({
     code: 1,
-    stderr: `${failed}Error: ${refused}\n`,
+    stderr: `${failed}Error: ${rejected}\n`,
   });
 });
 

@@ -167,7 +167,7 @@ describe('ranges', () => {
         fc.array(write, { maxLength: 60, size: 'max' }),
         fc.integer({ min: 1, max: 40 }),
         fc.boolean(),
-        async (before, meanwhile, limit, descending) => {
+        async (before, concurrent, limit, descending) => {
           const f = await Fixture.open({ compaction: { batchLimit: 20 } });
           const apply = ([n, what]: [number, string]): void => {
             if (what === 'put') f.put(`k${n}`, 'v');
@@ -188,7 +188,7 @@ describe('ranges', () => {
             }
             const page = f.store.read().range(from, end, options);
             paged.push(...page.rows);
-            meanwhile.splice(0, 3).forEach(apply);
+            concurrent.splice(0, 3).forEach(apply);
             if (page.next === undefined) break;
             if (descending) end = `${page.next}\0`;
             else from = page.next;

@@ -33,10 +33,10 @@ test('locks, elections and sessions wait for a quorum, while other writes are at
       db.text.put('always', 'v', { retry: 'always' }).then(() => 'always'),
     ].map((done) => done.then((what) => outcomes.push(what))),
   );
-  const refused = expect(db.text.put('once', 'v')).rejects.toBeInstanceOf(KvError);
+  const rejected = expect(db.text.put('once', 'v')).rejects.toBeInstanceOf(KvError);
   const late = db.text.get('k', { timeoutMs: 30_000 }).catch((error) => error);
   await clock.advance(60_000);
-  await refused;
+  await rejected;
   expect(await late).toBeInstanceOf(RpcError);
   expect((await late).message).toMatch(/^context deadline exceeded: etcdserver: request timed out/);
   expect(outcomes).toEqual([]);

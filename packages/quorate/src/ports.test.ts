@@ -150,7 +150,7 @@ test.each([
   [{ ...peers, cluster: { members, peerCertFile: 'c' } }, 'peerCertFile and peerKeyFile must be set together'],
   [{ ...peers, cluster: { members, certFile: 'c' } }, 'cluster has no option "certFile"; it belongs at the top level'],
 ])('open(%j) rejects and names the invalid option', async (options, message) => {
-  const refused = open(options as unknown as OpenOptions);
-  await expect(refused).rejects.toThrow(TypeError);
-  await expect(refused).rejects.toThrow(message);
+  const rejected = open(options as unknown as OpenOptions);
+  await expect(rejected).rejects.toThrow(TypeError);
+  await expect(rejected).rejects.toThrow(message);
 });

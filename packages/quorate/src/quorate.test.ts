@@ -383,11 +383,11 @@ describe('closing', () => {
     const waiting = db.rpc.lock
       .lock({ name: Buffer.from('l') })
       .then(() => db.rpc.lock.lock({ name: Buffer.from('l') }));
-    const refused = expect(waiting).rejects.toThrow(ClosedError);
+    const rejected = expect(waiting).rejects.toThrow(ClosedError);
     const reading = expect(watch.next()).resolves.toEqual({ done: true, value: undefined });
     await db.kv.put('before', 'the end');
     await Promise.all([db.close(), db.close()]);
-    await Promise.all([refused, reading]);
+    await Promise.all([rejected, reading]);
     await expect(db.kv.get('a')).rejects.toThrow('the member is closed');
     expect(await textAt(await opening(), 'before')).toBe('the end');
   });

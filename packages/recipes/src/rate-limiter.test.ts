@@ -12,13 +12,13 @@ describe('a rate limiter', () => {
   test('shares one bucket between processes and refills it over time', async () => {
     const { cluster, limiter } = setUp();
     const limiters = [limiter(), limiter()];
-    const answers = await Promise.all(Array.from({ length: 12 }, (_, i) => limiters[i % 2]!.consume('ada')));
-    expect(answers.filter(({ isAllowed }) => isAllowed)).toHaveLength(5);
+    const responses = await Promise.all(Array.from({ length: 12 }, (_, i) => limiters[i % 2]!.consume('ada')));
+    expect(responses.filter(({ isAllowed }) => isAllowed)).toHaveLength(5);
     expect(await limiters[0]!.consume('ben', 2)).toEqual({ isAllowed: true, remaining: 3, retryAfterMs: 0 });
-    const refused = await limiters[0]!.consume('ada');
-    expect(refused).toMatchObject({ isAllowed: false, remaining: 0 });
-    expect(refused.retryAfterMs).toBeGreaterThan(11_000);
-    await cluster.clock.advance(refused.retryAfterMs);
+    const rejected = await limiters[0]!.consume('ada');
+    expect(rejected).toMatchObject({ isAllowed: false, remaining: 0 });
+    expect(rejected.retryAfterMs).toBeGreaterThan(11_000);
+    await cluster.clock.advance(rejected.retryAfterMs);
     const later = [await limiters[1]!.consume('ada'), await limiters[0]!.consume('ada')];
     expect(later.map(({ isAllowed }) => isAllowed)).toEqual([true, false]);
   });

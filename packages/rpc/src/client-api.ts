@@ -117,7 +117,7 @@ export interface RpcCall {
   readonly queuedBytes: number;
   /**
    * Pauses message delivery until `resume`. The server can send at most one flow-control window
-   * meanwhile.
+   * in the meantime.
    */
   pause(): void;
   resume(): void;

@@ -234,9 +234,9 @@ describe('guards', () => {
     const snapshot = client.makeServerStreamRequest(snapshotPath, same, same, SnapshotRequest.encode({}));
     expect((await drainStream(snapshot)).code).toBe(status.OK);
 
-    const refused = { code: status.FAILED_PRECONDITION, details: 'etcdserver: rpc not supported for learner' };
-    expect(await failureOf(range(false))).toMatchObject(refused);
-    expect(await failureOf(callUnary(client, putPath, emptyPut))).toMatchObject(refused);
+    const rejected = { code: status.FAILED_PRECONDITION, details: 'etcdserver: rpc not supported for learner' };
+    expect(await failureOf(range(false))).toMatchObject(rejected);
+    expect(await failureOf(callUnary(client, putPath, emptyPut))).toMatchObject(rejected);
     const keepAlive = client.makeBidiStreamRequest(keepAlivePath, same, same);
     expect((await drainStream(keepAlive)).code).toBe(status.FAILED_PRECONDITION);
 
@@ -275,8 +275,8 @@ describe('guards', () => {
     const clock = new ManualClock();
     const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs: () => Number.NEGATIVE_INFINITY });
     const client = await open(methods, { guards: [monitor.guard] });
-    const refused = await failureOf(callUnary(client, putPath, emptyPut, metadataOf({ hasleader: 'true' })));
-    expect(refused).toMatchObject({ code: status.UNAVAILABLE, details: 'etcdserver: no leader' });
+    const rejected = await failureOf(callUnary(client, putPath, emptyPut, metadataOf({ hasleader: 'true' })));
+    expect(rejected).toMatchObject({ code: status.UNAVAILABLE, details: 'etcdserver: no leader' });
     await callUnary(client, putPath, emptyPut);
     await callUnary(client, putPath, emptyPut, metadataOf({ hasleader: 'false' }));
   });

@@ -70,14 +70,14 @@ describe.each([
 
   test(`${copies} corrupted copies each produce the expected outcome`, async () => {
     const kinds = Object.entries(corruptors);
-    const seen = { refused: 0, whole: 0, shorter: 0 };
+    const seen = { rejected: 0, whole: 0, shorter: 0 };
     for (let seed = 0; seed < copies; seed++) {
       const [kind, corruption] = kinds[seed % kinds.length]!;
       const { what, files, verdict = verdictOn(log, files) } = corruption(log, new SeededRandom(seed));
       const name = `seed ${seed}, ${kind}: ${what}`;
       const disk = await diskWith(files);
       if (verdict === 'rejected') {
-        seen.refused++;
+        seen.rejected++;
         await expectRejected(disk, name);
       } else {
         const isWhole = verdict === log.entries.length;
@@ -87,7 +87,7 @@ describe.each([
         await expectAccepted(disk, log, verdict, name);
       }
     }
-    expect(seen.refused).toBeGreaterThan(copies / 2);
+    expect(seen.rejected).toBeGreaterThan(copies / 2);
     expect(seen.whole).toBeGreaterThan(copies / 20);
     if (!isMarked) expect(seen.shorter).toBeGreaterThan(0);
   });

@@ -35,20 +35,20 @@ async function tearEnd(disk: FaultDisk): Promise<void> {
 test('leaves no file open after any failed operation', async () => {
   for (let nth = 1; ; nth++) {
     const disk = new FaultDisk();
-    const refused: string[] = [];
+    const rejected: string[] = [];
     disk.before = ({ kind, path }, at) => {
       if (at !== nth) return;
-      refused.push(`${kind} ${path}`);
+      rejected.push(`${kind} ${path}`);
       throw new Error('ENOSPC: no space left on device');
     };
     const problem = await work(Wal.create(walOptions(disk), metadata)).catch(() => 'failed');
-    expect({ refused, open: disk.openFiles }).toEqual({ refused, open: [] });
+    expect({ rejected, open: disk.openFiles }).toEqual({ rejected, open: [] });
     if (problem === undefined) {
       await tearEnd(disk);
       await work(Wal.open(walOptions(disk)).then(({ wal }) => wal)).catch(() => {});
-      expect({ refused, open: disk.openFiles }).toEqual({ refused, open: [] });
+      expect({ rejected, open: disk.openFiles }).toEqual({ rejected, open: [] });
     }
-    if (refused.length === 0) break;
+    if (rejected.length === 0) break;
   }
 });
 

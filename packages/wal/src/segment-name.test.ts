@@ -36,7 +36,7 @@ test('ignores unknown files and logs a warning', async () => {
   expect(logged).toEqual([{ file: 'wal/a.txt' }, { file: 'wal/lost+found' }]);
 });
 
-describe('refused:', () => {
+describe('rejected:', () => {
   for (const [what, names] of Object.entries({
     'a short name': ['1-1.wal'],
     'uppercase digits': [name(10, 1).replace('a', 'A')],

@@ -36,10 +36,10 @@ test('counts one vote per visitor across all replicas', async () => {
 
 test('limits an address to ten votes per minute across all replicas', async () => {
   const vote = async ({ url }: { url: string }) => (await fetch(`${url}/vote/tea`, { method: 'PUT' })).status;
-  const answers = await Promise.all(
+  const statuses = await Promise.all(
     [here, there].flatMap((replica) => Array.from({ length: 10 }, () => vote(replica))),
   );
-  assert(answers.includes(429));
+  assert(statuses.includes(429));
 });
 
 test('is healthy', async () => {

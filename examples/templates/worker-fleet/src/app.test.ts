@@ -33,7 +33,7 @@ test('tries a failing delivery five times, keeps it, and delivers it later', asy
   while ((await counts()).dead === 0) await clock.advance(1_000);
   assert.deepEqual(received, Array(5).fill(id));
   const [dead] = (await there.inject('/dead')).json();
-  assert.match(dead.error.message, /answers 503/);
+  assert.match(dead.error.message, /returned 503/);
 
   status = 200;
   await there.inject({ method: 'POST', url: `/dead/${id}/retry` });

@@ -56,6 +56,6 @@ async function deliver({ id, data, signal }: Job<Delivery>): Promise<void> {
     body: JSON.stringify(data.event),
     signal: AbortSignal.any([signal, AbortSignal.timeout(10_000)]),
   });
-  const answer = await response.text();
-  if (!response.ok) throw new Error(`${data.url} answers ${response.status}: ${answer.slice(0, 200)}`);
+  const responseText = await response.text();
+  if (!response.ok) throw new Error(`${data.url} returned ${response.status}: ${responseText.slice(0, 200)}`);
 }

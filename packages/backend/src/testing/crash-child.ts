@@ -56,7 +56,7 @@ async function main(): Promise<void> {
       await backend.commit().done;
     } catch (error) {
       print(`failed ${(error as Error).message}`);
-      const next = await backend.commit().done.catch((refused: unknown) => `refused: ${(refused as Error).message}`);
+      const next = await backend.commit().done.catch((rejected: unknown) => `rejected: ${(rejected as Error).message}`);
       print(`then ${next ?? 'committed'}`);
       return;
     }

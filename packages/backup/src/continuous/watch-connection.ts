@@ -1,7 +1,7 @@
 /**
  * A watch of all keys that lasts for one stream. A stream leads to one running member, so all of
  * its events belong to one history. The next stream may lead to a cluster that was restored
- * meanwhile.
+ * in the meantime.
  */
 import { unlessAborted } from '@quorate/base';
 import type { Watcher } from '@quorate/client';

@@ -11,7 +11,7 @@ import { Watchers } from './watchers.ts';
  */
 function silentClient(isResponsive: boolean[]): Client {
   const get = async (): Promise<unknown> => {
-    if (isResponsive.shift() === false) throw new Error('no answer');
+    if (isResponsive.shift() === false) throw new Error('no response');
     return { header: { revision: 9 } };
   };
   async function* watch(_key: Buffer, { signal }: { readonly signal: AbortSignal }): AsyncGenerator<never> {

@@ -199,7 +199,7 @@ test.each<[string, string, readonly string[]]>([
       ...['AuthStatus', 'AuthUserGet', 'AuthUserList'],
     ],
   ],
-])('%s prints every API response that etcdctl supports', (name, expected, refused) => {
+])('%s prints every API response that etcdctl supports', (name, expected, rejected) => {
   const codecs = [services.kv, services.lease, services.cluster, services.maintenance, services.auth, services.watch]
     .flatMap((service): AnyMethod[] => Object.values(service.methods))
     .map(({ response }) => response)
@@ -207,7 +207,7 @@ test.each<[string, string, readonly string[]]>([
   expect(codecs.length).toBeGreaterThan(35);
   for (const codec of codecs) {
     const show = (format: Format): void => format.response(codec, () => '')(codec.create({ header } as object));
-    if (refused.includes(codec.name.replace(/^\w+\.|Response$/g, '')))
+    if (rejected.includes(codec.name.replace(/^\w+\.|Response$/g, '')))
       expect(() => printed(name, show)).toThrow(ExitError);
     else expect(printed(name, show), codec.name).toContain(expected);
   }

@@ -79,10 +79,10 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
     return { ...usual, clock, backends: { open, exists, replace, remove: (name) => backends.remove(name) } };
   });
   const startMs = performance.now();
-  let [done, refused, fileBytes] = [0, 0, 0];
+  let [done, rejected, fileBytes] = [0, 0, 0];
   for (let minute = leapMinutes; minute <= minutes; minute += leapMinutes) {
     const goal = Math.round((updates * minute) / minutes);
-    refused += await update(db, done, goal);
+    rejected += await update(db, done, goal);
     done = goal;
     // Wait for the disk first, so that the jump does not make it look stalled.
     await backend!.commit().durable;
@@ -97,26 +97,26 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
   function report(): Report {
     const residentBytes = process.resourceUsage().maxRSS * 1024;
     const updatesPerSecond = Math.round(done / ((performance.now() - startMs) / 1_000));
-    return { updates: done, refused, residentBytes, fileBytes, updatesPerSecond };
+    return { updates: done, rejected, residentBytes, fileBytes, updatesPerSecond };
   }
 }
 
 /** Performs the updates [from, to), and returns how many were rejected. */
 async function update(db: Quorate, from: number, to: number): Promise<number> {
   let next = from;
-  let refused = 0;
+  let rejected = 0;
   const call = async (): Promise<void> => {
     while (next < to) {
       const first = next;
       next = Math.min(first + putsPerTxn, to);
       const success = Array.from({ length: next - first }, (_, i) => op.put(keys[(first + i) % keys.length]!, value));
       await db.kv.txn({ success }).catch(() => {
-        refused += success.length;
+        rejected += success.length;
       });
     }
   };
   await Promise.all(Array.from({ length: callers }, call));
-  return refused;
+  return rejected;
 }
 
 async function reopen(dataDir: string): Promise<Report> {

@@ -580,7 +580,7 @@ describe('6 frame definitions', () => {
 
   test('does not respond to a PING acknowledgment', async () => {
     const client = await probe.client();
-    client.send(pingFrame('answered', Flag.ack));
+    client.send(pingFrame('ack only', Flag.ack));
     await client.put(1);
     expect(client.frames.some((frame) => frame.type === FrameType.ping)).toBe(false);
   });

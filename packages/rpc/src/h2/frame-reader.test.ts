@@ -69,9 +69,9 @@ test('stops delivering frames once the sink is closed', () => {
 test.each([9, 5])('rejects an oversized frame as soon as its header is complete (%d)', (cut) => {
   const bytes = rawFrame(0, 0, 1, Buffer.alloc(0), 101);
   const reader = new FrameReader(100);
-  const refused = expect.objectContaining({ code: ErrorCode.frameSizeError });
+  const rejected = expect.objectContaining({ code: ErrorCode.frameSizeError });
   expect(() => {
     reader.read(bytes.subarray(0, cut), new Sink());
     reader.read(bytes.subarray(cut), new Sink());
-  }).toThrow(refused);
+  }).toThrow(rejected);
 });

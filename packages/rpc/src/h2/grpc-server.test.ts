@@ -164,10 +164,10 @@ describe('unary calls', () => {
         throw new FatalError('broken');
       }),
     );
-    const response = put(on).catch(() => 'no answer');
+    const response = put(on).catch(() => 'no response');
     expect(await fatal).toBeInstanceOf(FatalError);
     on.transport.close();
-    expect(await response).toBe('no answer');
+    expect(await response).toBe('no response');
   });
 
   test('rejects a malformed request message', async () => {

@@ -82,7 +82,7 @@ async function listen(settings: Partial<TlsSettings>): Promise<{ port: number; a
     handshakeTimeoutMs: 30_000,
     onSecure: (socket) => {
       accepted.push(socket);
-      socket.write(`${commonNameOf(socket) ?? 'somebody'} by ${socket.alpnProtocol}`);
+      socket.write(`${commonNameOf(socket) ?? 'anonymous'} by ${socket.alpnProtocol}`);
     },
   });
   // Same setting as in HTTP servers.
@@ -110,9 +110,9 @@ function dial(port: number, options: ConnectionOptions): Promise<string> {
 test('completes the handshake and negotiates a protocol with ALPN', async () => {
   const { ca, issue } = authority();
   const { port } = await listen(pair('server', issue('server')));
-  expect(await dial(port, { ca })).toBe('somebody by h2');
-  expect(await dial(port, { ca, ALPNProtocols: ['http/1.1'] })).toBe('somebody by http/1.1');
-  expect(await dial(port, { ca, ALPNProtocols: [] })).toBe('somebody by false');
+  expect(await dial(port, { ca })).toBe('anonymous by h2');
+  expect(await dial(port, { ca, ALPNProtocols: ['http/1.1'] })).toBe('anonymous by http/1.1');
+  expect(await dial(port, { ca, ALPNProtocols: [] })).toBe('anonymous by false');
   await expect(dial(port, { ca, ALPNProtocols: ['spdy/3'] })).rejects.toThrow(/no application protocol/i);
   await expect(dial(port, {})).rejects.toThrow('unable to verify the first certificate');
   await expect(dial(port, { ca, host: '127.0.0.1', servername: 'elsewhere.example' })).rejects.toThrow('altnames');
@@ -235,8 +235,8 @@ test('keeps the current certificate if the files become inaccessible', async () 
   const { port } = await listen(own);
   rmSync(own.certFile);
   symlinkSync(own.certFile, own.certFile);
-  expect(await dial(port, { ca })).toBe('somebody by h2');
-  expect(await dial(port, { ca })).toBe('somebody by h2');
+  expect(await dial(port, { ca })).toBe('anonymous by h2');
+  expect(await dial(port, { ca })).toBe('anonymous by h2');
   expect(logged).toMatchObject([{ facts: { error: expect.stringContaining('ELOOP') } }]);
 });
 
@@ -247,7 +247,7 @@ test('enforces the configured TLS versions and cipher suites', async () => {
   const { port } = await listen({ ...own, maxVersion: 'TLSv1.2', cipherSuites: [suite] });
   await expect(dial(port, { ca, minVersion: 'TLSv1.3' })).rejects.toThrow('protocol version');
   await expect(dial(port, { ca, ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })).rejects.toThrow('handshake failure');
-  expect(await dial(port, { ca, ciphers: 'ECDHE-ECDSA-AES256-GCM-SHA384' })).toBe('somebody by h2');
+  expect(await dial(port, { ca, ciphers: 'ECDHE-ECDSA-AES256-GCM-SHA384' })).toBe('anonymous by h2');
 });
 
 test('disconnects plaintext clients, and aborts pending handshakes on close', async () => {

@@ -142,10 +142,10 @@ test('logs rejected requests with their error and never logs passwords', () => {
   call(auth.methods.userAdd, request, new KvError('permissionDenied'));
   call(auth.methods.userAdd, request, new KvError('invalidAuthToken'), 'old');
   call(auth.methods.userAdd, request, AuthUserAddResponse.create({ header }));
-  const { revision: _revision, ...refused } = { ...reported, method: 'UserAdd', name: 'bob' };
+  const { revision: _revision, ...rejected } = { ...reported, method: 'UserAdd', name: 'bob' };
   expect(lines).toEqual([
-    { ...refused, result: 'etcdserver: permission denied' },
-    { ...refused, user: '', result: 'etcdserver: invalid auth token' },
+    { ...rejected, result: 'etcdserver: permission denied' },
+    { ...rejected, user: '', result: 'etcdserver: invalid auth token' },
     { ...reported, method: 'UserAdd', name: 'bob' },
   ]);
 });

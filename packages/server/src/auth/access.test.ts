@@ -20,22 +20,22 @@ function setUp() {
     return undefined as never;
   };
   const access = openAccessWith({ proposals: { propose }, features: { admit: () => agreed.promise } });
-  const answer = new Promise((resolve) => {
+  const result = new Promise((resolve) => {
     const reply = { encoded: resolve, fail: resolve } as Partial<Reply<unknown>> as Reply<unknown>;
     access.propose(undefined, InternalRaftRequest.create(), reply);
   });
-  return { agreed, answer };
+  return { agreed, result };
 }
 
 test('delays a proposal until all members are known to support it', async () => {
-  const { agreed, answer } = setUp();
+  const { agreed, result } = setUp();
   agreed.resolve();
-  expect(await answer).toEqual(Buffer.from('done'));
+  expect(await result).toEqual(Buffer.from('done'));
 });
 
 test('rejects a request that a member does not support and names that member', async () => {
-  const { agreed, answer } = setUp();
+  const { agreed, result } = setUp();
   const older = new StatusError(9, 'all members must have kvd 0.6.0 or later; b has 0.5.0');
   agreed.reject(older);
-  expect(await answer).toBe(older);
+  expect(await result).toBe(older);
 });

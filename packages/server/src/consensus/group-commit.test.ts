@@ -25,7 +25,7 @@ function groupCommit() {
     wal: wal as unknown as Wal,
     crash: noCrashPoints,
     installSnapshot: () => Promise.resolve(),
-    deliver: (responses) => events.push(...responses.map(({ index }) => `answer ${index}`)),
+    deliver: (responses) => events.push(...responses.map(({ index }) => `respond ${index}`)),
     saved: () => {},
     onFatal: (error) => {
       throw error;
@@ -56,22 +56,22 @@ test('acknowledges a commit-only update immediately and writes the latest one wi
   expect(await turns(1, append(1, { term: 1, commit: 0, entries: entries(1, 2, 3) }))).toEqual([
     'write entry 1, entry 2, entry 3, commit 0',
     'sync',
-    'answer 1',
+    'respond 1',
   ]);
   expect(await turns(3, append(2, { term: 1, commit: 1 }), append(3, { term: 1, commit: 2 }))).toEqual([
-    'answer 2',
-    'answer 3',
+    'respond 2',
+    'respond 3',
   ]);
-  expect(await turns(3, append(4, {}))).toEqual(['answer 4']);
+  expect(await turns(3, append(4, {}))).toEqual(['respond 4']);
   expect(await turns(3)).toEqual([]);
   expect(await turns(1, append(5, { entries: entries(4) }))).toEqual([
     'write commit 2',
     'write entry 4',
     'sync',
-    'answer 5',
+    'respond 5',
   ]);
   expect(storage.initialState().hardState).toEqual({ term: 1, vote: 0n, commit: 2 });
-  expect(await turns(1, append(6, { entries: entries(5) }))).toEqual(['write entry 5', 'sync', 'answer 6']);
+  expect(await turns(1, append(6, { entries: entries(5) }))).toEqual(['write entry 5', 'sync', 'respond 6']);
 });
 
 test('acknowledges an append and a later vote from the same turn only when both are durable', async () => {
@@ -81,13 +81,13 @@ test('acknowledges an append and a later vote from the same turn only when both 
     'write commit 1',
     'write commit 1',
     'sync',
-    'answer 2',
-    'answer 3',
+    'respond 2',
+    'respond 3',
   ]);
 });
 
 test('syncs a vote even when nothing else changed', async () => {
   const { turns } = groupCommit();
   await turns(1, append(1, { term: 1, entries: entries(1) }));
-  expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'answer 2']);
+  expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'respond 2']);
 });

@@ -130,7 +130,7 @@ function leader() {
   const disk = new SlowLog(clock);
   const callers: { onApply?: (entry: Entry) => void; takeLong?: boolean } = {};
   const { storage, rawNode } = coreWith([1n]);
-  const refused: number[] = [];
+  const rejected: number[] = [];
   /** The stall durations reported to the leader, one per tick. */
   const hangs: number[] = [];
   const applied: Entry[] = [];
@@ -152,7 +152,7 @@ function leader() {
     apply,
     hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
   });
-  vi.spyOn(node.proposals, 'reject').mockImplementation(({ id }) => void refused.push(id));
+  vi.spyOn(node.proposals, 'reject').mockImplementation(({ id }) => void rejected.push(id));
   node.call(() => rawNode.campaign());
   const settle = async (ms = 100): Promise<void> => {
     for (let i = 0; i < 10; i++) {
@@ -164,7 +164,7 @@ function leader() {
     applied
       .filter(({ type }) => type === EntryType.ENTRY_CONF_CHANGE)
       .map(({ data }) => ConfChange.decode(data).nodeId);
-  return { clock, node, rawNode, disk, callers, refused, hangs, settle, changes, appends: disk.appends, applied };
+  return { clock, node, rawNode, disk, callers, rejected, hangs, settle, changes, appends: disk.appends, applied };
 }
 
 function made(id: number, data: Buffer, change?: ConfChange): Proposal {
@@ -213,7 +213,7 @@ test('batches forwarded and local proposals from one turn into one append, excep
 });
 
 test('rejects an invalid configuration change and skips an abandoned one', async () => {
-  const { node, settle, changes, refused } = leader();
+  const { node, settle, changes, rejected } = leader();
   await settle();
   const last = change(1, ConfChangeType.CONF_CHANGE_REMOVE_NODE, 1n);
   const gone = change(2, ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, 12n);
@@ -221,7 +221,7 @@ test('rejects an invalid configuration change and skips an abandoned one', async
   node.propose(last);
   node.propose(gone);
   await settle(300);
-  expect(refused).toEqual([1]);
+  expect(rejected).toEqual([1]);
   expect(changes()).toEqual([]);
 });
 

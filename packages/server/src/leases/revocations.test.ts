@@ -17,7 +17,7 @@ async function setUp(count: number, appliedAfterMs: number) {
   lessor.promote(0);
   for (let i = 1; i <= count; i++) lessor.grant(BigInt(i), ttl);
   clock.advance(ttl * 1_000);
-  const cluster = { term: 1, confirm: (done: ReadDone) => clock.soon(() => done(undefined)), refuses: false };
+  const cluster = { term: 1, confirm: (done: ReadDone) => clock.soon(() => done(undefined)), rejects: false };
   const proposed: { readonly id: LeaseId; readonly atMs: number }[] = [];
   const startedMs = clock.nowMs();
   const revocations = new Revocations({
@@ -26,7 +26,7 @@ async function setUp(count: number, appliedAfterMs: number) {
     primary: () => (cluster.term === 0 ? undefined : lessor),
     term: () => cluster.term,
     propose: (id, done) => {
-      if (cluster.refuses) return false;
+      if (cluster.rejects) return false;
       proposed.push({ id, atMs: clock.nowMs() - startedMs });
       clock.after(appliedAfterMs, () => {
         if (lessor.has(id)) lessor.revoke(id);
@@ -81,10 +81,10 @@ test('revokes only after a quorum confirms the leader, and only in the same term
 
 test('retries a revocation that was rejected or lost', async () => {
   const { clock, lessor, cluster, proposed, revocations } = await setUp(10, 4);
-  cluster.refuses = true;
+  cluster.rejects = true;
   revocations.start();
   clock.advance(50);
-  cluster.refuses = false;
+  cluster.rejects = false;
   clock.advance(7_000);
   revocations.start();
   clock.advance(100);

@@ -17,8 +17,8 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
   const leadership = leadershipOfFirst(clock, connectedSinceMs);
   const proposed: {
     readonly request: InternalRaftRequest;
-    readonly answer: (outcome: ApplyResult | KvError) => void;
-    readonly refuse: (reason: StatusError) => void;
+    readonly respond: (outcome: ApplyResult | KvError) => void;
+    readonly reject: (reason: StatusError) => void;
   }[] = [];
   const ticks: (() => void)[] = [];
   const urls = (): unknown => proposed.at(-1)!.request.memberAttributesSet?.clientUrls;
@@ -30,7 +30,7 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     attributes,
     leadership,
     features: {
-      propose: (request) => new Promise((answer, refuse) => proposed.push({ request, answer, refuse })),
+      propose: (request) => new Promise((respond, reject) => proposed.push({ request, respond, reject })),
       // The membership has no client URLs yet.
       isKnown: ({ memberAttributesSet }) => memberAttributesSet?.clientUrls.length === 0,
     },
@@ -56,7 +56,7 @@ test('resolves once the attributes are applied, and leaves no timer running', as
   leadership.changed(2n);
   await settled();
   expect(proposed.map(({ request }) => request.memberAttributesSet?.name)).toEqual(['a']);
-  proposed[0]!.answer(applied);
+  proposed[0]!.respond(applied);
   await done;
   expect(clock.timerCount).toBe(0);
 });
@@ -82,7 +82,7 @@ test('proposes the attributes if an unapplied entry changes them or the member c
     expect(proposed).toHaveLength(0);
     reads[0]!(error);
     await settled();
-    proposed[0]!.answer(applied);
+    proposed[0]!.respond(applied);
     await done;
   }
 });
@@ -103,7 +103,7 @@ test('retries a proposal whose result was lost to a snapshot', async () => {
   clock.advance(1_000);
   await settled();
   expect(proposed).toHaveLength(2);
-  proposed[1]!.answer(applied);
+  proposed[1]!.respond(applied);
   await done;
 });
 
@@ -113,14 +113,14 @@ test('retries a rejected proposal after a delay until the member stops', async (
   await settled();
   // A lagging member rejects proposals immediately, so retrying without a delay would starve its
   // catch-up.
-  proposed[0]!.answer(new KvError('tooManyRequests'));
+  proposed[0]!.respond(new KvError('tooManyRequests'));
   await settled();
   expect(proposed).toHaveLength(1);
   clock.advance(100);
   await settled();
   expect(proposed).toHaveLength(2);
   state.stopping = true;
-  proposed[1]!.answer(new KvError('stopped'));
+  proposed[1]!.respond(new KvError('stopped'));
   await settled();
   clock.advance(100);
   await done;
@@ -131,10 +131,10 @@ test('defers attributes that older members do not support, without delaying star
   leadership.changed(2n);
   await settled();
   const older = new StatusError(9, 'all members must have kvd 0.6.0 or later; b has 0.5.0');
-  proposed[0]!.refuse(older);
+  proposed[0]!.reject(older);
   await settled();
   expect(proposed[1]!.request.memberAttributesSet).toMatchObject({ memberId: 1n, name: 'a', clientUrls: [] });
-  proposed[1]!.answer(applied);
+  proposed[1]!.respond(applied);
   await done;
   expect(clock.timerCount).toBe(0);
 
@@ -145,11 +145,11 @@ test('defers attributes that older members do not support, without delaying star
   };
   await tickLater();
   expect([proposed.length, urls()]).toEqual([3, ['http://a']]);
-  proposed[2]!.refuse(older);
+  proposed[2]!.reject(older);
   await settled();
   await tickLater();
   expect([proposed.length, urls()]).toEqual([4, ['http://a']]);
-  proposed[3]!.answer(applied);
+  proposed[3]!.respond(applied);
   await settled();
   await tickLater();
   expect([proposed.length, state.done]).toEqual([4, true]);

@@ -15,7 +15,7 @@ function peer(clock: ManualClock, options: PeerOptions) {
   const ping = (): Promise<number> => {
     asked.push(clock.nowMs());
     const { respondsAfterMs, aheadMs = 0 } = options;
-    if (respondsAfterMs === undefined) return Promise.reject(new Error('no answer'));
+    if (respondsAfterMs === undefined) return Promise.reject(new Error('no response'));
     const theirMs = clock.wallMs() + aheadMs;
     return new Promise((resolve) => void clock.after(respondsAfterMs, () => resolve(theirMs)));
   };

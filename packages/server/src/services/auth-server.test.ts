@@ -24,7 +24,7 @@ let compared: string[];
 let lastPassword: string;
 let logged: unknown[];
 /** Called during a password comparison. */
-let meanwhile: () => void;
+let concurrently: () => void;
 let server: AuthServer;
 
 beforeEach(async () => {
@@ -33,7 +33,7 @@ beforeEach(async () => {
   proposed = [];
   compared = [];
   logged = [];
-  meanwhile = () => {};
+  concurrently = () => {};
   server = new AuthServer({
     access: openAccess,
     auth: () => auth,
@@ -48,7 +48,7 @@ beforeEach(async () => {
       matches: async (password, hash) => {
         compared.push(hash);
         lastPassword = password;
-        meanwhile();
+        concurrently();
         return hash === `4 ${password.toUpperCase()}`;
       },
     },
@@ -122,8 +122,8 @@ test('rechecks the password if users changed during the comparison', async () =>
   auth.apply('authUserGrantRole', { user: 'root', role: 'root' });
   expect(await logIn('old')).toBe(new KvError('authNotEnabled').message);
   auth.apply('authEnable', {});
-  meanwhile = () => {
-    meanwhile = () => {};
+  concurrently = () => {
+    concurrently = () => {};
     auth.apply('authUserChangePassword', { name: 'u', password: '', hashedPassword: hashOf('4 NEW') });
   };
   expect(await logIn('old')).toBe(new KvError('authFailed').message);

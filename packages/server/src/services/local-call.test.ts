@@ -13,8 +13,8 @@ test('removes completed calls in any order and aborts each remaining call once',
       const gone = new Error('gone');
       calls.abort(gone);
       const outcomes = await Promise.allSettled([...open, late].map((call) => call.promise));
-      expect(outcomes.map((outcome) => (outcome.status === 'rejected' ? outcome.reason : 'answered'))).toEqual([
-        ...open.map((_, at) => (responded.includes(at) ? 'answered' : gone)),
+      expect(outcomes.map((outcome) => (outcome.status === 'rejected' ? outcome.reason : 'responded'))).toEqual([
+        ...open.map((_, at) => (responded.includes(at) ? 'responded' : gone)),
         gone,
       ]);
       expect([...open, late].map((call) => call.cancelled)).toEqual([

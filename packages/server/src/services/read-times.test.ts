@@ -18,12 +18,12 @@ test('times a read from the turn of its arrival to the turn of its response', ()
   });
   const early = times.range(silent);
   clock.advance(30);
-  const [late, refused, txn] = [times.range(silent), times.range(silent), times.readonlyTxn(silent)];
+  const [late, rejected, txn] = [times.range(silent), times.range(silent), times.readonlyTxn(silent)];
   clock.advance(20);
   expect(observed).toEqual([]);
   early.encoded(Buffer.alloc(0));
   late.pieces([]);
-  refused.fail(new Error('refused'));
+  rejected.fail(new Error('rejected'));
   txn.ok(RangeResponse.create());
   clock.advance(1);
   expect(observed).toEqual(['Range true 0.05', 'Range true 0.02', 'Range false 0.02', 'ReadonlyTxn true 0.02']);

@@ -205,10 +205,10 @@ test('a rejected watch does not affect its stream, any ID is accepted, and count
   ends.create({ key: 'b', end: 'a' });
   ends.create({ key: 'a' });
   put(['a', '1']);
-  const refused = '-1@1 created canceled';
+  const rejected = '-1@1 created canceled';
   const lines = ends.lines();
-  expect(lines.filter((line) => line.startsWith(refused))).toHaveLength(3);
-  expect(lines.filter((line) => !line.startsWith(refused))).toEqual([
+  expect(lines.filter((line) => line.startsWith(rejected))).toHaveLength(3);
+  expect(lines.filter((line) => !line.startsWith(rejected))).toEqual([
     '5@1 created',
     '0@1 created',
     '5@2 a=1',

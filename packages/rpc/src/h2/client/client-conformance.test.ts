@@ -166,7 +166,7 @@ describe('accepted input', () => {
 
   test('does not respond to a PING acknowledgment', async () => {
     const { server } = await calling();
-    server.send(pingFrame('answered', Flag.ack));
+    server.send(pingFrame('ack only', Flag.ack));
     await server.mustWork();
     expect(server.frames.some(({ type }) => type === FrameType.ping)).toBe(false);
   });

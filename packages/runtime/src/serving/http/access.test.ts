@@ -35,7 +35,7 @@ function send(to: number, headers: IncomingHttpHeaders, method = 'GET'): Promise
 }
 
 const served = { status: 200, text: 'served' };
-const refused = { status: 421, origin: undefined, text: expect.stringContaining('the Host header was unrecognized') };
+const rejected = { status: 421, origin: undefined, text: expect.stringContaining('the Host header was unrecognized') };
 
 test('allows every origin and host name by default', async () => {
   const to = await listen({ origins: ['*'], hosts: ['*'] });
@@ -82,7 +82,7 @@ test('on loopback, auto accepts only hosts that DNS rebinding cannot produce', a
     expect(await send(to, { host }), host).toMatchObject(served);
   }
   for (const host of ['bad.example', 'localhost.bad.example', '127.0.0.1.bad.example', 'notlocalhost', 'auto']) {
-    expect(await send(to, { host }), host).toEqual(refused);
+    expect(await send(to, { host }), host).toEqual(rejected);
   }
 });
 
@@ -103,7 +103,7 @@ test('rejects requests for host names that are not listed', async () => {
     expect(await send(to, { host }), host).toMatchObject(served);
   }
   for (const host of ['bad.example', 'good.example.bad:80', '127.0.0.1', '']) {
-    expect(await send(to, { host }), host).toEqual(refused);
+    expect(await send(to, { host }), host).toEqual(rejected);
   }
 });
 

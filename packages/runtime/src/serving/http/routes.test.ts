@@ -74,7 +74,7 @@ function get(
 }
 
 const noLeader = { hasLeader: () => false, linearizableRead: () => Promise.reject(new KvError('noLeader')) };
-const refuses = () => Promise.reject(new KvError('stopped'));
+const rejects = () => Promise.reject(new KvError('stopped'));
 
 // The expected bodies match etcd 3.5.30 byte for byte.
 test('/health returns 200 with health as a string', async () => {
@@ -128,7 +128,7 @@ test('/health can exclude one or more alarms', async () => {
 test('/health?serializable=true checks only the local member', async () => {
   expect((await get('/health?serializable=true', noLeader)).status).toBe(200);
   expect((await get('/health?serializable=yes', noLeader)).status).toBe(503);
-  const { body } = await get('/health?serializable=true', { serializableRead: refuses });
+  const { body } = await get('/health?serializable=true', { serializableRead: rejects });
   expect(body).toContain('RANGE ERROR:etcdserver: server stopped');
 });
 
@@ -186,7 +186,7 @@ describe('/livez and /readyz', () => {
   test.each([
     ['data_corruption', { alarms: () => [AlarmType.CORRUPT] }, 'alarm activated: CORRUPT'],
     ['non_learner', { isLearner: () => true }, 'not supported for learner'],
-    ['serializable_read', { serializableRead: refuses }, 'etcdserver: server stopped'],
+    ['serializable_read', { serializableRead: rejects }, 'etcdserver: server stopped'],
   ])('%s can fail independently', async (name, source, reason) => {
     expect((await get(`/readyz/${name}`, source)).body).toBe(`[-]${name} failed: ${reason}\n\n`);
     expect((await get(`/readyz?exclude=${name}`, source)).status).toBe(200);
