@@ -16,15 +16,7 @@ export interface Verdict {
 }
 
 /** Most mutants are detected by the first few seeds or not at all. */
-const fewSeeds = {
-  SIM_SEEDS: '30',
-  SIM_EAGER_SEEDS: '10',
-  SIM_RETURNING_SEEDS: '10',
-  SIM_CHURN_SEEDS: '10',
-  SIM_PATH_SEEDS: '10',
-  SIM_FULL_SEEDS: '5',
-  QUORATE_CRASH_RUNS: '60',
-};
+const fewSeeds = { QUORATE_CRASH_RUNS: '60' };
 
 const [, , test = '', ...ids] = process.argv;
 const root = process.cwd();

@@ -3,18 +3,25 @@
  * this program from the sources, once for each bug.
  */
 import { Worker } from 'node:worker_threads';
-import { runSeed } from '@quorate/sim';
+import { SimulatedCrash } from '@quorate/base';
+import { runSeed, SeedFailure, type SimCluster } from '@quorate/sim';
 import { reportProgress } from './progress.ts';
 
 const [first = 0, count = 0] = process.argv.slice(2).map(Number);
 new Worker(new URL('cpu-meter.mjs', import.meta.url)).unref();
+let current: SimCluster | undefined;
+// An unhandled rejection would crash a real member, so it fails the seed.
+process.on('unhandledRejection', (error) => {
+  if (!(error instanceof SimulatedCrash)) current?.scheduler.fail(error);
+});
 try {
   for (let seed = first; seed < first + count; seed++) {
     reportProgress({ seed });
-    await runSeed({ seed });
+    await runSeed({ seed, onCluster: (cluster) => (current = cluster) });
   }
   reportProgress();
 } catch (error) {
-  reportProgress({ violation: (error instanceof Error ? error.message : String(error)).split('\n')[0]! });
+  if (!(error instanceof SeedFailure)) throw error;
+  reportProgress({ violation: error.violation.split('\n')[0]! });
 }
 process.exit(0);

@@ -55,12 +55,11 @@ export const steps: readonly Step[] = [
   {
     id: 'simulator',
     name: 'simulated clusters',
-    detects: 'lost, duplicated or reordered writes; stale reads; replica divergence',
+    detects: 'lost, duplicated or reordered writes; stale reads; replica divergence; a healthy quorum that makes no progress',
     unit: 'seeds',
-    size: 250,
+    size: 500,
     runs: 'parallel',
-    command: ({ seed, size }) =>
-      `SIM_FIRST=${seed} SIM_SEEDS=${size} ${tests('sim', 'test/sim/seeds-1', 'test/sim/seeds-2')}`,
+    command: ({ seed, size }) => `npm run sim -- --first ${seed} --seeds ${size} --keep-going`,
   },
   {
     id: 'raft',
