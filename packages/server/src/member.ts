@@ -15,6 +15,7 @@ import {
   type ResponseHeader,
 } from '@quorate/proto';
 import { Quota } from '@quorate/quota';
+import type { RaftStatus } from '@quorate/raft';
 import type { ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
@@ -275,6 +276,11 @@ export class Member implements MemberServices {
   /** The cluster version, such as `3.6.0`. Undefined until decided, or while not serving. */
   get clusterVersion(): string | undefined {
     return this.#layers.live.current?.members.clusterVersion;
+  }
+
+  /** A copy of the Raft core's state, for diagnostics and the simulator's checks. */
+  get raftStatus(): RaftStatus {
+    return this.#layers.consensus.rawNode.status();
   }
 
   get isLearner(): boolean {
