@@ -50,6 +50,7 @@ const steps: Readonly<Record<StepName, Step>> = {
     commands: ['--client go --cold --members 3 --operations put,range,txn-mixed --callers 1000 --rounds 1 --seconds 6'],
     missing: missingForGo,
   },
+  goals: { commands: ['goals'], missing: missingForGo },
   embedded: { commands: ['embedded --plain --operations put --callers 1,100 --rounds 1'] },
   growth: { commands: ['growth --rounds 1'] },
   memory: { commands: ['memory --starts 1'] },

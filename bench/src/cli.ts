@@ -10,6 +10,8 @@ interface Benchmark {
 
 const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)', module: 'main' }],
+  ['goals', { summary: 'light load, locks, watches and memory, compared with etcd and with their goals' }],
+  ['compare', { summary: 'this checkout, compared with another build of kvd' }],
   ['transports', { summary: 'the built-in gRPC server, compared with grpc-js and etcd' }],
   ['embedded', { summary: 'the embedded library, compared with etcd and the etcd3 client' }],
   ['clients', { summary: 'quorate/client, compared with the etcd3 client', module: 'node-clients' }],

@@ -2,6 +2,7 @@
 import type { ClientRow } from './clients-report.ts';
 import type { CoresRow } from './cores-report.ts';
 import type { EmbeddedRow } from './embedded.ts';
+import type { GoalRow } from './goals-report.ts';
 import type { NetworkRow } from './network-report.ts';
 import type { PauseRow } from './pauses-report.ts';
 import type { Row } from './report.ts';
@@ -15,6 +16,7 @@ export interface StepRows {
   readonly load: Row;
   readonly 'large-values': Row;
   readonly 'go-client': Row;
+  readonly goals: GoalRow;
   readonly embedded: EmbeddedRow;
   readonly growth: GrowthRow;
   readonly memory: MemoryRow;

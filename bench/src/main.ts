@@ -12,7 +12,7 @@
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { goGenerator } from './load/go-generator.ts';
+import { generatorOf } from './load/go-generator.ts';
 import type { Operation } from './load/requests.ts';
 import { formatTable, type Row, summarize } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
@@ -53,13 +53,6 @@ function loads(members: number): Load[] {
       ),
     ),
   );
-}
-
-/** Returns the load generator's command, or undefined for the built-in one. Throws if unknown. */
-function generatorOf(client: string): readonly string[] | undefined {
-  if (client === 'own') return undefined;
-  if (client === 'go') return goGenerator();
-  throw new Error(`--client must be "own" or "go", not "${client}"`);
 }
 
 const settings = {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import type { Figures } from './figures.ts';
-import { figuresPath, pagePaths, withMeasurements, withTables } from './page.ts';
+import { figuresPath, pagePaths, stepNames, withMeasurements, withTables } from './page.ts';
 import type { Row } from './report.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
@@ -14,7 +14,8 @@ test.each(pagePaths)('%s matches the results file; `npm run bench -- page` regen
 
 test('publishes each measurement exactly once', () => {
   const markers = pagePaths.flatMap((path) => [...read(path).matchAll(/<!-- ([a-z-]+) -->/g)]);
-  expect(markers.map(([, name]) => name).sort()).toEqual([...Object.keys(published), 'conditions'].sort());
+  expect(markers.map(([, name]) => name).sort()).toEqual([...stepNames, 'conditions'].sort());
+  expect(stepNames).toEqual(expect.arrayContaining(Object.keys(published)));
 });
 
 test('labels a rerun step with its own commit and command, and leaves other steps unchanged', () => {

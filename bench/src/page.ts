@@ -6,6 +6,7 @@ import { formatClients } from './clients-report.ts';
 import { formatCores } from './cores-report.ts';
 import type { Figures, Measurement, MemoryRow, StepName, StepRows } from './figures.ts';
 import { count, millis, seconds, times } from './format.ts';
+import { formatGoals } from './goals-report.ts';
 import { othersShareMax } from './host-load.ts';
 import { formatNetwork } from './network-report.ts';
 import { groupBy, markdownTable, median, type Row } from './report.ts';
@@ -21,6 +22,7 @@ const tables: { readonly [Name in StepName]: (rows: readonly StepRows[Name][]) =
   load: loadTable,
   'large-values': loadTable,
   'go-client': loadTable,
+  goals: formatGoals,
   embedded: embeddedTable,
   growth: growthTable,
   memory: memoryTable,
@@ -34,6 +36,8 @@ const tables: { readonly [Name in StepName]: (rows: readonly StepRows[Name][]) =
   watchers: watchersTable,
   network: formatNetwork,
 };
+
+export const stepNames: readonly string[] = Object.keys(tables);
 
 /** Returns `page` with all of its tables regenerated from `figures`. */
 export function withTables(page: string, figures: Figures): string {
@@ -54,6 +58,7 @@ export function withMeasurements(figures: Figures, measured: Partial<Figures>): 
 }
 
 function captionedTable<Name extends StepName>(name: Name, figures: Figures): string {
+  if (!Object.hasOwn(figures, name)) return `Not measured yet: \`npm run bench -- all --steps ${name}\``;
   const { rows, commands, versions, commit }: Measurement<StepRows[Name]> = figures[name];
   const commandLines = commands.map((command) => `\`npm run bench -- ${command}\``).join(' and ');
   return `${tables[name](rows)}\n\nVersion ${versions.kvd}, commit ${commit}: ${commandLines}`;

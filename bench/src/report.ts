@@ -102,7 +102,7 @@ export function formatTable(rows: readonly Row[]): string {
       String(row.members),
       row.operation,
       String(row.callers),
-      row.over === 'leader' ? 'leader' : 'all members',
+      row.over === 'all' ? 'all members' : row.over,
       `${row.valueBytes} B`,
       String(row.watchers),
       etcd === undefined ? '–' : etcd.perSecond.toFixed(0),

@@ -4,6 +4,7 @@
  * one minute to the next, but rarely changes much within two seconds.
  */
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { makeCertificate } from './certificate.ts';
 import type { LoadResult, LoadTask, Turn } from './load/generator.ts';
 import { LoadProcess } from './load/load-process.ts';
@@ -17,10 +18,10 @@ import { openWatchers, type Watchers } from './watchers.ts';
 export interface Load {
   readonly operation: Operation;
   readonly callers: number;
-  /** Whether callers connect to the leader, or evenly to all members. */
-  readonly over: 'leader' | 'all';
+  /** Whether callers connect to the leader, to one follower, or evenly to all members. */
+  readonly over: 'leader' | 'follower' | 'all';
   readonly valueBytes: number;
-  /** Number of open watches. They watch idle keys, except in the `kubernetes` workload. */
+  /** Number of open watches. They watch idle keys, except in `kubernetes` and `watch`. */
   readonly watchers: number;
 }
 
@@ -76,6 +77,11 @@ const warmingTurn: Turn = { runInMs: 1_000, measuredMs: 0 };
 /** This exceeds the longest suspension between turns, so that suspending causes no elections. */
 const electionTimeoutMs = 5_000;
 /**
+ * Time for the slowest follower to finish its last write. If it were suspended during the write, it
+ * would take the suspension for a disk stall.
+ */
+const settleMs = 20;
+/**
  * Extra rounds for single-caller puts, which vary most because no concurrency hides their waits.
  */
 const moreLoneRounds = 2;
@@ -103,21 +109,56 @@ export async function measurePlan(plan: Plan, settings: Settings, versions: Map<
   }
 }
 
-/** Measures `loads` on running servers. Returns, for each load, one sample per server. */
+/**
+ * Measures `loads` on running servers. Returns, for each load, one sample per server. With `isCold`,
+ * there is no warm-up, so the turns are the servers' first seconds under load.
+ */
 export async function compareServers(
   servers: readonly Server[],
   loads: readonly Load[],
-  seconds: number,
+  { seconds, generator, isCold = false }: Pick<Settings, 'seconds' | 'generator' | 'isCold'>,
 ): Promise<Omit<Sample, 'members'>[][]> {
-  const callers: Callers = { tokens: new Map(), generator: undefined };
-  const schedule = { warmingMs: concurrentWarmUpMs, turns: Array(seconds).fill(measuredTurn) };
+  const callers: Callers = { tokens: new Map(), generator };
+  const schedule = isCold
+    ? { warmingMs: 0, turns: Array(seconds).fill({ ...measuredTurn, runInMs: 0 }) }
+    : { warmingMs: concurrentWarmUpMs, turns: Array(seconds).fill(measuredTurn) };
   const samples = [];
   for (const server of servers) server.suspend();
-  await measure(servers, callers, firstLoad, { warmingMs: warmUpMs, turns: [] });
+  if (!isCold) await measure(servers, callers, firstLoad, { warmingMs: warmUpMs, turns: [] });
   for (const load of loads) {
     samples.push((await measure(servers, callers, load, schedule)).map((findings) => ({ ...findings, ...load })));
   }
   return samples;
+}
+
+/**
+ * Starts a cluster of each build for every round and runs {@link compareServers}. Returns the
+ * samples by load, build and round.
+ */
+export async function compareNewServers(
+  builds: readonly { readonly kind: Kind; readonly port: number; readonly program?: string }[],
+  { members, loads }: Plan,
+  settings: Pick<Settings, 'rounds' | 'seconds' | 'directory' | 'isCold' | 'generator'>,
+): Promise<Sample[][][]> {
+  const samples = new Map(loads.map((load) => [load, builds.map((): Sample[] => [])]));
+  for (let round = 0; round < settings.rounds; round++) {
+    for (const group of settings.isCold === true ? loads.map((load) => [load]) : [loads]) {
+      const servers: Server[] = [];
+      try {
+        for (const { kind, port, program } of builds) {
+          const directory = join(settings.directory, `${kind}-${port}`);
+          servers.push(await startServer(kind, members, directory, port, { electionTimeoutMs, program }));
+        }
+        for (const [i, perBuild] of (await compareServers(servers, group, settings)).entries()) {
+          for (const [build, sample] of perBuild.entries())
+            samples.get(group[i]!)![build]!.push({ ...sample, members });
+        }
+      } finally {
+        await Promise.all(servers.map((server) => server.stop()));
+      }
+    }
+  }
+  return [...samples.values()];
 }
 
 async function measureOnNewServers(
@@ -242,8 +283,8 @@ class Contender {
   static async enter(server: Server, load: Load, { tokens, generator }: Callers): Promise<Contender> {
     server.resume();
     const task = { ...taskFor(server, load), token: tokens.get(server) };
-    // The Kubernetes workload opens its own watches.
-    const count = load.operation === 'kubernetes' ? 0 : load.watchers;
+    // These workloads open their own watches.
+    const count = load.operation === 'kubernetes' || load.operation === 'watch' ? 0 : load.watchers;
     const [endpoint] = server.endpoints as [string];
     const watchers = await openWatchers({ endpoint, credentials: task, count, keyOf: (i) => `idle/${i}` });
     server.suspend();
@@ -262,6 +303,7 @@ class Contender {
       this.#operations += this.#result.operations - operations;
       this.#threads.end();
     }
+    await delay(settleMs);
     this.#server.suspend();
     return this.#result.operations;
   }
@@ -287,7 +329,11 @@ class Contender {
 }
 
 export function taskFor(server: Server, { operation, callers, over, valueBytes, watchers }: Load): LoadTask {
-  const endpoints = over === 'all' ? server.endpoints : server.endpoints.slice(0, 1);
+  const endpoints = {
+    all: server.endpoints,
+    leader: server.endpoints.slice(0, 1),
+    follower: server.endpoints.slice(-1),
+  }[over];
   return {
     endpoints,
     operation,

@@ -41,7 +41,7 @@ try {
   for (const { name, kind, port, flags } of contenders) {
     servers.push(await startServer(kind, 1, join(values.directory, name), port, { flags }));
   }
-  const rows = (await compareServers(servers, loads, Number(values.seconds))).flatMap((samples) =>
+  const rows = (await compareServers(servers, loads, { seconds: Number(values.seconds) })).flatMap((samples) =>
     samples.map((sample, i) => ({ ...sample, server: contenders[i]!.name })),
   );
   const table = markdownTable(

@@ -6,7 +6,7 @@ import type { Caller } from './call-table.ts';
 import { type Certificate, H2Connection } from './h2-connection.ts';
 import { Histogram } from './histogram.ts';
 import { kubernetesCallers } from './kubernetes.ts';
-import { type Operation, requests } from './requests.ts';
+import { needsGo, type Operation, requests } from './requests.ts';
 
 export interface LoadTask {
   readonly endpoints: readonly string[];
@@ -16,7 +16,7 @@ export interface LoadTask {
   readonly valueBytes: number;
   /** Number of 8-byte keys, which are used round-robin. */
   readonly keyCount: number;
-  /** Number of watches on the written keys. Only the `kubernetes` workload uses it. */
+  /** Number of watches on the written keys. Only `kubernetes` and `watch` use it. */
   readonly watchers: number;
   /** Auth token that all callers send. */
   readonly token?: string | undefined;
@@ -100,6 +100,7 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
 async function callersOf(task: LoadTask, connections: readonly H2Connection[]): Promise<Caller[]> {
   const callerConnections = Array.from({ length: task.callers }, (_, i) => connections[i % connections.length]!);
   if (task.operation === 'kubernetes') return kubernetesCallers(task, callerConnections);
+  if (needsGo(task.operation)) throw new Error(`operation "${task.operation}" needs --client go`);
   const { path, next } = requests({ ...task, operation: task.operation });
   return callerConnections.map((connection) => (onResponse) => connection.call(path, next(), onResponse));
 }

@@ -16,8 +16,15 @@ import {
  * time.
  */
 export type PlainOperation = 'put' | 'range' | 'serializable-range' | 'txn-write' | 'txn-mixed';
-/** A plain operation, or the workload of {@link kubernetesCallers}. */
-export type Operation = PlainOperation | 'kubernetes';
+/** Operations that only the Go load generator implements, in bench/go/load/workloads.go. */
+export const goOperations = ['watch', 'stm-lock', 'compare-and-put'] as const;
+export type GoOperation = (typeof goOperations)[number];
+/** A plain operation, the workload of {@link kubernetesCallers}, or one of the Go generator's. */
+export type Operation = PlainOperation | 'kubernetes' | GoOperation;
+
+export function needsGo(operation: Operation): operation is GoOperation {
+  return (goOperations as readonly string[]).includes(operation);
+}
 
 /** One in this many `txn-mixed` transactions is a write. */
 const mixedWrites = 5;

@@ -5,20 +5,18 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"os"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/clientv3"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 )
 
 type task struct {
@@ -28,6 +26,7 @@ type task struct {
 	Connections int
 	ValueBytes  int
 	KeyCount    uint64
+	Watchers    int
 	Token       string
 	Certificate *struct{ CertFile, KeyFile string }
 }
@@ -45,22 +44,16 @@ type result struct {
 	Operations int     `json:"operations"`
 }
 
-// One in this many txn-mixed transactions is a write.
-const mixedWrites = 5
-
 // caller records its own measurements, so that callers share no locks or memory.
 type caller struct {
-	client     *clientv3.Client
+	operation  operation
 	tookMs     []float64
 	failures   int
 	operations int
 }
 
 type load struct {
-	task        task
-	value       string
 	callers     []*caller
-	next        uint64
 	isMeasuring int32
 	isOver      int32
 	measuredMs  float64
@@ -69,8 +62,7 @@ type load struct {
 func main() {
 	load, err := prepare(os.Args[1])
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "load:", err)
-		os.Exit(1)
+		fail(err)
 	}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
@@ -84,6 +76,11 @@ func main() {
 	}
 }
 
+func fail(err error) {
+	fmt.Fprintln(os.Stderr, "load:", err)
+	os.Exit(1)
+}
+
 func prepare(text string) (*load, error) {
 	var task task
 	if err := json.Unmarshal([]byte(text), &task); err != nil {
@@ -92,9 +89,8 @@ func prepare(text string) (*load, error) {
 	if task.Token != "" {
 		return nil, fmt.Errorf("the Go load generator does not support --users")
 	}
-	switch task.Operation {
-	case "put", "range", "serializable-range", "txn-write", "txn-mixed":
-	default:
+	workload, isKnown := workloads[task.Operation]
+	if !isKnown {
 		return nil, fmt.Errorf("the Go load generator does not support operation %q", task.Operation)
 	}
 	security, err := securityOf(task)
@@ -107,14 +103,18 @@ func prepare(text string) (*load, error) {
 		if security != nil {
 			endpoint = "https://" + endpoint
 		}
-		config := clientv3.Config{Endpoints: []string{endpoint}, TLS: security, DialTimeout: 10 * time.Second}
+		config := clientv3.Config{Endpoints: []string{endpoint}, TLS: security, Logger: zap.NewNop()}
 		if clients[i], err = clientv3.New(config); err != nil {
 			return nil, err
 		}
 	}
-	load := &load{task: task, value: strings.Repeat("v", task.ValueBytes)}
-	for i := 0; i < task.Callers; i++ {
-		load.callers = append(load.callers, &caller{client: clients[i%len(clients)]})
+	operationOf, err := workload(task, clients)
+	if err != nil {
+		return nil, err
+	}
+	load := &load{}
+	for i := range task.Callers {
+		load.callers = append(load.callers, &caller{operation: operationOf(i, clients[i%len(clients)])})
 	}
 	return load, nil
 }
@@ -139,11 +139,11 @@ func securityOf(task task) (*tls.Config, error) {
 // run returns once all requests have completed.
 func (l *load) run(turn turn) {
 	atomic.StoreInt32(&l.isOver, 0)
-	var underWay sync.WaitGroup
+	var running sync.WaitGroup
 	for _, each := range l.callers {
-		underWay.Add(1)
+		running.Add(1)
 		go func(c *caller) {
-			defer underWay.Done()
+			defer running.Done()
 			for atomic.LoadInt32(&l.isOver) == 0 {
 				l.call(c)
 			}
@@ -158,13 +158,12 @@ func (l *load) run(turn turn) {
 		l.measuredMs += time.Since(began).Seconds() * 1000
 	}
 	atomic.StoreInt32(&l.isOver, 1)
-	underWay.Wait()
+	running.Wait()
 }
 
 func (l *load) call(c *caller) {
-	number := atomic.AddUint64(&l.next, 1) % l.task.KeyCount
 	began := time.Now()
-	err := l.ask(c.client, number)
+	err := c.operation()
 	tookMs := time.Since(began).Seconds() * 1000
 	c.operations++
 	if atomic.LoadInt32(&l.isMeasuring) == 0 {
@@ -175,30 +174,6 @@ func (l *load) call(c *caller) {
 	} else {
 		c.tookMs = append(c.tookMs, tookMs)
 	}
-}
-
-// ask sends the same requests as bench/src/load/requests.ts.
-func (l *load) ask(client *clientv3.Client, number uint64) error {
-	var bytes [8]byte
-	binary.BigEndian.PutUint64(bytes[:], number)
-	key := string(bytes[:])
-	ctx := context.Background()
-	var err error
-	switch l.task.Operation {
-	case "put":
-		_, err = client.Put(ctx, key, l.value)
-	case "range":
-		_, err = client.Get(ctx, key)
-	case "serializable-range":
-		_, err = client.Get(ctx, key, clientv3.WithSerializable())
-	default:
-		then := []clientv3.Op{clientv3.OpGet(key)}
-		if l.task.Operation == "txn-write" || number%mixedWrites == 0 {
-			then = []clientv3.Op{clientv3.OpPut(key, l.value), clientv3.OpGet(key)}
-		}
-		_, err = client.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), ">", -1)).Then(then...).Commit()
-	}
-	return err
 }
 
 // result summarizes the measured parts of all turns so far.
