@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { open, type Quorate } from 'quorate';
+import { type OpenOptions, open, type Quorate } from 'quorate';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { freePorts } from '../support/ports.ts';
 import { releasedOpen } from '../support/released.ts';
@@ -25,14 +25,13 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-async function start(opens: readonly (typeof open)[]): Promise<void> {
-  const ports = await freePorts(opens.length);
+/** Returns the options of each member of a three-member cluster. */
+async function clusterOptions(): Promise<OpenOptions[]> {
+  const ports = await freePorts(3);
   const urls = Object.fromEntries(ports.map((port, i) => [`m${i}`, `http://127.0.0.1:${port}`]));
   const tuning = { quotaBackendBytes: quotaBytes, heartbeatMs: 50, electionMs: 3_000 };
-  const opening = opens.map((openOne, i) =>
-    openOne({ name: `m${i}`, dataDir: join(directory, `m${i}`), cluster: { members: urls }, tuning, logger }),
-  );
-  members = await Promise.all(opening);
+  const common = { cluster: { members: urls }, tuning, logger };
+  return Object.keys(urls).map((name) => ({ ...common, name, dataDir: join(directory, name) }));
 }
 
 /**
@@ -49,21 +48,41 @@ async function update(db: Quorate, bytes: number): Promise<number> {
 }
 
 test('every member accepts updates that total many times its quota', async () => {
-  await start([open, open, open]);
+  members = await Promise.all((await clusterOptions()).map((options) => open(options)));
   for (const db of members) expect(await update(db, 3 * quotaBytes)).toBe(0);
   for (const db of members) expect((await db.maintenance.status()).errors).toEqual([]);
 });
 
-test('newer members compact for an older member that fills up, and disarm its alarm', async ({ skip }) => {
+test('newer members compact for an older member', async ({ skip }) => {
   skip(earlierOpen === undefined, 'needs git, and the history of the repository');
-  await start([earlierOpen!, open, open]);
-  const [earlier, ...others] = members as [Quorate, ...Quorate[]];
-  const first = earlier.memberId;
-  if (earlier.isLeader) await earlier.maintenance.moveLeader(others[0]!.memberId);
-  expect(earlier.leader).not.toBe(first);
+  const [first, ...others] = await clusterOptions();
+  // The first leader decides whether the cluster keeps its history, so the older member starts last.
+  members = await Promise.all(others.map((options) => open(options)));
+  const earlier = await earlierOpen!(first!);
+  members.unshift(earlier);
+  expect(earlier.isLeader).toBe(false);
   await update(earlier, 2 * quotaBytes);
   for (const db of members) {
     await expect.poll(() => update(db, value.length), { timeout: 60_000, interval: 500 }).toBe(0);
     expect(await update(db, quotaBytes / 4)).toBe(0);
   }
+});
+
+test('upgraded members compact legacy history when an older member fills up, and disarm its alarm', async ({
+  skip,
+}) => {
+  skip(earlierOpen === undefined, 'needs git, and the history of the repository');
+  const options = await clusterOptions();
+  members = await Promise.all(options.map((one) => earlierOpen!(one)));
+  await members[0]!.text.put('written', 'before the upgrade');
+  for (const i of [1, 2]) {
+    await members[i]!.close();
+    members[i] = await open(options[i]!);
+  }
+  const [earlier, upgraded] = members as [Quorate, Quorate];
+  await expect.poll(() => update(earlier, value.length), { timeout: 60_000 }).toBe(0);
+  if (earlier.isLeader) await earlier.maintenance.moveLeader(upgraded.memberId);
+  expect(await update(earlier, 2 * quotaBytes)).toBeGreaterThan(0);
+  for (const db of members)
+    await expect.poll(() => update(db, value.length), { timeout: 60_000, interval: 500 }).toBe(0);
 });

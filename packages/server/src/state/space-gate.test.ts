@@ -15,6 +15,7 @@ let inUseBytes: number;
 let stagedBytes: number;
 let alarms: MemberId[];
 let members: MemberId[];
+let compactions: number;
 let hasHistory: boolean;
 let isLeader: boolean;
 /** Proposals that are still pending. */
@@ -28,6 +29,7 @@ beforeEach(() => {
   stagedBytes = 0;
   alarms = [];
   members = [1n, 2n, 3n];
+  compactions = 0;
   hasHistory = true;
   isLeader = true;
   proposed = [];
@@ -62,7 +64,10 @@ function gate(disarms = true): SpaceGate {
       };
       proposed.push({ request, decide });
     },
-    freeSpace: () => hasHistory,
+    freeSpace: () => {
+      compactions += Number(hasHistory);
+      return hasHistory;
+    },
     disarms,
     timeoutMs,
   });
@@ -158,6 +163,22 @@ test('the leader disarms an alarm that another member leaves active, at a limite
   alarms = [2n];
   space.check();
   expect(proposed).toEqual([]);
+});
+
+test('the leader compacts once for the alarm of another member, and again while it is short of space', () => {
+  const space = gate();
+  alarms = [2n];
+  isLeader = false;
+  space.check();
+  expect(compactions).toBe(0);
+  isLeader = true;
+  inUseBytes = 900;
+  space.check();
+  space.check();
+  expect(compactions).toBe(1);
+  inUseBytes = 990;
+  space.check();
+  expect(compactions).toBe(2);
 });
 
 test('without automatic compaction, the NOSPACE alarm stays active until it is disarmed manually', () => {

@@ -55,6 +55,7 @@ export class SpaceGate {
   /** When another member's alarm was first seen, and the earliest time to disarm another. */
   #othersSinceMs: number | undefined;
   #othersAgainMs = 0;
+  #hasFreedForOthers = false;
 
   constructor(options: SpaceGateOptions) {
     this.#options = options;
@@ -86,6 +87,7 @@ export class SpaceGate {
   check(): void {
     const { clock, isServing, freeSpace, memberId, state } = this.#options;
     if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
+    this.#freeSpaceForOthers();
     const over = this.#staleAlarm();
     if (over === undefined && !state().store.isCompacting) this.#settle();
     if (over !== undefined) {
@@ -125,6 +127,21 @@ export class SpaceGate {
     this.#isStopped = true;
     this.#settle();
     this.#reject(new KvError('stopped'));
+  }
+
+  /**
+   * Compacts on behalf of older members, which raise the alarm without trying to compact: once per
+   * alarm, and again while the leader is short of space too.
+   */
+  #freeSpaceForOthers(): void {
+    const { freeSpace, isLeader, memberId, quota, state } = this.#options;
+    const { alarms, backend, members } = state();
+    const isNeeded =
+      alarms.any(AlarmType.NOSPACE) &&
+      isLeader() &&
+      alarms.list(AlarmType.NOSPACE).some(({ memberID }) => memberID !== memberId && members.has(memberID));
+    if (isNeeded && (!this.#hasFreedForOthers || !quota.hasHeadroom(backend.sizeInUseBytes()))) freeSpace();
+    this.#hasFreedForOthers = isNeeded;
   }
 
   /** Returns a member whose NOSPACE alarm can be disarmed, judging by local state. */
