@@ -41,7 +41,7 @@ export async function promoteWhenCaughtUp(
   const send = async (): Promise<void> => {
     try {
       await cluster.memberPromote(MemberPromoteRequest.create({ id: memberId }));
-      logger.info('promoted to a voting member', { member: formatId(memberId) });
+      logger.info('promoted to a voter', { member: formatId(memberId) });
     } catch (error) {
       logger.debug('learner promotion failed; retrying', { reason: String(error) });
     }
