@@ -3,10 +3,11 @@ import { createServer, type ServerHttp2Session } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { h2Limits } from '@quorate/rpc/client';
+import { connectH2, h2Limits } from '@quorate/rpc/client';
 import { expect, test, vi } from 'vitest';
 import { parseEndpoint } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
+import { systemClock } from './system.ts';
 
 test('doubles the ping interval after the server reports too many pings', async () => {
   const clock = new ManualClock();
@@ -22,7 +23,12 @@ test('doubles the ping interval after the server reports too many pings', async 
     keepalive: { intervalMs: 1_000, timeoutMs: 100_000 },
     connectTimeoutMs: 100_000,
   };
-  const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), { options, limits: h2Limits, explain: String });
+  const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
+    clock: systemClock,
+    keepalive: options.keepalive,
+    connect: (events) => connectH2({ ...options, ...events }, h2Limits),
+    explain: String,
+  });
 
   const connected = async (): Promise<ServerHttp2Session> => {
     const session = once(server, 'session');

@@ -3,27 +3,25 @@
  * members use. Its errors have the same statuses and messages as those of grpc-js, for
  * compatibility.
  */
+import type { Clock } from '@quorate/base';
 import { Status } from '@quorate/proto';
-import {
-  type CallEnd,
-  type CallListener,
-  type ConnectOptions,
-  connectH2,
-  type H2Limits,
-  type RpcCall,
-  type RpcConnection,
-  type RpcStatus,
-} from '@quorate/rpc/client';
+import type { CallEnd, CallListener, ConnectOptions, RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc/client';
 import type { Attempt, BidiStream, Channel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from './errors.ts';
 import { ReadAhead } from './read-ahead.ts';
-import { systemClock } from './system.ts';
 
-/** Connection options, excluding the callbacks that the channel supplies. */
+/** The connection options that the channel supplies. */
+export type ConnectionEvents = Required<Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onClosed' | 'onTooManyPings'>>;
+
+/** The part of a connection that the channel uses. */
+export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish'>;
+
 export interface Http2ChannelOptions {
-  readonly options: Omit<ConnectOptions, 'onReady' | 'onClosed' | 'onTooManyPings'>;
-  readonly limits: H2Limits;
+  readonly clock: Clock;
+  readonly keepalive: ConnectOptions['keepalive'];
+  /** Opens a connection, over a socket or over the simulator's network. */
+  readonly connect: (events: ConnectionEvents) => ChannelConnection;
   /** Builds the error message for a failed connection attempt. */
   readonly explain: (reason: string, error: Error | undefined) => string;
 }
@@ -34,7 +32,7 @@ const refusedMs = 50;
 export class Http2Channel implements Channel {
   readonly #endpoint: Endpoint;
   readonly #parts: Http2ChannelOptions;
-  #connection: RpcConnection | undefined;
+  #connection: ChannelConnection | undefined;
   #isReady = false;
   #isClosed = false;
   /** Reason why there is no connection. */
@@ -48,7 +46,7 @@ export class Http2Channel implements Channel {
   constructor(endpoint: Endpoint, parts: Http2ChannelOptions) {
     this.#endpoint = endpoint;
     this.#parts = parts;
-    this.#pingIntervalMs = parts.options.keepalive.intervalMs;
+    this.#pingIntervalMs = parts.keepalive.intervalMs;
   }
 
   get isConnected(): boolean {
@@ -72,7 +70,7 @@ export class Http2Channel implements Channel {
       const wake = settle(resolve);
       const abort = settle(() => reject(signal?.reason));
       const expire = settle(() => reject(dialTimeout(this.#endpoint.text, timeoutMs)));
-      const timer = systemClock.after(timeoutMs, expire);
+      const timer = this.#parts.clock.after(timeoutMs, expire);
       signal?.addEventListener('abort', abort);
       this.#wakers.add(wake);
     });
@@ -108,29 +106,25 @@ export class Http2Channel implements Channel {
   }
 
   #dial(): void {
-    const { options, limits } = this.#parts;
-    const connection = connectH2(
-      {
-        ...options,
-        keepalive: { ...options.keepalive, intervalMs: this.#pingIntervalMs },
-        onTooManyPings: () => {
-          this.#pingIntervalMs *= 2;
-        },
-        onReady: () => {
-          this.#isReady = !this.#isClosed;
-          this.#wake();
-        },
-        onClosed: (reason, error) => this.#lost(connection, reason, error),
+    const { keepalive, connect } = this.#parts;
+    const connection = connect({
+      keepalive: { ...keepalive, intervalMs: this.#pingIntervalMs },
+      onTooManyPings: () => {
+        this.#pingIntervalMs *= 2;
       },
-      limits,
-    );
+      onReady: () => {
+        this.#isReady = !this.#isClosed;
+        this.#wake();
+      },
+      onClosed: (reason, error) => this.#lost(connection, reason, error),
+    });
     this.#connection = connection;
   }
 
   /**
    * Handles a connection that accepts no more calls. The connection itself ends those in flight.
    */
-  #lost(connection: RpcConnection, reason: string, error: Error | undefined): void {
+  #lost(connection: ChannelConnection, reason: string, error: Error | undefined): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
     if (this.#isReady) {
@@ -139,7 +133,7 @@ export class Http2Channel implements Channel {
     }
     if (this.#isClosed) return;
     this.#connectError = this.#parts.explain(reason, error);
-    this.#refusedAtMs = systemClock.nowMs();
+    this.#refusedAtMs = this.#parts.clock.nowMs();
     this.#wake();
   }
 
@@ -151,7 +145,7 @@ export class Http2Channel implements Channel {
   async #connectFor(attempt: Attempt): Promise<Attempt> {
     const { timeoutMs, signal } = attempt;
     const endpoint = this.#endpoint.text;
-    const beganMs = systemClock.nowMs();
+    const beganMs = this.#parts.clock.nowMs();
     if (beganMs - this.#refusedAtMs > refusedMs) {
       try {
         await this.connect(timeoutMs ?? Number.POSITIVE_INFINITY, signal);
@@ -161,7 +155,7 @@ export class Http2Channel implements Channel {
     }
     if (!this.#isReady) throw this.#unreachable();
     if (timeoutMs === undefined) return attempt;
-    return { ...attempt, timeoutMs: Math.max(timeoutMs - (systemClock.nowMs() - beganMs), 0) };
+    return { ...attempt, timeoutMs: Math.max(timeoutMs - (this.#parts.clock.nowMs() - beganMs), 0) };
   }
 
   #unreachable(): RpcError {

@@ -1,11 +1,12 @@
 /** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
-import { h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
+import { connectH2, h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
 import type { Channel } from './channel.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
+import { systemClock } from './system.ts';
 import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
 
 /** A connection attempt is abandoned after this long. Calls time out earlier. */
@@ -15,20 +16,22 @@ const connectTimeoutMs = 20_000;
 export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
+  const options = {
+    host: endpoint.host,
+    port: endpoint.port,
+    tls,
+    clock: backgroundClock,
+    logger: silentLogger,
+    receiveBytesMax: responseBytesMax,
+    connectTimeoutMs,
+    sleepsWhenIdle: true,
+  };
+  // A client does not limit the memory of responses that it has requested.
+  const limits = { ...h2Limits, heldBytesMax: Number.POSITIVE_INFINITY };
   return new Http2Channel(endpoint, {
-    options: {
-      host: endpoint.host,
-      port: endpoint.port,
-      tls,
-      clock: backgroundClock,
-      logger: silentLogger,
-      receiveBytesMax: responseBytesMax,
-      keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
-      connectTimeoutMs,
-      sleepsWhenIdle: true,
-    },
-    // A client does not limit the memory of responses that it has requested.
-    limits: { ...h2Limits, heldBytesMax: Number.POSITIVE_INFINITY },
+    clock: systemClock,
+    keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
+    connect: (events) => connectH2({ ...options, ...events }, limits),
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
 }

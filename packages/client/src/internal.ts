@@ -11,6 +11,7 @@ export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './c
 export { Turns } from './conflict-turns.ts';
 export { type Endpoint, parseEndpoint, type Security } from './endpoint.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, type RpcFailure } from './errors.ts';
+export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './http2-channel.ts';
 export { callListener, warn } from './listener.ts';
 export { type KeyCopy, LiveRange } from './live-range.ts';
 export { Mailbox } from './mailbox.ts';
@@ -24,7 +25,7 @@ export { KeyServices, Services } from './services.ts';
 export type { Contender } from './session.ts';
 export { type SavedSnapshot, saveSnapshot } from './snapshot-file.ts';
 export { stubsOf } from './stubs.ts';
-export { systemClock, systemRandom } from './system.ts';
+export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './system.ts';
 export { limitNames, within } from './time-limits.ts';
 export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './tracing.ts';
 export { SharedLeases, withTtlLeases } from './ttl-leases.ts';

@@ -1,6 +1,5 @@
 /** Calls application listeners, and emits process warnings when there are none. */
-import { emitWarning } from 'node:process';
-import { nodeClock } from '@quorate/base/node';
+import { system } from './system.ts';
 
 /**
  * Calls a listener, if there is one. An error that it throws becomes an uncaught exception, as with
@@ -13,13 +12,11 @@ export function callListener<Args extends unknown[]>(
   try {
     listener?.(...args);
   } catch (error) {
-    nodeClock.soon(() => {
-      throw error;
-    });
+    system().throwUncaught(error);
   }
 }
 
 /** Emits a process warning for a problem that the application has no callback for. */
 export function warn(text: string): void {
-  emitWarning(text, 'QuorateWarning');
+  system().warn(text);
 }

@@ -4,7 +4,6 @@
  * @module queue
  */
 
-import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { unlessAborted } from '@quorate/base';
@@ -14,6 +13,7 @@ import {
   checkOnly,
   type OptionTable,
   putMany,
+  system,
   trace,
   traceSync,
   within,
@@ -363,5 +363,5 @@ function checkCall(signature: string, options: Limits, extra: readonly unknown[]
 /** Validates the options of a new job, and returns its id. */
 function newJobId(options: AddOptions): string {
   checkJobOptions(options);
-  return toJobId(options.id ?? randomUUID());
+  return toJobId(options.id ?? system().randomUuid());
 }

@@ -1,4 +1,5 @@
 export { nodeClock } from '@quorate/base/node';
+export { type GuardedMethods, guardedMethods } from '@quorate/server';
 export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
 export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';
@@ -6,7 +7,6 @@ export { type DefragmentDataDirOptions, defragmentDataDir } from './defragment-d
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';
-export { type GuardedMethods, guardedMethods } from './guarded-methods.ts';
 export { type JwtOptions, jwtSigner, signMethods } from './jwt-signer.ts';
 export { NodeDisk } from './node-disk.ts';
 export { nodeRandom } from './node-random.ts';

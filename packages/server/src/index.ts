@@ -45,6 +45,7 @@ export { MovableChannel } from './replica/movable-channel.ts';
 export type { Replica, ReplicaStatus } from './replica/replica.ts';
 export { ReplicaCaller } from './replica/replica-caller.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
+export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';

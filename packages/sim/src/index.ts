@@ -1,3 +1,6 @@
+export { appFaults } from './apps/app-faults.ts';
+export type { AppContext, AppOptions, SimApp } from './apps/sim-app.ts';
+export { appsOf } from './apps/sim-apps.ts';
 export { clockOf, HostClock } from './cluster/host-clock.ts';
 export { SimProcess } from './cluster/process.ts';
 export { forkRandom } from './cluster/random.ts';

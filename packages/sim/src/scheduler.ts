@@ -14,8 +14,16 @@ interface Event {
   cancelled: boolean;
 }
 
+/** Changes process-wide state, and returns a function that restores it. */
+export type Override = () => () => void;
+
 /** Captured before the globals are poisoned. */
 const nextLoop = setImmediate;
+
+/** Maximum number of events at one point in time. */
+const instantEventsMax = 200_000;
+
+let isRunning = false;
 
 export class Scheduler {
   #nowMs = 0;
@@ -24,6 +32,11 @@ export class Scheduler {
   /** The first error that an event threw, other than a simulated crash. */
   #failure: unknown;
   #failed = false;
+  readonly #overrides: Override[] = [];
+  /** Undo the overrides of the run in progress. */
+  #restores: (() => void)[] | undefined;
+  /** Replaces the global clock, timers and randomness during a run. By default they throw. */
+  globals: Override = poisonGlobals;
 
   get nowMs(): number {
     return this.#nowMs;
@@ -61,18 +74,28 @@ export class Scheduler {
     this.#failure = error;
   }
 
+  /** Applies `override` during every {@link run}, including one that is in progress. */
+  whileRunning(override: Override): void {
+    this.#overrides.push(override);
+    this.#restores?.push(override());
+  }
+
   /**
    * Runs events until `done` returns true or `untilMs` is reached. Rethrows the first error from an
    * event or {@link fail}.
    */
   async run(untilMs: number, done: () => boolean = () => false): Promise<void> {
-    const restore = poisonGlobals();
+    // A second run would later restore the overrides of the first.
+    invariant(!isRunning, 'two simulations are running concurrently');
+    isRunning = true;
+    this.#restores = [this.globals, ...this.#overrides].map((override) => override());
     try {
       // Continue in a microtask, which settled() relies on: a tick scheduled from there runs only
       // after all microtasks.
       await new Promise<void>((resolve) => {
         nextLoop(resolve);
       });
+      let instantCount = 0;
       while (!this.#failed && !done()) {
         const event = this.#heap.pop();
         if (event === undefined || event.timeMs > untilMs) {
@@ -82,12 +105,16 @@ export class Scheduler {
         }
         if (event.cancelled) continue;
         invariant(event.timeMs >= this.#nowMs, 'virtual time went backward');
+        instantCount = event.timeMs === this.#nowMs ? instantCount + 1 : 0;
+        if (instantCount > instantEventsMax) this.fail(new Error('livelock: events keep running, but no time passes'));
         this.#nowMs = event.timeMs;
         this.#runEvent(event);
         await settled();
       }
     } finally {
-      restore();
+      for (const restore of this.#restores.reverse()) restore();
+      this.#restores = undefined;
+      isRunning = false;
     }
     if (this.#failed) throw this.#failure;
   }
@@ -112,15 +139,8 @@ function settled(): Promise<void> {
   });
 }
 
-let isPoisoned = false;
-
-/**
- * Makes the real clock, timers and Math.random throw, and returns a function that restores them.
- * Only one simulation may run at a time, since a second would restore the poisoned versions.
- */
+/** Makes the real clock, timers and Math.random throw. */
 function poisonGlobals(): () => void {
-  invariant(!isPoisoned, 'two simulations are running concurrently');
-  isPoisoned = true;
   const forbidden = (name: string) => (): never => {
     throw new Error(`${name} called inside a simulation: take it from the Runtime`);
   };
@@ -130,7 +150,6 @@ function poisonGlobals(): () => void {
   const timers = globalThis as unknown as Record<string, unknown>;
   for (const name of ['setTimeout', 'setInterval', 'setImmediate']) timers[name] = forbidden(name);
   return () => {
-    isPoisoned = false;
     Date.now = saved.now;
     Math.random = saved.random;
     timers['setTimeout'] = saved.setTimeout;

@@ -2,8 +2,8 @@
  * A claim lets one process load a value while the others wait. It is a key under the lease of that
  * process, so it disappears when the process crashes.
  */
-import { randomUUID } from 'node:crypto';
 import { CompactedError, compare, KvError, op, Session, type ValueSpace } from '@quorate/client';
+import { system } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 
 type Condition = ReturnType<typeof compare.version>;
@@ -30,7 +30,7 @@ export async function takeClaim(
   timeoutMs: number,
 ): Promise<Claim | undefined> {
   const session = await sessionOf(db, timeoutMs);
-  const id = randomUUID();
+  const id = system().randomUuid();
   const request = {
     compare: [condition, compare.version(key, '=', 0)],
     success: [op.put(key, id, { lease: session.lease })],

@@ -1,7 +1,7 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, errorText, trace, warn } from '@quorate/client/internal';
+import { callListener, errorText, randomFraction, trace, warn } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { isNoSpace, isTooLarge } from './errors.ts';
@@ -144,7 +144,7 @@ export class Executor<Data> {
       }
       // The outcome needs space. Retrying the job here, when it is due, may free that space.
       const stored = current.kind === 'failed' ? { ...claim.stored, failed: claim.stored.failed + 1 } : claim.stored;
-      const delayMs = current.kind === 'failed' ? backoffMsOf(stored, Math.random()) : current.delayMs;
+      const delayMs = current.kind === 'failed' ? backoffMsOf(stored, randomFraction()) : current.delayMs;
       if (await session.waitForSpace(this.#closing, delayMs)) continue;
       if (current.kind === 'failed') this.#report(job, current.error, false);
       if (await this.#acquireSlot(session)) return { ...claim, stored };

@@ -7,7 +7,7 @@
  * and lasts until the job's record changes.
  */
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
-import { pause } from '@quorate/client/internal';
+import { pause, randomFraction } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 import { backoffMsOf } from './backoff.ts';
 import { isNoSpace, isTooLarge } from './errors.ts';
@@ -198,7 +198,7 @@ export class JobStore<Data> {
     const keys = this.#keys;
     const { id } = claim;
     const guards = [claim.guard, ...conditions];
-    const backoffMs = backoffMsOf(failed, Math.random());
+    const backoffMs = backoffMsOf(failed, randomFraction());
     const atMicros = (this.#db.clock.wallMs() + (backoffMs ?? 0)) * 1_000;
     const place = keys.index({ state: 'delayed', priority: failed.priority, atMicros, id });
     const isDead = backoffMs === undefined;

@@ -6,10 +6,9 @@
  * in normal operation. When an outcome is unknown, the producer creates that key, so that the write
  * can no longer commit, and reads the history up to it. It resends the job only if it is not there.
  */
-import { randomUUID } from 'node:crypto';
 import { unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isTimeout, pause, within } from '@quorate/client/internal';
+import { isTimeout, pause, system, within } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 import type { QueueKeys } from './keys.ts';
 import { SpaceGuard } from './space-guard.ts';
@@ -231,7 +230,7 @@ class Fence {
 }
 
 function newExpiringKey({ clock }: ValueSpace, keys: QueueKeys): string {
-  return keys.expiry(clock.wallMs() + deduplicationMs, randomUUID());
+  return keys.expiry(clock.wallMs() + deduplicationMs, system().randomUuid());
 }
 
 /** UTF-8 encoding replaces lone surrogates. */

@@ -3,10 +3,8 @@
  * worker may be unable to register. It then makes untracked claims, and probes for space.
  */
 import { setMaxListeners } from 'node:events';
-import { hostname } from 'node:os';
-import { pid } from 'node:process';
 import { type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
-import { pause } from '@quorate/client/internal';
+import { pause, system } from '@quorate/client/internal';
 import { isNoSpace } from './errors.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { Claim, ClaimResult, JobStore } from './job-store.ts';
@@ -155,7 +153,7 @@ export class WorkerSession<Data> {
       session.done.throwIfAborted();
     }
     const { lease } = this.#session;
-    this.#name = `${hostname()}-${pid}-${lease.toString(16)}`;
+    this.#name = `${system().hostname()}-${system().pid}-${lease.toString(16)}`;
     await db.kv.put(keys.worker(this.#name), '', { lease }, { ...limits, retry: 'always' });
   }
 

@@ -25,8 +25,7 @@ import {
   serveH2,
 } from '@quorate/rpc';
 import type { TlsSettings } from '@quorate/rpc/tls';
-import { etcdVersion, type Member, type MemberConfig, memberServices } from '@quorate/server';
-import { guardedMethods } from '../guarded-methods.ts';
+import { etcdVersion, guardedMethods, type Member, type MemberConfig, memberServices } from '@quorate/server';
 import { observeFileDescriptors } from '../platform/process-metrics.ts';
 import { type HostUrl, isSecure } from './host-url.ts';
 import { HostWatch, type HostWatchOptions } from './host-watch.ts';

@@ -95,6 +95,7 @@ export class SimMember {
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
   #process: SimProcess | undefined;
   #member: Member | undefined;
+  #published: Member | undefined;
   #memberId: MemberId | undefined;
   #diskHangsUntilMs = 0;
   #startError: string | undefined;
@@ -144,6 +145,11 @@ export class SimMember {
   /** The current or last process. */
   get process(): SimProcess | undefined {
     return this.#process;
+  }
+
+  /** Whether the running member has joined its cluster, after which kvd serves clients. */
+  get isPublished(): boolean {
+    return this.#published !== undefined && this.#published === this.running;
   }
 
   /** Why the cluster rejected this member, during or after its last startup. */
@@ -237,7 +243,10 @@ export class SimMember {
     this.#member = member;
     this.#memberId = member.identity.memberId;
     this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
-    member.published().catch((error: unknown) => this.#failed(simProcess, error));
+    member.published().then(
+      () => (this.#published = member),
+      (error: unknown) => this.#failed(simProcess, error),
+    );
   }
 
   #failed(simProcess: SimProcess, error: unknown): void {

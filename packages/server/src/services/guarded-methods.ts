@@ -4,7 +4,13 @@
 
 import type { Clock } from '@quorate/base';
 import { type InstrumentOptions, instrument, LeaderMonitor, learnerGuard, type ServiceMethod } from '@quorate/rpc';
-import type { Member } from '@quorate/server';
+
+/** The state of a member that the guards read. */
+export interface GuardedMember {
+  readonly config: { readonly electionMs: number };
+  readonly leadership: { readonly leaderlessSinceMs: number | undefined };
+  readonly isLearner: boolean;
+}
 
 export interface GuardedMethods {
   readonly methods: readonly ServiceMethod[];
@@ -14,7 +20,7 @@ export interface GuardedMethods {
 
 /** Instruments `methods` with metrics and the standard guards. `guards` adds the caller's own. */
 export function guardedMethods(
-  member: Member,
+  member: GuardedMember,
   methods: readonly ServiceMethod[],
   { clock, guards, ...options }: Omit<InstrumentOptions, 'keepers'> & { readonly clock: Clock },
 ): GuardedMethods {

@@ -1,0 +1,61 @@
+/** Faults of application processes and of their connections. All of them end by themselves. */
+import { chance, logUniform, pick } from '../cluster/random.ts';
+import type { FaultContext, FaultType } from '../faults/injector.ts';
+import type { SimApp } from './sim-app.ts';
+import { appsOf } from './sim-apps.ts';
+
+type InjectAppFault = (app: SimApp, forMs: number, context: FaultContext) => string;
+
+export const appFaults: readonly FaultType[] = [
+  appFault('app-crash', 4, crash),
+  appFault('app-pause', 5, pause),
+  appFault('app-partition', 6, partition),
+  appFault('connection-reset', 4, reset),
+  appFault('flaky-connections', 6, flaky),
+];
+
+function appFault(name: string, weight: number, inject: InjectAppFault): FaultType {
+  return {
+    name,
+    weight,
+    inject: (context) => {
+      const { cluster, random } = context;
+      const targets = appsOf(cluster).all.filter((app) => app.isTarget);
+      // Some faults outlast a lease, and some do not.
+      const forMs = chance(random, 50)
+        ? logUniform(random, 20, 2_000)
+        : 2_000 + random.below(appsOf(cluster).faultMsMax - 2_000);
+      return targets.length === 0 ? undefined : inject(pick(random, targets), forMs, context);
+    },
+  };
+}
+
+function crash(app: SimApp, forMs: number, { injector }: FaultContext): string {
+  app.crash();
+  injector.hold({ members: [], end: () => app.start() }, forMs);
+  return `${app.name} crashes and is down for ${forMs} ms`;
+}
+
+function pause(app: SimApp, forMs: number): string {
+  app.pause(forMs);
+  return `${app.name} pauses for ${forMs} ms`;
+}
+
+function partition(app: SimApp, forMs: number, { random, victim }: FaultContext): string {
+  const direction = pick(random, ['both', 'requests', 'responses'] as const);
+  const isTotal = chance(random, 60);
+  app.cut(forMs, isTotal ? undefined : [victim.name], direction);
+  const what = { both: 'is partitioned from', requests: 'cannot send to', responses: 'cannot receive from' };
+  return `${app.name} ${what[direction]} ${isTotal ? 'all members' : victim.name} for ${forMs} ms`;
+}
+
+function reset(app: SimApp): string {
+  app.resetConnections();
+  return `the connections of ${app.name} are reset`;
+}
+
+function flaky(app: SimApp, forMs: number, { random }: FaultContext): string {
+  const percent = logUniform(random, 2, 30);
+  app.makeFlaky(10 * percent, forMs);
+  return `${percent}% of the messages of ${app.name} reset their connection for ${forMs} ms`;
+}

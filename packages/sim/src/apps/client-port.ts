@@ -1,0 +1,37 @@
+/** The client port of a simulated member's process, with the services and guards that kvd has. */
+import { type Clock, silentMeter } from '@quorate/base';
+import { Status, StatusRequest } from '@quorate/proto';
+import { type ServiceMethod, StatusError, type UnaryHandler, unknownMethodText } from '@quorate/rpc';
+import { guardedMethods, type Member, memberServices } from '@quorate/server';
+import type { SimProcess } from '../cluster/process.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+
+export class ClientPort {
+  readonly process: SimProcess;
+  readonly clock: Clock;
+  /** Called when the process dies, one for each open connection. */
+  readonly deathListeners: Set<() => void> = new Set();
+  readonly #methods: ReadonlyMap<string, ServiceMethod>;
+
+  constructor(host: SimMember, member: Member) {
+    const simProcess = host.process!;
+    this.process = simProcess;
+    this.clock = host.clock.forProcess(simProcess.guard);
+    const options = { clock: this.clock, meter: silentMeter, guards: [] };
+    const { methods } = guardedMethods(member, memberServices(member), options);
+    this.#methods = new Map(methods.map((method) => [method.path, method]));
+    simProcess.onDeath(() => {
+      for (const listener of [...this.deathListeners]) listener();
+    });
+  }
+
+  /** Returns the method at `path`, or one that fails with UNIMPLEMENTED. */
+  methodOf(path: string): ServiceMethod {
+    const known = this.#methods.get(path);
+    if (known !== undefined) return known;
+    const handler: UnaryHandler<never, never> = (_request, _call, reply) =>
+      reply.fail(new StatusError(Status.UNIMPLEMENTED, unknownMethodText(path, new Set())));
+    // An empty message skips the fields of any request.
+    return { kind: 'unary', path, request: StatusRequest, response: StatusRequest, handler };
+  }
+}

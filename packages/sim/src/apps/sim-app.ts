@@ -1,0 +1,189 @@
+/**
+ * A simulated application: a host whose process runs async code with a real `Client`. It can crash,
+ * pause and lose its links to the members. Each restart gets a new process and a new client.
+ */
+import type { Clock, Random } from '@quorate/base';
+import { Client, type ClientOptions } from '@quorate/client';
+import { type Channel, type ConnectionEvents, type Endpoint, Http2Channel } from '@quorate/client/internal';
+import { clockOf } from '../cluster/host-clock.ts';
+import { SimProcess } from '../cluster/process.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { ClientPort } from './client-port.ts';
+import { type Link, SimConnection } from './sim-connection.ts';
+
+/** What the code of one process works with. */
+export interface AppContext {
+  readonly db: Client;
+  /** The process's clock, whose timers die with it and fire late while it is paused. */
+  readonly clock: Clock;
+  readonly process: SimProcess;
+  /** The application's name and the number of this process, such as `worker#2`. */
+  readonly id: string;
+  /** Creates another client in this process. */
+  connect(options?: Partial<ClientOptions>): Client;
+}
+
+export interface AppOptions {
+  readonly name: string;
+  /** Options of `db`. By default, it uses all members. */
+  readonly client?: Partial<ClientOptions>;
+  /** Exempts the application from planned faults. */
+  readonly isReliable?: boolean;
+  /** Runs at every start. A rejection fails the simulation. */
+  readonly main: (context: AppContext) => Promise<void>;
+}
+
+/** The cluster as an application sees it. */
+export interface AppNetwork {
+  readonly scheduler: Scheduler;
+  readonly random: Random;
+  endpoints(): string[];
+  portOf(member: string): ClientPort | 'starting' | undefined;
+  delayMs(): number;
+}
+
+/** Which messages a partition blocks. */
+export type Direction = 'both' | 'requests' | 'responses';
+
+interface Cut {
+  /** Names of the unreachable members, or undefined for all. */
+  readonly members: readonly string[] | undefined;
+  readonly direction: Direction;
+  readonly untilMs: number;
+}
+
+const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
+
+export class SimApp {
+  readonly name: string;
+  readonly #options: AppOptions;
+  readonly #network: AppNetwork;
+  readonly #connections = new Set<SimConnection>();
+  #process: SimProcess | undefined;
+  #startCount = 0;
+  #isDone = false;
+  #cuts: Cut[] = [];
+  #flaky = { perMille: 0, untilMs: 0 };
+
+  constructor(network: AppNetwork, options: AppOptions) {
+    this.name = options.name;
+    this.#options = options;
+    this.#network = network;
+  }
+
+  get alive(): boolean {
+    return this.#process?.alive === true;
+  }
+
+  /** Whether planned faults may hit the application. */
+  get isTarget(): boolean {
+    return this.#options.isReliable !== true && !this.#isDone;
+  }
+
+  /** Whether `main` has returned. Its process lives on, but is not restarted after a crash. */
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
+  /** Starts a new process, unless one is running or `main` has returned. */
+  start(): void {
+    if (this.alive || this.#isDone) return;
+    const { scheduler } = this.#network;
+    const simProcess = new SimProcess(scheduler);
+    this.#process = simProcess;
+    const id = `${this.name}#${++this.#startCount}`;
+    const clock = nodeLikeClock(scheduler, simProcess);
+    const connect = (options?: Partial<ClientOptions>): Client =>
+      new Client({
+        endpoints: this.#network.endpoints(),
+        clock,
+        transport: (endpoint) => this.#channel(endpoint, simProcess, clock),
+        ...options,
+      });
+    clock.soon(() => {
+      this.#options.main({ db: connect(this.#options.client), clock, process: simProcess, id, connect }).then(
+        () => {
+          this.#isDone ||= simProcess.alive;
+        },
+        (error: unknown) => {
+          if (simProcess.alive) scheduler.fail(error);
+        },
+      );
+    });
+  }
+
+  /** Kills the process, like SIGKILL. */
+  crash(): void {
+    if (!this.alive) return;
+    this.#process!.kill();
+    for (const connection of [...this.#connections]) connection.close('the process died');
+  }
+
+  /** Pauses the process, like SIGSTOP or a long garbage collection. */
+  pause(durationMs: number): void {
+    this.#process?.pause(durationMs);
+  }
+
+  /** Blocks the traffic to and from the named members, or all of them. */
+  cut(durationMs: number, members?: readonly string[], direction: Direction = 'both'): void {
+    const { nowMs } = this.#network.scheduler;
+    this.#cuts = this.#cuts.filter(({ untilMs }) => untilMs > nowMs);
+    this.#cuts.push({ members, direction, untilMs: nowMs + durationMs });
+  }
+
+  /** Resets all connections, which breaks streams and loses requests and responses in flight. */
+  resetConnections(): void {
+    for (const connection of [...this.#connections]) connection.reset();
+  }
+
+  /** For `durationMs`, resets a connection at this share of its requests and responses. */
+  makeFlaky(perMille: number, durationMs: number): void {
+    this.#flaky = { perMille, untilMs: this.#network.scheduler.nowMs + durationMs };
+  }
+
+  /** Ends the network faults and restarts a crashed process. A pause runs its course. */
+  heal(): void {
+    this.#cuts = [];
+    this.makeFlaky(0, 0);
+    this.start();
+  }
+
+  #channel(endpoint: Endpoint, simProcess: SimProcess, clock: Clock): Channel {
+    const { scheduler, random, delayMs } = this.#network;
+    const member = endpoint.host;
+    const link: Link = {
+      scheduler,
+      random,
+      peer: `${this.name}:1`,
+      process: simProcess,
+      clock,
+      up: { scheduler, delayMs, isCut: () => this.#isCut(member, 'requests') },
+      down: { scheduler, delayMs, isCut: () => this.#isCut(member, 'responses') },
+      connections: this.#connections,
+      port: () => this.#network.portOf(member),
+      isFlaky: () => scheduler.nowMs < this.#flaky.untilMs && random.below(1000) < this.#flaky.perMille,
+    };
+    const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
+    return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
+  }
+
+  #isCut(member: string, blocked: Direction): boolean {
+    return this.#cuts.some(
+      ({ members, direction, untilMs }) =>
+        untilMs > this.#network.scheduler.nowMs &&
+        (direction === 'both' || direction === blocked) &&
+        (members?.includes(member) ?? true),
+    );
+  }
+}
+
+/** As in Node.js, time counts from the start of the process, and timers take whole milliseconds. */
+export function nodeLikeClock(scheduler: Scheduler, simProcess: SimProcess): Clock {
+  const clock = clockOf(scheduler, simProcess.guard);
+  const startedMs = scheduler.nowMs;
+  return {
+    ...clock,
+    nowMs: () => scheduler.nowMs - startedMs,
+    after: (delayMs, run) => clock.after(Math.max(1, Math.ceil(delayMs)), run),
+  };
+}

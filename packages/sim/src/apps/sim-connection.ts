@@ -1,0 +1,242 @@
+/**
+ * A client's connection to a simulated member. It replaces HTTP/2 and TCP below the real channel:
+ * calls have metadata, deadlines and flow control, and a connection can be refused, stall, miss its
+ * keepalive or be reset with requests and responses in flight.
+ */
+import type { Clock, Random, Timer } from '@quorate/base';
+import type { ChannelConnection, ConnectionEvents } from '@quorate/client/internal';
+import { Status } from '@quorate/proto';
+import type { CallListener, RpcCall, RpcStatus } from '@quorate/rpc';
+import type { SimProcess } from '../cluster/process.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { ClientPort } from './client-port.ts';
+import { Pipe, type Route } from './pipe.ts';
+import { ServedCall } from './served-call.ts';
+
+/** Both ends of a connection and the network between them. */
+export interface Link {
+  readonly scheduler: Scheduler;
+  readonly random: Random;
+  /** The name, process and clock of the application. */
+  readonly peer: string;
+  readonly process: SimProcess;
+  readonly clock: Clock;
+  readonly up: Route;
+  readonly down: Route;
+  /** The application's open connections. */
+  readonly connections: Set<SimConnection>;
+  /** Returns the member's port, `starting` if it does not serve yet, or undefined if it is down. */
+  port(): ClientPort | 'starting' | undefined;
+  /** Decides whether the connection is reset around the message that is being sent. */
+  isFlaky(): boolean;
+}
+
+type CallOptions = Parameters<ChannelConnection['open']>[2];
+type FailCall = (status: RpcStatus, end: Parameters<CallListener['onEnd']>[1]) => void;
+
+interface Established {
+  readonly port: ClientPort;
+  readonly up: Pipe;
+  readonly down: Pipe;
+}
+
+const connectTimeoutMs = 20_000;
+const redialMs = 100;
+const dropped: RpcStatus = { code: Status.UNAVAILABLE, message: 'Connection dropped' };
+
+export class SimConnection implements ChannelConnection {
+  readonly #link: Link;
+  readonly #events: ConnectionEvents;
+  readonly #windowBytes: number;
+  /** The calls that are open at the client, and at the member. */
+  readonly #calls = new Set<FailCall>();
+  readonly #served = new Set<ServedCall>();
+  #established: Established | undefined;
+  #timer: Timer;
+  #lastReadMs = 0;
+  #isFinishing = false;
+  #isClosed = false;
+
+  constructor(link: Link, events: ConnectionEvents) {
+    this.#link = link;
+    this.#events = events;
+    // A small window makes backpressure common.
+    this.#windowBytes = link.random.below(4) === 0 ? 512 : 1024 * 1024;
+    this.#timer = link.clock.after(connectTimeoutMs, () => this.close('connection timed out'));
+    link.connections.add(this);
+    link.scheduler.after(link.up.delayMs(), () => this.#dial());
+  }
+
+  open(path: string, listener: CallListener, { timeoutMs, metadata = {} }: CallOptions = {}): RpcCall {
+    const { port, up, down } = this.#established!;
+    const method = port.methodOf(path);
+    /** Deliveries that wait while the reader has paused the call. */
+    const unread: (() => void)[] = [];
+    let isPaused = false;
+    const read = (): void => {
+      while (!isPaused && unread.length > 0 && this.#calls.has(finish)) unread.shift()!();
+    };
+    const respond = (deliver: () => void): void =>
+      this.#send(down, () => {
+        this.#lastReadMs = this.#link.clock.nowMs();
+        unread.push(deliver);
+        read();
+      });
+    const finish: FailCall = (status, end) => {
+      if (!this.#calls.delete(finish)) return;
+      deadline?.cancel();
+      if (end === 'aborted') up.send(() => this.#cancel(served));
+      listener.onEnd(status, end);
+      if (this.#isFinishing) this.finish();
+    };
+    const served: ServedCall = new ServedCall(
+      method,
+      { path, peer: this.#link.peer, metadata, timeoutMs },
+      {
+        windowBytes: this.#windowBytes,
+        message: (bytes) =>
+          respond(() => {
+            if (served.consumed(bytes.length)) up.send(() => served.drain());
+            listener.onMessage(bytes);
+          }),
+        end: (status) => {
+          this.#served.delete(served);
+          respond(() => finish(status, 'completed'));
+        },
+      },
+    );
+    const expire = (): void => finish({ code: Status.DEADLINE_EXCEEDED, message: 'deadline exceeded' }, 'aborted');
+    const deadline = Number.isFinite(timeoutMs) ? this.#link.clock.after(timeoutMs!, expire) : undefined;
+    this.#calls.add(finish);
+    up.send(() => {
+      this.#served.add(served);
+      served.start(port.clock);
+    });
+    return {
+      queuedBytes: 0,
+      send: (message) => {
+        const bytes = Buffer.from(message);
+        if (this.#calls.has(finish)) this.#send(up, () => served.receive(bytes));
+        return true;
+      },
+      end: () => up.send(() => served.halfClose()),
+      cancel: () => finish({ code: Status.CANCELLED, message: 'the caller canceled' }, 'aborted'),
+      pause: () => {
+        isPaused = true;
+      },
+      resume: () => {
+        if (!isPaused) return;
+        isPaused = false;
+        this.#link.clock.soon(read);
+      },
+    };
+  }
+
+  openWithRequest(path: string, request: Buffer, listener: CallListener, options?: CallOptions): RpcCall {
+    const call = this.open(path, listener, options);
+    call.send(request);
+    return call;
+  }
+
+  finish(): void {
+    this.#isFinishing = true;
+    if (this.#calls.size === 0) this.close('the connection was closed');
+  }
+
+  /**
+   * Resets the connection, as a proxy or a firewall does. Responses in flight are lost. Requests in
+   * flight are lost, or reach the member, possibly long after the client has seen the reset.
+   */
+  reset(): void {
+    if (this.#established === undefined || this.#isClosed) return;
+    const { up, down } = this.#established;
+    const { random, clock } = this.#link;
+    const fate = random.below(4);
+    if (fate === 0) up.clear();
+    if (fate === 1) up.hold(random.below(3_000));
+    down.clear();
+    down.hold(Number.MAX_SAFE_INTEGER);
+    clock.soon(() => this.close('read ECONNRESET'));
+  }
+
+  /** Closes the client's end. The member finds out after the requests in flight. */
+  close(reason: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#timer.cancel();
+    this.#link.connections.delete(this);
+    this.#established?.port.deathListeners.delete(this.#memberDied);
+    this.#established?.up.send(() => {
+      for (const served of [...this.#served]) this.#cancel(served);
+    });
+    if (!this.#link.process.alive) return;
+    this.#events.onClosed(reason, undefined);
+    for (const fail of [...this.#calls]) fail(dropped, 'lost');
+  }
+
+  #dial(): void {
+    if (this.#isClosed) return;
+    const { scheduler, up, down, clock } = this.#link;
+    const port = up.isCut() || down.isCut() ? 'starting' : this.#link.port();
+    if (port === 'starting') scheduler.after(redialMs, () => this.#dial());
+    else if (port === undefined) clock.after(down.delayMs(), () => this.close('connect ECONNREFUSED'));
+    else this.#accept(port);
+  }
+
+  #accept(port: ClientPort): void {
+    const up = new Pipe(this.#link.up, port.process);
+    const down = new Pipe(this.#link.down, this.#link.process);
+    this.#established = { port, up, down };
+    port.deathListeners.add(this.#memberDied);
+    // The server preface comes from the process, so a paused member accepts no connection.
+    up.send(() =>
+      down.send(() => {
+        if (this.#isClosed) return;
+        this.#timer.cancel();
+        this.#lastReadMs = this.#link.clock.nowMs();
+        this.#keepAlive();
+        this.#events.onReady();
+      }),
+    );
+  }
+
+  readonly #memberDied = (): void => {
+    const { down } = this.#established!;
+    // A host that lost power resets its connections only when it is back.
+    if (this.#link.random.below(4) === 0) {
+      down.clear();
+      down.hold(this.#link.random.below(4_000));
+    }
+    down.send(() => this.close('read ECONNRESET'));
+  };
+
+  /** Pings a silent member while calls are open, and closes the connection if it stays silent. */
+  #keepAlive(): void {
+    const { clock } = this.#link;
+    const { intervalMs, timeoutMs } = this.#events.keepalive;
+    const { up, down } = this.#established!;
+    this.#timer = clock.after(intervalMs, () => {
+      const sentMs = clock.nowMs();
+      if (this.#calls.size === 0 || sentMs - this.#lastReadMs < intervalMs / 2) return this.#keepAlive();
+      up.send(() =>
+        down.send(() => {
+          this.#lastReadMs = clock.nowMs();
+        }),
+      );
+      this.#timer = clock.after(timeoutMs, () => {
+        if (this.#lastReadMs < sentMs) this.close('keepalive ping timed out');
+        else this.#keepAlive();
+      });
+    });
+  }
+
+  #send(pipe: Pipe, deliver: () => void): void {
+    pipe.send(deliver);
+    if (this.#link.isFlaky()) this.reset();
+  }
+
+  #cancel(served: ServedCall): void {
+    this.#served.delete(served);
+    served.cancel();
+  }
+}
