@@ -15,7 +15,7 @@ import { ReadAhead } from './read-ahead.ts';
 export type ConnectionEvents = Required<Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onClosed' | 'onTooManyPings'>>;
 
 /** The part of a connection that the channel uses. */
-export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish'>;
+export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish' | 'close'>;
 
 export interface Http2ChannelOptions {
   readonly clock: Clock;
@@ -103,6 +103,13 @@ export class Http2Channel implements Channel {
     this.#connectError = 'Channel closed before call started';
     this.#connection?.finish();
     this.#wake();
+  }
+
+  /** Closes the channel and cancels the calls in flight. */
+  abort(): void {
+    const connection = this.#connection;
+    this.close();
+    connection?.close();
   }
 
   #dial(): void {

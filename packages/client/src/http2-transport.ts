@@ -2,7 +2,6 @@
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import { connectH2, h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
-import type { Channel } from './channel.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
@@ -13,7 +12,7 @@ import { isSecure, type TlsOptions, type TransportSettings } from './transport-o
 const connectTimeoutMs = 20_000;
 
 /** Creates a channel. Throws if the certificates are invalid. */
-export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Channel {
+export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
   const options = {

@@ -2,7 +2,7 @@
  * Selects a client's transport: the built-in HTTP/2 implementation, or grpc-js for features that it
  * lacks, such as proxies. Each is loaded by the first connection that needs it.
  */
-import type { OpenChannel } from './channel.ts';
+import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { grpcChannel } from './grpc-channel.ts';
 import { LazyChannel } from './lazy-channel.ts';
@@ -19,6 +19,16 @@ export function defaultTransport(options: GrpcOptions): OpenChannel {
       const { http2Channel } = await import('./http2-transport.ts');
       return http2Channel(endpoint, settings);
     });
+}
+
+/**
+ * Returns a channel to the Unix socket of a shared data directory. It sends no pings, because the
+ * kernel reports a process that has exited, and a frozen one is worth waiting for.
+ */
+export async function ownerChannel(path: string): Promise<Channel & { abort(): void }> {
+  const { http2Channel } = await import('./http2-transport.ts');
+  const endpoint: Endpoint = { text: 'embedded', host: path, port: 0, security: 'plain' };
+  return http2Channel(endpoint, { ...settingsOf({}), keepaliveTimeMs: 0 });
 }
 
 /**

@@ -12,8 +12,9 @@ import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf 
 import { peerTlsOf } from './ports.ts';
 
 /** Next.js evaluates a module in several build workers, and again after each change. */
-const openOnceAdvice =
-  'with Next.js or hot reloading, open it on first use instead of at import time: globalThis.db ??= open(options)';
+const sharingAdvice =
+  'to use it from several processes, pass shared: true to every open(); with Next.js or hot reloading, also open it ' +
+  'on first use instead of at import time: globalThis.db ??= open(options)';
 
 export interface EnvironmentOptions {
   readonly logs: MemberLogs;
@@ -33,7 +34,7 @@ export interface LockedDirectory {
 export async function lockDirectory(dataDir: string): Promise<LockedDirectory> {
   const path = resolve(dataDir);
   const made = missingDirectories(path);
-  const directory = await acquireDataDir(path, nodeClock, undefined, openOnceAdvice);
+  const directory = await acquireDataDir(path, nodeClock, undefined, sharingAdvice);
   const abandon = async (): Promise<void> => {
     await directory.release();
     await removeEmpty(made);

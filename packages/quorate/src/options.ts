@@ -85,10 +85,16 @@ interface CommonOptions extends PortOptions {
 /** Options for a member on disk. Acknowledged writes survive a crash of the process or the host. */
 export interface DurableOptions extends CommonOptions {
   /**
-   * The data directory, created if missing. Only one process can use it at a time. A kvd with the
-   * same member name can take it over.
+   * The data directory, created if missing. Without `shared`, only one process can use it at a
+   * time. A kvd with the same member name can take it over.
    */
   readonly dataDir: string;
+  /**
+   * Lets several processes on this host open the directory, all with this option. One runs the
+   * member and the others reach it through a socket; when it exits, another takes over. See
+   * [Several processes](../embedding.md#several-processes). Default: false.
+   */
+  readonly shared?: boolean;
   readonly inMemory?: false;
   readonly clock?: undefined;
 }
@@ -97,6 +103,7 @@ export interface DurableOptions extends CommonOptions {
 export interface InMemoryOptions extends CommonOptions {
   readonly inMemory: true;
   readonly dataDir?: undefined;
+  readonly shared?: false;
   /**
    * The member's clock. Use a {@link TestClock} to advance time in tests. Default: the system
    * clock.
@@ -152,6 +159,7 @@ export function checkOptions(options: OpenOptions): void {
     throw new TypeError('dataDir must name a directory, unless inMemory is true');
   }
   if (inMemory === true && dataDir !== undefined) throw new TypeError('dataDir and inMemory are mutually exclusive');
+  if (inMemory === true && options.shared) throw new TypeError('shared requires dataDir instead of inMemory');
   if (inMemory !== true && clock !== undefined) throw new TypeError('clock requires inMemory');
   if (clock !== undefined && typeof clock.after !== 'function')
     throw new TypeError('clock must be a clock, such as new TestClock()');
@@ -230,6 +238,7 @@ function checkListenUrls(option: string, urls: readonly string[] = []): void {
 
 const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   dataDir: true,
+  shared: 'flag',
   inMemory: true,
   clock: true,
   name: true,

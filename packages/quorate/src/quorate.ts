@@ -8,13 +8,14 @@ import { Services } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
 import { TlsError } from '@quorate/rpc/tls';
 import { type DataDir, nodeClock, nodeRandom } from '@quorate/runtime';
-import { type Replica, ReplicaCaller, type Runtime, StartError } from '@quorate/server';
+import { type Replica, ReplicaCaller, type Runtime, SharedReplica, StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
 import { EmbeddedMember } from './embedded-member.ts';
 import { lockDirectory } from './environment.ts';
 import { logsOf } from './logger.ts';
 import { checkOptions, type OpenOptions } from './options.ts';
 import { RetryingCaller } from './retrying-caller.ts';
+import { startShared } from './shared.ts';
 import { startReplica } from './start-replica.ts';
 
 /**
@@ -22,8 +23,9 @@ import { startReplica } from './start-replica.ts';
  * then writable. On failure, it releases all resources, including the data directory, and rejects
  * with:
  *
- * - StorageError if the directory is in use, or cannot be read or written;
- * - StartError if the cluster rejects the member, or has no quorum within `timeoutMs`;
+ * - StorageError if the directory is in use and not shared, or cannot be read or written;
+ * - StartError if the cluster rejects the member or has no quorum within `timeoutMs`, or if the
+ *   options conflict with those of a shared directory's owner;
  * - CorruptionError if the files are corrupt, in which case nothing was changed;
  * - ListenError if a port cannot be bound;
  * - TypeError if an option is invalid;
@@ -46,7 +48,8 @@ export async function open(options: OpenOptions): Promise<Quorate> {
   }
   const { signal, timeoutMs } = options;
   const signals = signal === undefined ? [] : [signal];
-  const timeoutError = (): Error => new StartError(`no quorum was available within ${timeoutMs} ms`);
+  const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
+  const timeoutError = (): Error => new StartError(`no ${missing} was available within ${timeoutMs} ms`);
   const limits = { clock: nodeClock, signals, timeoutMs, timeoutError };
   try {
     return await withSignal(limits, (stop) => openUntil(options, stop));
@@ -78,6 +81,10 @@ export async function openUntil(
     else options.onFatal(error);
   };
   const context = { logs, stop, broken: broken.signal, onFatal, onRejected: onFatal, runtime };
+  if (options.shared === true) {
+    const replica = await startShared(options, context);
+    return new Quorate({ replica, directory: undefined, broken: broken.signal });
+  }
   const locked = options.inMemory === true ? undefined : await lockDirectory(options.dataDir);
   const directory = locked?.directory;
   try {
@@ -150,7 +157,19 @@ export class Quorate extends Services {
     return this.#parts.replica.status.leader;
   }
 
-  /** True if this member currently considers itself the leader. */
+  /**
+   * False while another process owns the [shared](../embedding.md#several-processes) data directory
+   * and runs the member. At most one handle of a directory is its owner.
+   */
+  get isOwner(): boolean {
+    const { replica } = this.#parts;
+    return !(replica instanceof SharedReplica) || replica.isOwner;
+  }
+
+  /**
+   * True if this member currently considers itself the leader. All processes that share its
+   * directory see the same value.
+   */
   get isLeader(): boolean {
     const { leader, memberId } = this.#parts.replica.status;
     return leader !== 0n && leader === memberId;
@@ -174,7 +193,9 @@ export class Quorate extends Services {
   async compact(): Promise<void> {
     const { header } = await this.maintenance.status();
     try {
-      await this.kv.compact(header!.revision, { physical: true });
+      // A second compaction is harmless, and a handle that can move must survive doing so.
+      const retry = this.#caller instanceof ReplicaCaller ? 'always' : 'safe';
+      await this.kv.compact(header!.revision, { physical: true }, { retry });
     } catch (error) {
       if (!(error instanceof KvError) || error.code !== 'compacted') throw error;
     }

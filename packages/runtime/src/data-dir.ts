@@ -2,8 +2,9 @@
  * Locks a data directory for one process at a time. Otherwise lmdb would let two members write to
  * the same store.
  *
- *   lock.tmp/   sockets of the owner and of contenders; works across containers on one host
- *   lock        a human-readable record of the owner
+ *   lock.tmp/    sockets of the owner and of contenders; works across containers on one host
+ *   lock         a human-readable record of the owner
+ *   socket.tmp/  the socket through which the owner of a shared directory serves other processes
  *
  * Version 0.1.0 writes `lock.tmp` as a temporary file before renaming it to `lock`, so a directory
  * with that name locks it out, even across containers. After a crash, this lasts until the
@@ -24,6 +25,7 @@ import {
   isOfThisBoot,
   isRunning,
   isSelf,
+  type LockMode,
   lockFileName,
   nameOf,
   readOwner,
@@ -33,12 +35,13 @@ import {
 import { type Claim, claim, NoSocketsError } from './owner-sockets.ts';
 
 const socketsName = 'lock.tmp';
+export const socketDirectoryName = 'socket.tmp';
 
-/** Names of the files that locking creates in a directory. */
-export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socketsName]);
+/** Names of the files that locking and sharing create in a directory. */
+export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socketsName, socketDirectoryName]);
 
 /** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
-const lockTimeoutMs = 1_000;
+export const lockTimeoutMs = 1_000;
 const retryMs = 100;
 /** Open files never resolve their path again, so only polling detects a replacement promptly. */
 const replacementPollMs = 500;
@@ -72,7 +75,7 @@ export interface OwnerWait {
 /**
  * Locks a data directory, creating it with mode 0700 if necessary. Throws StorageError if it cannot
  * be created or synced, contains etcd data, or stays locked for a second. With `wait`, that timeout
- * applies only if this process is the owner. `advice` is appended to the error for a locked one.
+ * applies only if this process is the owner. `advice` ends the error for a locked one.
  */
 export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
   return own(await makeUsable(path), clock, wait, advice);
@@ -83,13 +86,13 @@ async function own(real: string, clock: Clock, wait?: OwnerWait, advice?: string
   const startMs = clock.nowMs();
   for (let isWaiting = false; ; ) {
     wait?.signal.throwIfAborted();
-    const owned = await take(real, clock);
+    const owned = await tryLock(real, clock);
     if (owned !== undefined) return owned;
     const owner = await readOwner(join(real, lockFileName));
     const isOurs = owner !== undefined && (await isSelf(owner));
     if (clock.nowMs() - startMs >= lockTimeoutMs && (wait === undefined || isOurs)) {
       const who = isOurs ? 'this process' : nameOf(owner);
-      const reason = `the data directory is in use by ${who}; members cannot share one${advice ? `; ${advice}` : ''}`;
+      const reason = `the data directory is in use by ${who}; ${advice ?? 'each member needs its own'}`;
       throw new StorageError('data-dir', 'lock', reason, { path: real });
     }
     if (!isWaiting && !isOurs) wait?.onWait(nameOf(owner), real);
@@ -114,7 +117,7 @@ async function mustExist(path: string): Promise<void> {
 }
 
 /** Creates and syncs the directory, and returns its real path. */
-async function makeUsable(path: string): Promise<string> {
+export async function makeUsable(path: string): Promise<string> {
   try {
     await makeDirectory(path);
     const real = await realpath(path);
@@ -128,14 +131,14 @@ async function makeUsable(path: string): Promise<string> {
 }
 
 /** Tries to lock the directory. Returns undefined if another process holds the lock. */
-async function take(real: string, clock: Clock): Promise<DataDir | undefined> {
+export async function tryLock(real: string, clock: Clock, mode: LockMode = {}): Promise<DataDir | undefined> {
   let pinned: PinnedDirectory | undefined;
   let owned: DataDir | undefined;
   try {
     // Pinned before it is locked, so that the lock and all later operations refer to one directory.
     const directory = new PinnedDirectory(real);
     pinned = directory;
-    owned = await directory.use((root) => lock(directory, root, clock));
+    owned = await directory.use((root) => lock(directory, root, clock, mode));
     return owned;
   } catch (error) {
     throw new StorageError('data-dir', 'lock', reasonOf(error), { path: real }, error);
@@ -145,7 +148,7 @@ async function take(real: string, clock: Clock): Promise<DataDir | undefined> {
 }
 
 /** `root` stays valid for as long as `pinned` is open. */
-async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promise<DataDir | undefined> {
+async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: LockMode): Promise<DataDir | undefined> {
   const stats = await stat(root);
   const lockFile = join(root, lockFileName);
   const { claim: claimed, isHostWide } = await claimIn(root, clock);
@@ -155,7 +158,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
       await claimed.release();
       return undefined;
     }
-    await writeOwner(lockFile);
+    await writeOwner(lockFile, mode);
     await chownAll(stats, [lockFile, join(root, socketsName)]);
     let timer: Timer | undefined;
     const onReplaced: DataDir['onReplaced'] = (listener) => {

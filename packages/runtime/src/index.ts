@@ -4,6 +4,7 @@ export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
 export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';
 export { type DefragmentDataDirOptions, defragmentDataDir } from './defragment-data-dir.ts';
+export { SocketPath } from './directory-socket.ts';
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';
@@ -19,3 +20,4 @@ export { notifyServiceManager, type ServiceState } from './platform/service-mana
 export { warningLogger } from './process-warnings.ts';
 export { PromMeter } from './prometheus.ts';
 export { RelocatedDisk } from './relocated-disk.ts';
+export { SharedDataDir } from './shared-data-dir.ts';

@@ -9,7 +9,12 @@ import { hostname, platform } from 'node:os';
 /** Name of the lock file in the data directory. */
 export const lockFileName = 'lock';
 
-export interface OwnerRecord {
+export interface LockMode {
+  /** True if the owner serves other processes on the directory's socket. */
+  readonly isShared?: boolean;
+}
+
+export interface OwnerRecord extends LockMode {
   readonly pid: number;
   readonly bootId: string;
   /** Process start time in clock ticks since boot, from field 22 of `/proc/<pid>/stat`. */
@@ -21,9 +26,9 @@ export interface OwnerRecord {
 }
 
 /** Records this process as the owner in `file`. */
-export async function writeOwner(file: string): Promise<void> {
+export async function writeOwner(file: string, mode: LockMode = {}): Promise<void> {
   const self = (await describeProcess(process.pid)) ?? { pid: process.pid };
-  const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace() };
+  const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace(), ...mode };
   // Recreate the file, because the existing one may belong to another user.
   await rm(file, { force: true });
   await writeFile(file, `${JSON.stringify(owner)}\n`, { mode: 0o600 });

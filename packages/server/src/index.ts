@@ -39,11 +39,14 @@ export type {
   SnapshotStream,
 } from './peers/peer-transport.ts';
 export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
+export type { DirectoryLock, DirectorySocket } from './replica/directory-owner.ts';
 export { Forwarder, rawMethod } from './replica/forwarder.ts';
 export { MemberChannel } from './replica/member-channel.ts';
 export { MovableChannel } from './replica/movable-channel.ts';
 export type { Replica, ReplicaStatus } from './replica/replica.ts';
 export { ReplicaCaller } from './replica/replica-caller.ts';
+export type { Settings } from './replica/shared-protocol.ts';
+export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replica/shared-replica.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { LocalCaller } from './services/local-caller.ts';

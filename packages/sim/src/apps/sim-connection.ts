@@ -160,7 +160,7 @@ export class SimConnection implements ChannelConnection {
   }
 
   /** Closes the client's end. The member finds out after the requests in flight. */
-  close(reason: string): void {
+  close(reason = 'the connection was closed'): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#timer.cancel();

@@ -1,0 +1,105 @@
+/**
+ * The Unix socket through which the owner of a shared data directory serves other processes.
+ * Callers have full access, so the socket lives in a subdirectory that is created with mode 0700:
+ * there is no moment at which another user can connect, whatever the umask.
+ */
+import { once } from 'node:events';
+import { constants, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { access, mkdir, rm } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { platform } from 'node:os';
+import { join } from 'node:path';
+import { type Logger, StorageError } from '@quorate/base';
+import { nodeClock, PinnedDirectory } from '@quorate/base/node';
+import { type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
+import type { DirectorySocket } from '@quorate/server';
+import { socketDirectoryName } from './data-dir.ts';
+import { hasCode, reasonOf } from './file-errors.ts';
+
+const socketName = join(socketDirectoryName, 'member');
+/** The longest socket address that all platforms accept (unix(7)). */
+const addressBytesMax = 103;
+/** As for an in-process call, the member enforces its own request size limit. */
+const receiveBytesMax = 0x7fff_ffff;
+
+/** The location of a data directory's socket, whether or not a process is listening on it. */
+export class SocketPath {
+  /** The data directory. Open until {@link close}. */
+  readonly directory: PinnedDirectory;
+  /** A path to the socket that is short enough to be an address. Valid until {@link close}. */
+  readonly address: string;
+  /** A temporary directory with a link to the data directory, if the address needs one. */
+  readonly #links: string | undefined;
+
+  /** Throws StorageError if the directory cannot be opened, or on Windows. */
+  constructor(dataDir: string, system: NodeJS.Platform = platform()) {
+    try {
+      if (system === 'win32') throw new Error('sharing it requires Unix sockets, which Node.js lacks on Windows');
+      this.directory = new PinnedDirectory(dataDir);
+    } catch (error) {
+      throw new StorageError('data-dir', 'open', reasonOf(error), { path: dataDir }, error);
+    }
+    let root = this.directory.path;
+    const isTooLong = (): boolean => Buffer.byteLength(join(root, socketName)) > addressBytesMax;
+    // On Linux, this is a short path through the directory's descriptor.
+    if (isTooLong() && system === 'linux') root = this.directory.useSync((pinned) => pinned);
+    if (isTooLong()) {
+      this.#links = mkdtempSync('/tmp/quorate-');
+      root = join(this.#links, 'data');
+      symlinkSync(this.directory.path, root);
+    }
+    this.address = join(root, socketName);
+  }
+
+  /** Returns whether the socket exists. Throws StorageError if it belongs to another user. */
+  async exists(): Promise<boolean> {
+    try {
+      await access(this.address, constants.W_OK);
+      return true;
+    } catch (error) {
+      if (!hasCode(error, 'EACCES')) return false;
+      const reason = 'another user is sharing the data directory; run all of its processes as the same user';
+      throw new StorageError('data-dir', 'open', reason, { path: this.directory.path }, error);
+    }
+  }
+
+  /** Serves `methods`. The caller must hold the directory's lock until the socket is closed. */
+  async listen(methods: readonly ServiceMethod[], logger: Logger): Promise<DirectorySocket> {
+    // The kernel reports a process that has exited, and a frozen one must keep its connection.
+    const keepalive = { ...serveDefaults.keepalive, intervalMs: 0 };
+    const transport = serveH2(methods, { ...serveDefaults, clock: nodeClock, logger, receiveBytesMax, keepalive });
+    const server = createServer((socket) => {
+      socket.on('error', () => {});
+      transport.attach(socket, Buffer.alloc(0));
+    });
+    try {
+      await this.#removeSocket();
+      await this.directory.use((root) => mkdir(join(root, socketDirectoryName), { mode: 0o700 }));
+      // `exclusive` keeps a node:cluster worker from listening through the primary.
+      await once(server.listen({ path: this.address, exclusive: true }), 'listening');
+    } catch (error) {
+      transport.close();
+      const reason = `cannot create its socket: ${reasonOf(error)}`;
+      throw new StorageError('data-dir', 'open', reason, { path: this.directory.path }, error);
+    }
+    server.on('error', ({ message: error }) => logger.error('failed to accept a connection', { error }));
+    return {
+      close: async (limitMs) => {
+        server.close();
+        if (limitMs > 0) await transport.drain(limitMs);
+        transport.close();
+        // The next owner removes whatever remains.
+        await this.#removeSocket().catch(() => {});
+      },
+    };
+  }
+
+  close(): void {
+    this.directory.close();
+    if (this.#links !== undefined) rmSync(this.#links, { recursive: true, force: true });
+  }
+
+  #removeSocket(): Promise<void> {
+    return this.directory.use((root) => rm(join(root, socketDirectoryName), { recursive: true, force: true }));
+  }
+}

@@ -1,0 +1,142 @@
+/** Runs the replica of a shared data directory, and serves it to the other processes. */
+import type { Clock, Timer } from '@quorate/base';
+import { Status } from '@quorate/proto';
+import { type Reply, type ServerCall, type ServerStream, type ServiceMethod, StatusError } from '@quorate/rpc';
+import { Forwarder, rawMethod } from './forwarder.ts';
+import { MovableChannel } from './movable-channel.ts';
+import type { Replica } from './replica.ts';
+import { emptyMessage, encodeOwnerState, type Operation, type Settings, sharedPaths } from './shared-protocol.ts';
+
+/** The lock of a shared directory, and what holding it permits. */
+export interface DirectoryLock {
+  /** Serves `methods` on the directory's socket. */
+  listen(methods: readonly ServiceMethod[]): Promise<DirectorySocket>;
+  /** Starts the replica, unless `stop` aborts that. */
+  start(stop: AbortSignal): Promise<Replica>;
+  release(): Promise<void>;
+}
+
+/** The listening side of a shared directory's socket. */
+export interface DirectorySocket {
+  /** Stops accepting calls, gives running ones `limitMs` to finish, and closes all connections. */
+  close(limitMs: number): Promise<void>;
+}
+
+export interface DirectoryOwnerOptions {
+  readonly clock: Clock;
+  readonly settings: Settings;
+  /** Aborted by a fatal error, after which the directory stays locked until the process exits. */
+  readonly broken: AbortSignal;
+}
+
+/** How often the replica's status is checked for changes while other processes are attached. */
+const statusIntervalMs = 100;
+/** How long closing waits for the calls of other processes, which also delays their takeover. */
+const drainLimitMs = 500;
+
+export class DirectoryOwner {
+  readonly #lock: DirectoryLock;
+  readonly #options: DirectoryOwnerOptions;
+  readonly #channel: MovableChannel;
+  readonly #forwarder: Forwarder;
+  /** The streams of the attached processes, each with the last state that it was sent. */
+  readonly #attached = new Map<ServerStream<Buffer>, Buffer>();
+  #timer: Timer | undefined;
+  #socket: DirectorySocket | undefined;
+  #replica: Replica | undefined;
+  #isClosing = false;
+
+  constructor(lock: DirectoryLock, options: DirectoryOwnerOptions) {
+    this.#lock = lock;
+    this.#options = options;
+    this.#channel = new MovableChannel(options.clock);
+    this.#forwarder = new Forwarder(this.#channel);
+  }
+
+  /** The replica, once it has started. */
+  get replica(): Replica | undefined {
+    return this.#replica;
+  }
+
+  /** Starts the replica. Call {@link close} afterward, even if this rejects. */
+  async start(stop: AbortSignal): Promise<Replica> {
+    const operation = (name: Operation): ServiceMethod =>
+      rawMethod(sharedPaths[name], { kind: 'unary', handler: (_request, _call, reply) => void this.#run(name, reply) });
+    // Listening first lets other processes wait on the socket instead of polling the lock.
+    this.#socket = await this.#lock.listen([
+      ...this.#forwarder.methods,
+      rawMethod(sharedPaths.attach, { kind: 'serverStream', handler: (_, call, stream) => this.#attach(call, stream) }),
+      operation('compacted'),
+      operation('leave'),
+    ]);
+    this.#options.broken.addEventListener('abort', this.#disconnect);
+    this.#replica = await this.#lock.start(stop);
+    this.#channel.moveTo(this.#replica.channel);
+    this.#publish();
+    return this.#replica;
+  }
+
+  /** Disconnects the other processes, closes the replica and releases the lock. */
+  async close(): Promise<void> {
+    const { broken } = this.#options;
+    if (broken.aborted) return;
+    broken.removeEventListener('abort', this.#disconnect);
+    await this.#stopServing(drainLimitMs);
+    await this.#replica?.close();
+    if (!broken.aborted) await this.#lock.release();
+  }
+
+  readonly #disconnect = (): void => void this.#stopServing(0);
+
+  async #stopServing(limitMs: number): Promise<void> {
+    this.#isClosing = true;
+    const closed = this.#socket?.close(limitMs);
+    this.#timer?.cancel();
+    for (const stream of [...this.#attached.keys()]) stream.end();
+    this.#forwarder.endStreams();
+    await closed;
+  }
+
+  #attach(call: ServerCall, stream: ServerStream<Buffer>): void {
+    if (this.#isClosing) {
+      stream.end();
+      return;
+    }
+    this.#attached.set(stream, emptyMessage);
+    call.onCancel(() => this.#attached.delete(stream));
+    this.#publish();
+  }
+
+  #publish(): void {
+    const { clock, settings } = this.#options;
+    this.#timer?.cancel();
+    if (this.#isClosing || this.#attached.size === 0) return;
+    const state = encodeOwnerState({ settings, status: this.#replica?.status });
+    for (const [stream, last] of this.#attached) {
+      // A frozen process gets only the newest state, once it reads again.
+      if (state.equals(last) || stream.queuedBytes > 0) continue;
+      this.#attached.set(stream, state);
+      stream.sendEncoded(state);
+    }
+    this.#timer = clock.after(statusIntervalMs, () => this.#publish());
+  }
+
+  async #run(operation: Operation, reply: Reply<Buffer>): Promise<void> {
+    const replica = this.#replica;
+    try {
+      if (replica === undefined) throw new Error('the member is starting');
+      await perform(replica, operation);
+      reply.encoded(emptyMessage);
+    } catch (error) {
+      const status = replica === undefined || this.#isClosing ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION;
+      reply.fail(new StatusError(status, error instanceof Error ? error.message : String(error)));
+    }
+  }
+}
+
+/** Calls a method of a replica in this process. */
+export async function perform(replica: Replica, operation: Operation): Promise<void> {
+  if (operation === 'compacted') return replica.compacted();
+  if (replica.leave === undefined) throw new TypeError('leave() requires cluster.voters');
+  return replica.leave();
+}

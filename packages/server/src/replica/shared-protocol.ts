@@ -1,0 +1,39 @@
+/**
+ * The private RPCs on the socket of a shared data directory. Messages are JSON, and readers ignore
+ * unknown fields. An incompatible change needs new paths, to which other versions respond with
+ * UNIMPLEMENTED.
+ */
+import type { ReplicaStatus } from './replica.ts';
+
+/** The options that a process opened the directory with, by name. */
+export type Settings = Readonly<Record<string, string>>;
+
+/** A message of the `attach` stream, which the owner sends immediately and after each change. */
+export interface OwnerState {
+  readonly settings: Settings;
+  /** Undefined while the owner is starting its replica. */
+  readonly status: ReplicaStatus | undefined;
+}
+
+/** The methods of a replica that other processes can call. Both are idempotent. */
+export type Operation = 'compacted' | 'leave';
+
+export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
+  attach: '/quoratepb.SharedDirectory/Attach',
+  compacted: '/quoratepb.SharedDirectory/Compacted',
+  leave: '/quoratepb.SharedDirectory/Leave',
+};
+
+export const emptyMessage: Buffer = Buffer.alloc(0);
+
+export function encodeOwnerState(state: OwnerState): Buffer {
+  return Buffer.from(JSON.stringify(state, (_name, value) => (typeof value === 'bigint' ? String(value) : value)));
+}
+
+export function decodeOwnerState(bytes: Buffer): OwnerState {
+  const { settings, status } = JSON.parse(bytes.toString()) as OwnerState;
+  if (status === undefined) return { settings, status };
+  const { memberId, clusterId, leader } = status;
+  const ids = { memberId: BigInt(memberId), clusterId: BigInt(clusterId), leader: BigInt(leader) };
+  return { settings, status: { ...status, ...ids } };
+}
