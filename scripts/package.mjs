@@ -11,7 +11,7 @@ import { build } from 'rolldown';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
-import { bundlePrograms, inOneFile, isThirdParty } from './programs.mjs';
+import { bundlePrograms, isThirdParty } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -53,7 +53,9 @@ const noRegionComments = { attachDebugInfo: 'none' };
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
-await writePrograms();
+await writeCommonJs();
+writeLauncher('kvd', "import('../kvd.js')");
+writeLauncher('kvctl', "require('../kvctl.cjs')");
 await bundlePrograms({ dashboard: join(packages, 'dashboard', 'dist', dashboardModule) }, output, {});
 await bundleLibraries(join(output, 'libraries'));
 copyDeclarations(
@@ -61,13 +63,17 @@ copyDeclarations(
   join(output, 'types'),
 );
 
-/** Writes the libraries as ES modules. */
+/**
+ * Writes the libraries and kvd as ES modules. They share the server's code; unlike in CommonJS,
+ * calls across chunks cost nothing.
+ */
 async function writeModules() {
   await build({
     // Two more entry points are the standby guard, whose path in package.json older runners rely
     // on, and the worker thread that reads large ranges.
     input: {
       ...libraryInputs,
+      kvd: sourceOf('kvd', 'main.ts'),
       'standby/guard': sourceOf('standby', 'guard/main.ts'),
       'list-thread': sourceOf('runtime', 'lists/thread.ts'),
     },
@@ -88,11 +94,10 @@ async function writeModules() {
 }
 
 /**
- * Writes the executables, and CommonJS libraries for test runners and bundlers that support only
- * `require`. The libraries share chunks with kvctl. kvd is self-contained, because calls across
- * chunks would slow down its hot path.
+ * Writes kvctl, and CommonJS libraries for test runners and bundlers that support only `require`.
+ * They share chunks.
  */
-async function writePrograms() {
+async function writeCommonJs() {
   const shared = { ...libraryInputs, kvctl: sourceOf('kvctl', 'main.ts') };
   // Put the code that every client needs into one chunk to shorten startup. The rest loads lazily.
   const groups = [
@@ -103,17 +108,14 @@ async function writePrograms() {
     experimental: noRegionComments,
     output: { codeSplitting: { groups } },
   });
-  const kvd = { ...inOneFile, plugins, experimental: noRegionComments, output: { chunkFileNames: 'kvd-[name].cjs' } };
-  await bundlePrograms({ kvd: sourceOf('kvd', 'main.ts') }, output, kvd);
-  mkdirSync(join(output, 'bin'));
-  for (const name of ['kvd', 'kvctl']) writeLauncher(name);
 }
 
-/** Copies an executable's launcher script from its package and adjusts its paths. */
-function writeLauncher(name) {
+/** Copies an executable's launcher script from its package, and makes it load the bundle with `load`. */
+function writeLauncher(name, load) {
   const text = readFileSync(join(packages, name, 'bin', `${name}.js`), 'utf8');
   const target = join(output, 'bin', `${name}.cjs`);
-  writeFileSync(target, text.replaceAll('../dist/', '../').replace('../program.cjs', `../${name}.cjs`));
+  mkdirSync(dirname(target), { recursive: true });
+  writeFileSync(target, text.replace("require('../dist/program.cjs')", load).replaceAll('../dist/', '../'));
   chmodSync(target, 0o755);
 }
 

@@ -10,8 +10,9 @@ process.env.UV_THREADPOOL_SIZE ??= '8';
 
 // Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
 require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
-const program = require('../dist/program.cjs');
-program.main(process.argv.slice(2), process.env).then((isServing) => {
+// The published package loads an ES module here instead.
+void Promise.resolve(require('../dist/program.cjs')).then(async (program) => {
+  const isServing = await program.main(process.argv.slice(2), process.env);
   // Delayed until after startup: once a flag changes, V8 rejects all cached code.
   if (isServing) setTimeout(program.tuneGarbageCollection, 1_000).unref();
 });
