@@ -19,7 +19,8 @@ export class AlarmGuard implements Applier {
 
   apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
     if (this.#alarms.any(AlarmType.CORRUPT) && kindOf(request)?.touchesData === true) throw new KvError('corrupt');
-    if (this.#alarms.any(AlarmType.NOSPACE) && costOf(request) > 0) throw new KvError('noSpace');
+    const isFull = this.#alarms.any(AlarmType.NOSPACE) || request.requestId?.isOverQuota === true;
+    if (isFull && costOf(request) > 0) throw new KvError('noSpace');
     return this.#inner.apply(request, hasCaller);
   }
 }

@@ -53,6 +53,7 @@ import { changeOriginOf, membershipChangeOf } from './membership-change.ts';
 import type { MembershipStore } from './membership-store.ts';
 import type { MeteredApplier } from './metered-applier.ts';
 import { type ApplyResult, encodeOutcome } from './response.ts';
+import type { WriteSessions } from './write-sessions.ts';
 
 /** Callbacks from the apply loop to the rest of the server. */
 export interface ApplyHooks {
@@ -79,6 +80,7 @@ export interface ApplyLoopOptions {
   readonly members: MembershipStore;
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
+  readonly sessions: WriteSessions;
   readonly authListener?: AuthListener | undefined;
   /** Used only to measure durations. Applied state never depends on it. */
   readonly clock: Clock;
@@ -129,8 +131,8 @@ export class ApplyLoop {
     this.#backend = backend;
     this.#index = new ConsistentIndex(backend);
     const entryIndex = (): number => this.#index.index + 1;
-    const { auth, authListener: listener } = options;
-    const state = { store, alarms, members, leases, auth, listener, entryIndex };
+    const { auth, sessions, authListener: listener } = options;
+    const state = { store, alarms, members, leases, auth, sessions, listener, entryIndex };
     this.#chain = buildApplyChain(state, clock, meter, slice?.keys);
     this.#clock = clock;
     this.#sliceMs = slice?.ms ?? 4;

@@ -27,8 +27,9 @@ beforeEach(async () => {
 
 const header = (revision: number): unknown => ({ clusterId: 1n, memberId: 2n, raftTerm: 3, revision });
 
-/** AuthApplier handles the user and role requests. */
-type Kind = Exclude<keyof InternalRaftRequest, 'header' | 'authenticate' | keyof AuthRequests>;
+/** AuthApplier handles the user and role requests, and Deduplicator those of sessions. */
+type Kind = Exclude<keyof InternalRaftRequest, 'header' | 'authenticate' | keyof AuthRequests | SessionField>;
+type SessionField = 'requestId' | 'sessionOpen' | 'sessionExpiry';
 type Rejection = 'noSpace' | 'corrupt';
 
 /** A valid request of each kind, and its expected errors while alarms are active. */

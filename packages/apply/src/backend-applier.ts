@@ -57,10 +57,18 @@ export interface ReplicatedState {
   readonly leases: LeaseTable;
 }
 
-/** All request kinds except the hot-path ones and those that AuthApplier handles. */
+/** All request kinds except the hot-path ones and those that the outer appliers handle. */
 type OtherRequests = Omit<
   Defined<InternalRaftRequest>,
-  'header' | 'put' | 'txn' | 'deleteRange' | 'authenticate' | keyof AuthRequests
+  | 'header'
+  | 'put'
+  | 'txn'
+  | 'deleteRange'
+  | 'authenticate'
+  | keyof AuthRequests
+  | 'requestId'
+  | 'sessionOpen'
+  | 'sessionExpiry'
 >;
 type Defined<T> = { [Name in keyof T]: NonNullable<T[Name]> };
 

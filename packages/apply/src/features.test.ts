@@ -67,6 +67,8 @@ test('every log field added after 0.5.0 declares its version', () => {
   const later = [...loggedMessages()].flatMap(({ name, fields }) => {
     // A new message inherits the version of its request kind.
     const known = logFieldsOf050[name]?.split(' ');
+    // The request ID is the only field of a request that is neither its header nor a kind.
+    if (name === InternalRaftRequest.name) return [`${name}.request_id`];
     return known === undefined
       ? []
       : fields.filter((one) => !known.includes(one.name)).map((one) => `${name}.${one.name}`);

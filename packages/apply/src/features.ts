@@ -5,7 +5,7 @@
  */
 import { ownVersion } from '@quorate/base';
 import type { InternalRaftRequest } from '@quorate/proto';
-import { type FeatureInfo, kindOf, requestFeatures } from './request-kinds.ts';
+import { exactlyOnceWrites, type FeatureInfo, kindOf, requestFeatures } from './request-kinds.ts';
 
 /** A log feature added after 0.1.0, with a way to detect its use. */
 export interface Feature extends FeatureInfo {
@@ -23,7 +23,12 @@ export interface Release {
 export const firstVersion = '0.1.0';
 
 /** Log fields added after 0.5.0, keyed by their .proto names. A test requires an entry for each. */
-export const newFields: Readonly<Record<string, Feature>> = {};
+export const newFields: Readonly<Record<string, Feature>> = {
+  'internalpb.InternalRaftRequest.request_id': {
+    ...exactlyOnceWrites,
+    isIn: ({ requestId }) => requestId !== undefined,
+  },
+};
 
 /** The current release. */
 export const release: Release = {
@@ -51,7 +56,7 @@ export function isAtLeast(version: string, needed: string): boolean {
 export function versionFor(request: InternalRaftRequest, features: readonly Feature[]): string | undefined {
   let needed: string | undefined;
   for (const { since, isIn } of features) {
-    if ((needed === undefined || isAtLeast(since, needed)) && isIn(request)) needed = since;
+    if (isIn(request) && (needed === undefined || isAtLeast(since, needed))) needed = since;
   }
   return needed;
 }

@@ -21,6 +21,7 @@ export {
   withNeeded,
 } from './membership-store.ts';
 export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
-export { costOf, kindOf } from './request-kinds.ts';
+export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { readonlyTxnResponse } from './txn.ts';
+export { WriteSessions } from './write-sessions.ts';

@@ -34,6 +34,7 @@ export interface RequestKind {
 }
 
 const usersAndRoles: FeatureInfo = { name: 'users and roles', since: '0.3.0' };
+export const exactlyOnceWrites: FeatureInfo = { name: 'exactly-once writes', since: '0.10.0' };
 
 type Cost = RequestKind['cost'];
 const free: Cost = () => 0;
@@ -72,6 +73,8 @@ const kinds = {
   memberAttributesSet: cluster('ClusterMemberAttrSet'),
   clusterVersionSet: cluster('ClusterVersionSet'),
   downgradeInfoSet: cluster('DowngradeInfoSet'),
+  sessionOpen: { ...cluster('SessionOpen'), requires: exactlyOnceWrites },
+  sessionExpiry: { ...cluster('SessionExpiry'), requires: exactlyOnceWrites },
   authenticate: { ...cluster('Authenticate'), requires: usersAndRoles },
   authEnable: account('AuthEnable'),
   authDisable: account('AuthDisable'),
@@ -84,7 +87,7 @@ const kinds = {
   authRoleDelete: account('AuthRoleDelete'),
   authRoleGrantPermission: account('AuthRoleGrantPermission'),
   authRoleRevokePermission: account('AuthRoleRevokePermission'),
-} satisfies Record<Exclude<keyof InternalRaftRequest, 'header'>, RequestKind>;
+} satisfies Record<Exclude<keyof InternalRaftRequest, 'header' | 'requestId'>, RequestKind>;
 
 const rows = Object.entries(kinds) as readonly (readonly [keyof typeof kinds, RequestKind])[];
 

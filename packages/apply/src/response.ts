@@ -7,6 +7,8 @@ import {
   encodeTxnResponse,
   type HeaderPrefix,
   type KvError,
+  noPrefix,
+  type OpParts,
   type PutResponse,
   ResponseHeader,
 } from '@quorate/proto';
@@ -60,6 +62,30 @@ export function encodeOutcome(outcome: Outcome, headerPrefix: HeaderPrefix): App
   if (outcome.op === 'put' && outcome.prevKv === undefined) return new AppliedPut(outcome.revision, headerPrefix);
   const physical = outcome.op === 'compaction' ? outcome.physical : undefined;
   return { response: encodeResponse(outcome, headerPrefix), revision: outcome.revision, physical };
+}
+
+/** Encodes a response that is the same on all members, with only the revision in its header. */
+export function encodeWithoutMember(outcome: Outcome): Buffer {
+  return encodeResponse(outcome, noPrefix);
+}
+
+/**
+ * Estimates the size of a response without encoding it, or returns 0 if it has only a header.
+ * Eviction depends on the result, so changing it requires a feature gate.
+ */
+export function resultBytesOf(outcome: Outcome): number {
+  if (outcome.op === 'done' || outcome.op === 'compaction') return 0;
+  if (outcome.op === 'put' && outcome.prevKv === undefined) return 0;
+  return outcome.op === 'message' ? partBytes : bytesOf(outcome);
+}
+
+/** Estimated size of an operation's response without its key-values. */
+const partBytes = 32;
+
+function bytesOf(parts: OpParts): number {
+  if (parts.op === 'put') return partBytes + (parts.prevKv?.length ?? 0);
+  if (parts.op === 'txn') return parts.responses.reduce((sum, inner) => sum + bytesOf(inner), partBytes);
+  return (parts.op === 'range' ? parts.kvs : parts.prevKvs).reduce((sum, kv) => sum + 4 + kv.length, partBytes);
 }
 
 function encodeResponse(outcome: Outcome, headerPrefix: HeaderPrefix): Buffer {

@@ -173,6 +173,11 @@ export interface Backend {
    * and commits fail with that error and the process must exit.
    */
   atomically<T>(change: () => T): T;
+  /**
+   * Sets the function that runs when a commit picks up staged changes, including the one on close.
+   * It may add `rows` to the commit, so that state that changes often is written only once.
+   */
+  beforeCommit(stage: (rows: Pick<Backend, 'put'>) => void): void;
   /** Number of distinct keys with staged changes that no commit has picked up yet. */
   readonly stagedCount: number;
   /** Total size of the staged keys and values. */

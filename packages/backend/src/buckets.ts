@@ -22,7 +22,8 @@ export type BucketName =
   | 'membersRemoved'
   | 'auth'
   | 'authUsers'
-  | 'authRoles';
+  | 'authRoles'
+  | 'sessions';
 
 /** The highest valid bucket id. */
 export const bucketIdMax = 0x1f;
@@ -43,6 +44,8 @@ export const buckets: Readonly<Record<BucketName, Bucket>> = {
   auth: bucket('auth', 0x07),
   authUsers: bucket('authUsers', 0x08),
   authRoles: bucket('authRoles', 0x09),
+  /** Holds the sessions of exactly-once writes. etcd has no such bucket. */
+  sessions: bucket('sessions', 0x0a),
   /** Maps each revision to a checksummed KeyValue record. */
   key: bucket('key', bucketIdMax),
 };

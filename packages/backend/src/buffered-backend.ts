@@ -83,6 +83,7 @@ export class BufferedBackend implements Backend {
   #allDurable: Promise<void> = Promise.resolve();
   #failure: unknown;
   #closing: Promise<void> | undefined;
+  #beforeCommit: ((rows: Pick<Backend, 'put'>) => void) | undefined;
 
   constructor(options: BufferedBackendOptions) {
     this.#options = options;
@@ -153,6 +154,10 @@ export class BufferedBackend implements Backend {
       this.#isChanging = false;
       this.#startNext();
     }
+  }
+
+  beforeCommit(stage: (rows: Pick<Backend, 'put'>) => void): void {
+    this.#beforeCommit = stage;
   }
 
   get stagedCount(): number {
@@ -249,6 +254,7 @@ export class BufferedBackend implements Backend {
     try {
       crash.hit('backendBeforeCommit');
       this.#running = true;
+      this.#beforeCommit?.(this.#buffer);
       const changes = this.#buffer.take();
       const written = this.#engine.write(changes);
       this.#allDurable = written.durable;

@@ -11,7 +11,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** Aborts the call with the signal's reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal | undefined;
-  /** Retry policy. Default: `safe`, which retries reads, and writes that were never sent. */
+  /** Retry policy. Default: `safe`, which never lets a write take effect twice. */
   readonly retry?: RetryMode;
   /** Sends the call only to this endpoint, which need not be in the client's list. */
   readonly endpoint?: string;

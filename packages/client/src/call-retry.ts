@@ -1,7 +1,7 @@
 /**
- * Decides whether a failed call may be retried. Reads always may. A write is retried only if its
- * request provably never left this process: after any other failure its outcome is unknown, and
- * only the caller knows whether a retry is safe.
+ * Decides whether a failed call may be retried. Reads always may. A write without a request ID is
+ * retried only if it provably never left this process: after any other failure its outcome is
+ * unknown, and only the caller knows whether a retry is safe.
  */
 import {
   type AnyMethod,
@@ -12,16 +12,19 @@ import {
   services,
   type TxnRequest,
 } from '@quorate/proto';
-import { RpcError } from './errors.ts';
+import { kvCodeOf, RpcError } from './errors.ts';
 
 /**
  * Retry policy of a call.
  *
- * - `safe`: retries reads, and writes that were never sent.
+ * - `safe`: retries reads, writes that the cluster deduplicates, and writes that were never sent.
  * - `always`: retries every call, so a write may be applied more than once.
  * - `never`: makes a single attempt.
  */
 export type RetryMode = 'safe' | 'always' | 'never';
+
+/** How long a call without a timeout waits for a reachable endpoint, and retries a write. */
+export const reachMaxMs = 10_000;
 
 const alarmGet = 0;
 
@@ -39,6 +42,13 @@ export function isRetryable(failure: unknown, call: { mode: RetryMode; isRead: b
   if (failure.status !== Status.UNAVAILABLE || call.mode === 'never') return false;
   const isUnsent = failure instanceof RpcError && !failure.sent;
   return isUnsent || call.isRead || call.mode === 'always';
+}
+
+/** Returns true for a failure of the connection or the cluster, which says nothing about the request. */
+export function isTransient(failure: unknown): boolean {
+  if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
+  if (failure.status === Status.UNAVAILABLE || kvCodeOf(failure) === 'proposalDropped') return true;
+  return failure.status === Status.INTERNAL && failure.message.includes('RST_STREAM');
 }
 
 /** A learner rejects requests for voters without executing them, so another member can be tried. */

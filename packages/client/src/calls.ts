@@ -1,29 +1,48 @@
 /** Runs a client's calls: endpoint selection, login, retries and deadlines. */
 import type { Clock } from '@quorate/base';
-import { KvError, type MethodInfo, ResponseHeader, Status, services } from '@quorate/proto';
+import {
+  emptyBytes,
+  encodeIdentifiedWrite,
+  identifiedMethods,
+  KvError,
+  type MethodInfo,
+  openSessionMethod,
+  ResponseHeader,
+  Status,
+  services,
+} from '@quorate/proto';
 import { BidiStreams, isConnectionLost } from './bidi.ts';
 import { type CallOptions, callNames } from './call-options.ts';
-import { isRead, isRejectedByLearner, isRetryable, type RetryMode } from './call-retry.ts';
+import { isRead, isRejectedByLearner, isRetryable, type RetryMode, reachMaxMs } from './call-retry.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import { withStack } from './caller-stack.ts';
-import type { Attempt } from './channel.ts';
+import type { Attempt, Channel } from './channel.ts';
 import { checkNames } from './check-options.ts';
 import type { ClientOptions } from './client-options.ts';
 import { Turns } from './conflict-turns.ts';
 import { parseEndpoint } from './endpoint.ts';
 import { EndpointPool, type Slot, type WaitLimits } from './endpoint-pool.ts';
-import { ClosedError, deadlineError, endedByMember, errorText, isTimeout, publicError, RpcError } from './errors.ts';
+import {
+  ClosedError,
+  deadlineError,
+  endedByMember,
+  errorText,
+  isTimeout,
+  kvCodeOf,
+  publicError,
+  RpcError,
+} from './errors.ts';
 import { anonymous, type Credentials, Identity } from './login.ts';
+import { RetriableWrite } from './retriable-write.ts';
 import { systemClock, systemRandom } from './system.ts';
 import type { Limits } from './time-limits.ts';
 import { callChannel, traceCall } from './tracing.ts';
 import { defaultTransport } from './transport.ts';
 import { grpcBytesMax } from './transport-options.ts';
 import { SharedLeases } from './ttl-leases.ts';
+import { type OpenSession, WriteSession } from './write-session.ts';
 
 const attemptsMax = 100;
-/** How long a call without a timeout waits for a reachable endpoint. */
-const reachMaxMs = 10_000;
 /** Maximum time spent diagnosing a timeout. */
 const explainMaxMs = 250;
 const { authenticate } = services.auth.methods;
@@ -34,10 +53,12 @@ interface Call {
   readonly path: string;
   readonly bytes: Buffer;
   readonly options: CallOptions;
-  readonly waitLimits: WaitLimits;
+  waitLimits: WaitLimits;
   readonly only: Slot | undefined;
   readonly mode: RetryMode;
   readonly isRead: boolean;
+  /** Set for a write that may get a request ID. */
+  readonly write: RetriableWrite | undefined;
 }
 
 /** Makes one attempt of a call. */
@@ -153,9 +174,12 @@ export class Calls implements Caller {
         const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
         const sentMs = this.clock.nowMs();
         try {
+          const opening = this.#openSession(slot, call, credentials, sentMs);
+          if (opening !== undefined) await opening;
           const reply = await send(slot, call, this.#attempt(call, credentials));
           this.#pool.succeeded(slot);
           this.#identity.accepted(credentials);
+          call.write?.succeeded(sentMs);
           return read(reply);
         } catch (failure) {
           if (isTimeout(failure)) {
@@ -164,17 +188,45 @@ export class Calls implements Caller {
           }
           if (isErrorResponse(failure)) this.#pool.succeeded(slot);
           if (attempt < attemptsMax && this.#identity.isStale(credentials, failure)) continue;
+          if (isLostInFlight(failure)) this.#extendReach(call, sentMs);
+          const verdict = call.write?.failed(
+            failure,
+            this.clock.nowMs() < (call.waitLimits.reachByMs ?? Number.POSITIVE_INFINITY),
+          );
+          if (verdict === 'resend') continue;
           const isLast = attempt >= attemptsMax && call.waitLimits.isUnbounded !== true;
           const needsVoter = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
-          if (isLast || !(needsVoter || isRetryable(failure, call))) throw withStack(publicError(failure));
-          wasSent ||= !call.isRead && !needsVoter && !(failure instanceof RpcError && !failure.sent);
+          const mayRetry = verdict === undefined ? isRetryable(failure, call) : verdict === 'retry';
+          if (isLast || !(needsVoter || mayRetry)) throw withStack(publicError(failure));
+          const isUnsent = call.write?.isSent === false || (failure instanceof RpcError && !failure.sent);
+          wasSent ||= !call.isRead && !needsVoter && !isUnsent;
           this.#pool.failed(slot, failure);
           this.#logger?.debug('retrying a call', { path: call.path, endpoint: slot.endpoint.text, attempt });
         }
       }
     } catch (error) {
+      const reported = call.write?.errorOf(error) ?? error;
+      if (reported !== error) throw withStack(reported);
       throw wasSent ? asSent(error) : error;
+    } finally {
+      call.write?.end();
     }
+  }
+
+  /** Returns the promise that a write has to await before it is sent, or undefined if there is none. */
+  #openSession(slot: Slot, call: Call, credentials: Credentials, nowMs: number): Promise<void> | undefined {
+    if (call.write === undefined) return undefined;
+    slot.session ??= new WriteSession(this.clock, slot.endpoint.text);
+    if (!call.write.begin(slot.session, nowMs)) return undefined;
+    const attempt = this.#attempt(call, credentials);
+    return slot.session.open(slot.channel, sessionOpener(slot.channel!, attempt), attempt);
+  }
+
+  /** Gives back the time that a call has waited on a connection that was then lost. */
+  #extendReach(call: Call, sentMs: number): void {
+    const { reachByMs } = call.waitLimits;
+    if (reachByMs === undefined) return;
+    call.waitLimits = { ...call.waitLimits, reachByMs: reachByMs + this.clock.nowMs() - sentMs };
   }
 
   #start<Request, Response>(
@@ -187,13 +239,17 @@ export class Calls implements Caller {
     const message = method.request.create(request);
     const bytes = method.request.encode(message);
     if (bytes.length > this.#requestBytesMax) throw tooLarge(bytes.length, this.#requestBytesMax);
+    const mode = options.retry ?? 'safe';
+    const isReadOnly = isRead(method, message);
+    const mayHaveId = !isReadOnly && mode !== 'never' && identifiedMethods.has(method.path);
     return {
       path: method.path,
       bytes,
       options,
       ...routing,
-      mode: options.retry ?? 'safe',
-      isRead: isRead(method, message),
+      mode,
+      isRead: isReadOnly,
+      write: mayHaveId ? new RetriableWrite(options) : undefined,
     };
   }
 
@@ -273,7 +329,19 @@ function withHeader<Response>(response: Response): Response {
   return response;
 }
 
-const sendUnary: SendAttempt<Buffer> = ({ channel }, { path, bytes }, attempt) => channel!.unary(path, bytes, attempt);
+/** Sends a unary request. A write gets a request ID if the endpoint's session provides one. */
+const sendUnary: SendAttempt<Buffer> = ({ channel, session }, { path, bytes, write }, attempt) => {
+  const id = write?.send(session!);
+  if (id === undefined) return channel!.unary(path, bytes, attempt);
+  const method = identifiedMethods.get(path)!;
+  return channel!.unary(method.path, encodeIdentifiedWrite(method, id, bytes), attempt);
+};
+
+function sessionOpener(channel: Channel, { metadata }: Attempt): OpenSession {
+  const { path, response } = openSessionMethod;
+  return async (signal) =>
+    response.decode(await channel.unary(path, emptyBytes, { timeoutMs: undefined, signal, metadata }));
+}
 
 /** Sends one request on a bidirectional stream and returns the first response. */
 const sendStreaming: SendAttempt<Buffer> = async ({ channel, endpoint }, { path, bytes }, attempt) => {
@@ -298,6 +366,11 @@ const beginStream: SendAttempt<{ messages: AsyncIterator<Buffer>; first: Iterato
 /** Returns true for an error response, which shows that the member is reachable. */
 function isErrorResponse(failure: unknown): boolean {
   return failure instanceof RpcError && failure.sent && !isConnectionLost(failure) && !isTimeout(failure);
+}
+
+/** Returns true if the connection was lost while the request was in flight. */
+function isLostInFlight(failure: unknown): boolean {
+  return isConnectionLost(failure) && (failure as RpcError).sent && kvCodeOf(failure) === undefined;
 }
 
 /** Marks the last error of a write as sent, because an earlier attempt may have taken effect. */

@@ -9,6 +9,7 @@ import { Status } from '@quorate/proto';
 import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { ClosedError, deadlineError, RpcError } from './errors.ts';
+import type { WriteSession } from './write-session.ts';
 
 /** An endpoint with its connection and health. */
 export interface Slot {
@@ -26,6 +27,8 @@ export interface Slot {
   /** Start time of the first call since the last response, or undefined if there was none. */
   pendingSinceMs: number | undefined;
   lastError: unknown;
+  /** Issues request IDs. Created by the first write. */
+  session: WriteSession | undefined;
   /** Callbacks that interrupt the streams on this connection. */
   readonly streams: Set<(reason: unknown) => void>;
 }
@@ -164,11 +167,18 @@ export class EndpointPool {
     this.#dial(slot);
   }
 
-  /** Closes all connections and rejects the calls that are waiting for one. */
+  /**
+   * Rejects the calls that are waiting for a connection, and closes all connections. One with
+   * writes that wait for their session is closed once they have been sent.
+   */
   close(): void {
     this.#closed = true;
     this.#wake(undefined);
-    for (const slot of [...this.#slots, ...this.#others]) slot.channel?.close();
+    for (const slot of [...this.#slots, ...this.#others]) {
+      const opened = slot.session?.opened;
+      if (opened === undefined) slot.channel?.close();
+      else void opened.then(() => slot.channel?.close());
+    }
   }
 
   #backOff(slot: Slot): void {
@@ -294,6 +304,7 @@ function newSlot(endpoint: Endpoint): Slot {
     downUntilMs: 0,
     pendingSinceMs: undefined,
     lastError: undefined,
+    session: undefined,
     streams: new Set(),
   };
 }

@@ -3,7 +3,15 @@
  * its status. Any other failure is an RpcError, whose `sent` field shows whether a write may have
  * been applied.
  */
-import { formatRpcError, KvError, kvErrorCodeOf, ResponseHeader, Status, type StatusCode } from '@quorate/proto';
+import {
+  formatRpcError,
+  KvError,
+  type KvErrorCode,
+  kvErrorCodeOf,
+  ResponseHeader,
+  Status,
+  type StatusCode,
+} from '@quorate/proto';
 
 /** Details of a failed call. */
 export interface RpcFailure {
@@ -152,6 +160,12 @@ export function endedByMember(endpoint: string, cause?: unknown): RpcError {
 /** Returns true for a client-side timeout. */
 export function isTimeout(failure: unknown): boolean {
   return failure instanceof RpcError && failure.details === deadlineText;
+}
+
+/** Returns the code of an etcd error, from a remote or an embedded member. */
+export function kvCodeOf(failure: unknown): KvErrorCode | undefined {
+  if (failure instanceof KvError) return failure.code;
+  return failure instanceof RpcError ? kvErrorCodeOf(failure.details) : undefined;
 }
 
 /** Converts an RpcError with a known etcd message to a KvError. Returns other errors unchanged. */

@@ -2,7 +2,7 @@
 
 export { endOfPrefix, toBuffer } from './bytes.ts';
 export { callNames } from './call-options.ts';
-export { isRead, isRetryable } from './call-retry.ts';
+export { isRead, isRetryable, reachMaxMs } from './call-retry.ts';
 export type { BidiCall, Caller } from './caller.ts';
 export { failedCall } from './caller-stack.ts';
 export { Calls } from './calls.ts';
@@ -21,6 +21,7 @@ export { isCompacted, type RangeConsumer, RangeFollower } from './range-follower
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './ranges.ts';
 export { ReadAhead } from './read-ahead.ts';
 export { type ReceivedSnapshot, receiveSnapshot } from './received-snapshot.ts';
+export { RetriableWrite } from './retriable-write.ts';
 export { KeyServices, Services } from './services.ts';
 export type { Contender } from './session.ts';
 export { type SavedSnapshot, saveSnapshot } from './snapshot-file.ts';
@@ -31,3 +32,4 @@ export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './t
 export { ownerChannel } from './transport.ts';
 export { SharedLeases, withTtlLeases } from './ttl-leases.ts';
 export { Watches } from './watch-streams.ts';
+export { WriteSession } from './write-session.ts';

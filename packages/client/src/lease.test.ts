@@ -207,7 +207,7 @@ describe('keepAlive', () => {
     const channel: Partial<Channel> = {
       isConnected: true,
       connect: () => Promise.resolve(),
-      unary: () => reply.promise,
+      unary: (path) => (path.endsWith('/LeaseRevoke') ? reply.promise : Promise.resolve(Buffer.alloc(0))),
       bidiStream: () => stream,
     };
     const client = new Client({ transport: () => channel as Channel });

@@ -4,8 +4,8 @@
  * share one login.
  */
 import { type Clock, unlessAborted } from '@quorate/base';
-import { KvError, type KvErrorCode, kvErrorCodeOf } from '@quorate/proto';
-import { isTimeout, RpcError } from './errors.ts';
+import type { KvErrorCode } from '@quorate/proto';
+import { isTimeout, kvCodeOf } from './errors.ts';
 import { type Limits, within } from './time-limits.ts';
 
 /**
@@ -83,7 +83,7 @@ export class Identity {
    * credentials.
    */
   isStale(credentials: Credentials, failure: unknown): boolean {
-    if (!this.#isRetryableAuthError(credentials, codeOf(failure))) return false;
+    if (!this.#isRetryableAuthError(credentials, kvCodeOf(failure))) return false;
     if (credentials !== this.#credentials) return true;
     if (this.#logIn !== undefined) this.#credentials = undefined;
     this.#rejections += 1;
@@ -121,9 +121,4 @@ export class Identity {
       this.#login = undefined;
     }
   }
-}
-
-function codeOf(failure: unknown): KvErrorCode | undefined {
-  if (failure instanceof KvError) return failure.code;
-  return failure instanceof RpcError ? kvErrorCodeOf(failure.details) : undefined;
 }

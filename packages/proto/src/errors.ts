@@ -75,6 +75,8 @@ const texts = {
     clusterVersionUnavailable: 'etcdserver: cluster version not found during downgrade',
     downgradeInProcess: 'etcdserver: cluster has a downgrade job in progress',
     noInflightDowngrade: 'etcdserver: no inflight downgrade job',
+    // Only for writes with a request ID. The client handles it, and never passes it on.
+    requestIdExpired: 'quorate: request ID expired',
   },
   PERMISSION_DENIED: {
     permissionDenied: 'etcdserver: permission denied',

@@ -1,6 +1,14 @@
 export type { Codec, EnumTable, FieldInfo, FieldKind } from './codec.ts';
 export { DecodeError } from './decode-error.ts';
 export { KvError, type KvErrorCode, type KvErrorSpec, kvErrorCodeOf, kvErrors, watchCancelReasons } from './errors.ts';
+export {
+  encodeIdentifiedWrite,
+  exactlyOnceMethods,
+  type IdentifiedMethod,
+  identifiedMethods,
+  openSessionMethod,
+  sessionSlotsMax,
+} from './exactly-once.ts';
 export * from './gen/authpb.ts';
 export * from './gen/descriptors.ts';
 export * from './gen/etcdserverpb.ts';
@@ -57,7 +65,7 @@ export {
   type WithHeader,
   writeRangeRowHead,
 } from './splice.ts';
-export { encodeHeaderPrefix, type HeaderPrefix } from './splice-pieces.ts';
+export { encodeHeaderPrefix, type HeaderPrefix, noPrefix } from './splice-pieces.ts';
 export { formatRpcError, goStatusName, Status, type StatusCode, type StatusName } from './status.ts';
 export { decodeWhole, UnknownFieldError } from './unknown-field.ts';
 export { emptyBytes, sizeBigint, sizeDelimited, sizeInt32, sizeInt64, sizeString, sizeUint32 } from './wire.ts';

@@ -40,6 +40,7 @@ interface Parts {
   /** The network server, or undefined if the member has no listeners. */
   readonly server: MemberServer | undefined;
   readonly broken: AbortSignal;
+  readonly isStandalone: boolean;
 }
 
 /** Interval between warnings about a slow startup. */
@@ -68,7 +69,7 @@ export class EmbeddedMember implements Replica {
       server = await makeServer(options, config, { runtime, directories });
       await server?.listen();
       const member = await Member.start(config, runtime);
-      started = new EmbeddedMember({ runtime, member, server, broken });
+      started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });
       const known = published(member, logs);
       await unlessAborted(server?.serve(member, known) ?? known, AbortSignal.any([stop, broken]));
       return started;
@@ -99,6 +100,11 @@ export class EmbeddedMember implements Replica {
   /** The RPC methods for in-process calls. */
   get methods(): readonly ServiceMethod[] {
     return this.#calls.methods;
+  }
+
+  /** Whether in-process writes get request IDs. A standalone member cannot lose their responses. */
+  get usesRequestIds(): boolean {
+    return !this.#parts.isStandalone && this.member.config.exactlyOnce !== 'off';
   }
 
   /** The settings for serving {@link methods} on another server. */

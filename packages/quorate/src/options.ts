@@ -60,6 +60,12 @@ interface CommonOptions extends PortOptions {
   readonly cluster?: ClusterOptions;
   readonly tuning?: Tuning;
   /**
+   * Whether writes get request IDs, so that they can be retried without taking effect twice.
+   * Enabling it prevents a rollback to 0.9.0. Default: with `shared`, and in clusters created by
+   * 0.10.0 or later.
+   */
+  readonly exactlyOnce?: boolean | undefined;
+  /**
    * Aborts `open` with the signal's reason and releases its resources. It has no effect once the
    * member is open.
    */
@@ -245,6 +251,7 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   cluster: true,
   ...portNames,
   tuning: true,
+  exactlyOnce: 'flag',
   signal: 'signal',
   timeoutMs: true,
   logger: true,
@@ -283,6 +290,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     keepsLegacyHistory: options.tuning?.autoCompaction === undefined,
     compactOnNoSpace: autoCompaction !== false,
     disarmNoSpace: true,
+    exactlyOnce: exactlyOnceOf(options),
     name,
     initialCluster: initialMembersOf(name, cluster),
     initialClusterState: cluster?.state ?? memberDefaults.initialClusterState,
@@ -292,6 +300,11 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     advertiseClientUrls,
     clientCertAuth: options.clientCertAuth ?? memberDefaults.clientCertAuth,
   };
+}
+
+function exactlyOnceOf({ exactlyOnce, shared }: OpenOptions): MemberConfig['exactlyOnce'] {
+  if (exactlyOnce === undefined) return shared === true ? 'on' : 'auto';
+  return exactlyOnce ? 'on' : 'off';
 }
 
 /** Returns the URLs on which the member listens for peers. A standalone member has none. */

@@ -133,7 +133,7 @@ export class Quorate extends Services {
     const { replica, broken } = parts;
     const caller =
       replica instanceof EmbeddedMember
-        ? new RetryingCaller(replica.clock, replica.methods)
+        ? new RetryingCaller(replica.clock, replica.methods, replica.usesRequestIds)
         : new ReplicaCaller(replica.channel, { clock: nodeClock, random: nodeRandom });
     super(caller);
     this.#parts = parts;

@@ -2,22 +2,47 @@
  * Retries calls to an embedded member while the cluster has no quorum or leader, using the client's
  * retry policy.
  */
-import { type Backoff, backoffDelayMs } from '@quorate/base';
-import type { CallOptions } from '@quorate/client';
-import { callChannel, deadlineError, isRead, isRetryable, isTimeout, pause, traceCall } from '@quorate/client/internal';
-import type { MethodInfo } from '@quorate/proto';
+import { type Backoff, backoffDelayMs, type Clock } from '@quorate/base';
+import { type CallOptions, ClosedError } from '@quorate/client';
+import {
+  callChannel,
+  callNames,
+  checkNames,
+  deadlineError,
+  isRead,
+  isRetryable,
+  isTimeout,
+  pause,
+  RetriableWrite,
+  reachMaxMs,
+  traceCall,
+  WriteSession,
+} from '@quorate/client/internal';
+import { identifiedMethods, type MethodInfo, openSessionMethod } from '@quorate/proto';
+import type { ServiceMethod } from '@quorate/rpc';
 import { QueueingCaller } from './queueing-caller.ts';
 
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
+const endpoint = 'embedded';
 /** The maximum is lower than a remote client's, because an in-process attempt is cheap. */
 const retryBackoff: Backoff = { initialMs: 50, maxMs: 500 };
 
+const noOptions: CallOptions = {};
+
 /**
- * Retries a read until its `timeoutMs`, and a write only with `retry: 'always'`. Other calls fail
- * after the member has waited a few seconds for a quorum.
+ * Retries a read until its `timeoutMs`, and a write if it has a request ID or `retry: 'always'`.
+ * Other calls fail after the member has waited a few seconds for a quorum.
  */
 export class RetryingCaller extends QueueingCaller {
+  readonly #session: WriteSession | undefined;
+
+  /** Writes get request IDs only if `usesRequestIds` is true. */
+  constructor(clock: Clock, methods: readonly ServiceMethod[], usesRequestIds = false) {
+    super(clock, methods);
+    this.#session = usesRequestIds ? new WriteSession(clock, endpoint) : undefined;
+  }
+
   override unary<Request, Response>(
     method: Unary<Request, Response>,
     request: Partial<Request>,
@@ -40,9 +65,73 @@ export class RetryingCaller extends QueueingCaller {
     request: Partial<Request>,
     options: CallOptions | undefined,
   ): Promise<Response> {
+    const session = this.#session;
+    if (session !== undefined && options?.retry !== 'never' && identifiedMethods.has(method.path)) {
+      const message = method.request.create(request);
+      if (!isRead(method, message)) return this.#write(session, method, message, options);
+    }
     // Fast path for the common call without options.
     const mayRetry = options !== undefined && (options.retry === 'always' || options.timeoutMs !== undefined);
     return mayRetry ? this.#withRetries(method, request, options) : super.unary(method, request, options);
+  }
+
+  async #write<Request, Response>(
+    session: WriteSession,
+    method: Unary<Request, Response>,
+    first: Request,
+    options: CallOptions | undefined,
+  ): Promise<Response> {
+    const { clock } = this;
+    if (options !== undefined) checkNames('a call', options, callNames);
+    const { signal, timeoutMs, retry: mode = 'safe' } = options ?? noOptions;
+    // The caller may modify its buffers as soon as the call returns.
+    const bytes = method.request.encode(first);
+    const write = new RetriableWrite(options);
+    const startedMs = clock.nowMs();
+    const untilMs = startedMs + Number(timeoutMs ?? Number.POSITIVE_INFINITY);
+    let failure: unknown;
+    try {
+      for (let request = first, limits = options, nowMs = startedMs, retries = 0; ; retries += 1) {
+        try {
+          if (write.begin(session, nowMs)) {
+            await this.#openSession(session, limits ?? noOptions);
+            request = method.request.decode(bytes);
+            limits = this.#until(options, untilMs);
+          }
+          const response = await super.unary(method, request, limits, write.send(session));
+          write.succeeded(nowMs);
+          return response;
+        } catch (error) {
+          if (failure !== undefined && isTimeout(error)) throw timeoutError(failure);
+          const verdict = write.failed(error, timeoutMs !== undefined || clock.nowMs() - startedMs < reachMaxMs);
+          if (verdict === undefined ? !isRetryable(error, { mode, isRead: false }) : verdict === 'fail') throw error;
+          if (verdict !== 'resend') {
+            failure = error;
+            await this.#backOff(retries, untilMs, signal, failure);
+          }
+        }
+        nowMs = clock.nowMs();
+        request = method.request.decode(bytes);
+        limits = this.#until(options, untilMs);
+      }
+    } catch (error) {
+      // The member may have been closed between two attempts.
+      if (failure !== undefined && error instanceof ClosedError) throw new ClosedError({ ...error, sent: true });
+      throw write.errorOf(error);
+    } finally {
+      write.end();
+    }
+  }
+
+  #openSession(session: WriteSession, options: CallOptions): Promise<void> {
+    const { requireLeader = false } = options;
+    return session.open(this, (signal) => super.unary(openSessionMethod, {}, { signal, requireLeader }), options);
+  }
+
+  /** Returns `options` with the timeout that remains until `untilMs`. */
+  #until(options: CallOptions | undefined, untilMs: number): CallOptions | undefined {
+    if (options?.timeoutMs === undefined) return options;
+    return { ...options, timeoutMs: Math.max(untilMs - this.clock.nowMs(), 0) };
   }
 
   async #withRetries<Request, Response>(
@@ -67,19 +156,25 @@ export class RetryingCaller extends QueueingCaller {
         if (!isRetryable(error, call)) throw error;
         failure = error;
       }
-      const delayMs = backoffDelayMs(retryBackoff, retries);
-      await pause(clock, Math.min(delayMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
-      signal?.throwIfAborted();
-      // A member without a leader would reject immediately instead of timing out.
-      if (clock.nowMs() >= untilMs) throw timeoutError(failure);
+      await this.#backOff(retries, untilMs, signal, failure);
       request = method.request.decode(bytes);
       limits = { ...options, timeoutMs: untilMs - clock.nowMs() };
     }
+  }
+
+  /** Waits before the next attempt. Throws if the call is aborted or reaches `untilMs`. */
+  async #backOff(retries: number, untilMs: number, signal: AbortSignal | undefined, failure: unknown): Promise<void> {
+    const { clock } = this;
+    const delayMs = backoffDelayMs(retryBackoff, retries);
+    await pause(clock, Math.min(delayMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
+    signal?.throwIfAborted();
+    // A member without a leader would reject immediately instead of timing out.
+    if (clock.nowMs() >= untilMs) throw timeoutError(failure);
   }
 }
 
 /** Creates a timeout error that includes the last failure. */
 function timeoutError(cause: unknown): Error {
   const explanation = cause instanceof Error ? cause.message : String(cause);
-  return deadlineError({ endpoint: 'embedded', sent: true, cause, explanation });
+  return deadlineError({ endpoint, sent: true, cause, explanation });
 }

@@ -185,6 +185,15 @@ export interface MemberConfig {
   readonly clientCertAuth: boolean;
   /** `--bcrypt-cost` */
   readonly bcryptCost: number;
+  /**
+   * `--exactly-once`: whether this member opens sessions for exactly-once writes. With `auto`, it
+   * does so only if that cannot prevent a rollback to the release that created the cluster.
+   */
+  readonly exactlyOnce: 'auto' | 'on' | 'off';
+  /** Minimum time in milliseconds for which an idle write session is kept. */
+  readonly sessionTtlMs: number;
+  /** Size limit for all write sessions and their results. The oldest are evicted above it. */
+  readonly sessionBytesMax: number;
   /** Size of a WAL segment in bytes. */
   readonly walSegmentBytes: number;
   /**
@@ -239,6 +248,9 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   authTokenTtlSeconds: 300,
   clientCertAuth: false,
   bcryptCost: 10,
+  exactlyOnce: 'auto',
+  sessionTtlMs: 300_000,
+  sessionBytesMax: 16 * 1024 * 1024,
   walSegmentBytes: segmentSizeDefault,
   indexFileVersionsMin: 10_000,
 };

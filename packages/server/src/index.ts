@@ -48,7 +48,9 @@ export { ReplicaCaller } from './replica/replica-caller.ts';
 export type { Settings } from './replica/shared-protocol.ts';
 export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replica/shared-replica.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
+
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
+
 export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';

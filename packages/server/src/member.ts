@@ -52,6 +52,7 @@ import { MaintenanceServer } from './services/maintenance-server.ts';
 import { PeerEvents } from './services/peer-events.ts';
 import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
+import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
 import { type Booted, boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
@@ -93,6 +94,7 @@ export class Member implements MemberServices {
   readonly auth: AuthServer;
   readonly maintenance: MaintenanceServer;
   readonly downgrades: DowngradeServer;
+  readonly sessions: SessionServer;
   /** Identifies callers and checks their permissions. */
   readonly access: Access;
   readonly audit: AuditLog | undefined;
@@ -124,6 +126,8 @@ export class Member implements MemberServices {
    */
   static async start(config: MemberConfig, runtime: Runtime): Promise<Member> {
     const booted = await boot(config, runtime);
+    // Term 1 holds only the bootstrap configuration.
+    if (booted.hardState.term === 1 && booted.appliedIndex === 0) await markNewCluster(booted.backend);
     const member = new Member(config, runtime, booted);
     await member.#run(booted);
     member.#legacyHistory.check();
@@ -225,6 +229,7 @@ export class Member implements MemberServices {
     this.downgrades = new DowngradeServer({ ...calls, propose });
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);
     this.auth = new AuthServer({ ...calls, auth, bcryptCost, header, passwords, propose, signer });
+    this.sessions = new SessionServer(layers);
     access.onNarrowed(() => {
       this.watch.cancelForbidden();
       if (access.isOn) this.#recipes.cancelAnonymous();
@@ -233,6 +238,7 @@ export class Member implements MemberServices {
     // Background work.
     const version = new ClusterVersion(layers);
     consensus.onTick(() => version.tick());
+    consensus.onTick(() => this.sessions.tick());
     this.space = watchSpace(layers, quota);
     this.#watchProblems();
     this.#stopAutoCompaction = startAutoCompaction(layers, this.kv);

@@ -31,6 +31,7 @@ import { ApplyLoop, type ApplySlice } from '../apply-loop.ts';
 import { MembershipStore } from '../membership-store.ts';
 import { rangeResponse } from '../range.ts';
 import type { Applied, ApplyResult } from '../response.ts';
+import { WriteSessions } from '../write-sessions.ts';
 import { TestBackend } from './test-backend.ts';
 
 export interface MachineOptions<Behind extends Backend = TestBackend> {
@@ -105,6 +106,7 @@ export class Machine<Behind extends Backend = TestBackend> {
   readonly clock: ManualClock;
   readonly fatals: unknown[];
   readonly auth: AuthStore;
+  readonly sessions: WriteSessions;
   /** Recorded calls to the auth listener. */
   readonly logins: string[] = [];
   /** Results by request id. */
@@ -130,6 +132,7 @@ export class Machine<Behind extends Backend = TestBackend> {
     this.members = MembershipStore.open(backend);
     const keysOf = (lease: LeaseId): Iterable<Key> => options.keysOf?.(lease) ?? [];
     this.auth = AuthStore.open({ backend, meter: silentMeter, keysOf });
+    this.sessions = new WriteSessions(backend);
     this.loop = new ApplyLoop({
       memberId: options.memberId ?? 1n,
       backend,
@@ -138,6 +141,7 @@ export class Machine<Behind extends Backend = TestBackend> {
       members: this.members,
       leases: new TestLeases(options.leases, backend, options.leaseKeys),
       auth: this.auth,
+      sessions: this.sessions,
       authListener: {
         loggedIn: (user, token) => this.logins.push(`${user} ${token}`),
         loggedOut: (user = 'all') => this.logins.push(`-${user}`),

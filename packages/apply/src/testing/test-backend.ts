@@ -26,6 +26,7 @@ export class TestBackend implements Backend {
   #isChanging = false;
   #mustCommit = false;
   #failure: unknown;
+  #beforeCommit: ((rows: Pick<Backend, 'put'>) => void) | undefined;
   /** Called before every operation that reads or stages. */
   beforeOperation: () => void = () => {};
 
@@ -84,6 +85,10 @@ export class TestBackend implements Backend {
     }
   }
 
+  beforeCommit(stage: (rows: Pick<Backend, 'put'>) => void): void {
+    this.#beforeCommit = stage;
+  }
+
   /** Commits staged rows, or rethrows an earlier error from {@link atomically}. */
   commit(): Commit {
     if (this.#isChanging) {
@@ -92,6 +97,7 @@ export class TestBackend implements Backend {
     }
     this.#mustCommit = false;
     if (this.#failure !== undefined) throw this.#failure;
+    this.#beforeCommit?.(this);
     this.#committed = copyOf(this.#live);
     this.stagedCount = 0;
     this.stagedBytes = 0;

@@ -212,6 +212,13 @@ export const flagTable = {
     "Rebuild the store from another member at startup: 'damaged' only if it is known to be corrupt, 'yes' always. With 'no', a member " +
       'with a corrupt store refuses to start.',
   ),
+  exactlyOnce: memberFlag(
+    'exactlyOnce',
+    (group, value, help) => choice(group, ['auto', 'on', 'off'], help, value),
+    'Clustering',
+    "Let quorate clients retry writes safely. 'auto' does so in clusters created by 0.10.0 or later. 'on' also does in " +
+      'upgraded clusters, which then cannot be rolled back.',
+  ),
   preVote: memberFlag(
     'preVote',
     bool,

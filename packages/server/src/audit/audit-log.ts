@@ -186,13 +186,16 @@ interface Changes {
 }
 
 function addTxn(changes: Changes, { success, failure }: TxnRequest, { succeeded, responses }: TxnResponse): void {
-  for (const [i, op] of (succeeded ? success : failure).entries()) addOp(changes, op, responses[i]!);
+  for (const [i, op] of (succeeded ? success : failure).entries()) addOp(changes, op, responses[i]);
 }
 
-function addOp(changes: Changes, op: RequestOp, done: ResponseOp): void {
+/** A client that reuses a request ID gets a stored response, which need not match `op`. */
+function addOp(changes: Changes, op: RequestOp, done: ResponseOp | undefined): void {
+  const { responseDeleteRange: deleted, responseTxn: txn } = done ?? {};
   if (op.requestPut !== undefined) changes.put.push(op.requestPut.key);
-  else if (op.requestDeleteRange !== undefined) addDeleted(changes, op.requestDeleteRange, done.responseDeleteRange!);
-  else if (op.requestTxn !== undefined) addTxn(changes, op.requestTxn, done.responseTxn!);
+  else if (op.requestDeleteRange !== undefined && deleted !== undefined)
+    addDeleted(changes, op.requestDeleteRange, deleted);
+  else if (op.requestTxn !== undefined && txn !== undefined) addTxn(changes, op.requestTxn, txn);
 }
 
 function addDeleted(changes: Changes, { key, rangeEnd }: DeleteRangeRequest, { deleted }: DeleteRangeResponse): void {

@@ -5,7 +5,7 @@
 
 import type { AuthListener } from '@quorate/apply';
 import { type Action, type AuthStore, anonymous, type Caller, decide, rootName, type Subjects } from '@quorate/auth';
-import { InternalRaftRequest, KvError, type KvErrorCode } from '@quorate/proto';
+import { InternalRaftRequest, KvError, type KvErrorCode, type RequestId } from '@quorate/proto';
 import type { Metadata, Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
@@ -22,6 +22,8 @@ export interface Credentials {
   readonly commonName: string | undefined;
   /** Client address. Undefined for an in-process call. */
   readonly peer?: string;
+  /** Identifies an exactly-once write. */
+  readonly requestId?: RequestId | undefined;
 }
 
 /**
@@ -181,6 +183,7 @@ export class Access implements AuthListener {
    * confirmed support for the request. Throws KvError.
    */
   propose(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
+    request.requestId = call?.requestId;
     if (!this.isOn) {
       this.#propose(call, request, reply, replyingTo(reply), anonymous);
       return;

@@ -2,7 +2,8 @@
  * Implements Maintenance.Hash: one CRC-32C over the entire store. Bucket names, keys and values are
  * hashed as in etcd. The result differs from etcd's because the stored formats differ, but members
  * with the same data return the same hash. The `meta` bucket is excluded: it records apply progress
- * and the store's origin, which can differ between members that are caught up.
+ * and the store's origin, which can differ between members that are caught up. So is `sessions`,
+ * which older members lack and backups omit.
  */
 import { allBuckets, type Backend, type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
 import { type Clock, exponentialBuckets, type Histogram, keyToBytes, type Meter } from '@quorate/base';
@@ -38,7 +39,8 @@ export class BackendHash {
     try {
       let hash = 0;
       for (const bucket of allBuckets) {
-        if (bucket !== buckets.meta) hash = await hashBucket({ view, bucket, checksum, clock, pause }, hash);
+        if (bucket === buckets.meta || bucket === buckets.sessions) continue;
+        hash = await hashBucket({ view, bucket, checksum, clock, pause }, hash);
       }
       this.#seconds.observe((clock.nowMs() - startedMs) / 1_000);
       return hash >>> 0;

@@ -68,8 +68,8 @@ export class LeaseServer {
     const { space, electionMs, access } = this.#options;
     this.#granted.add(call?.peer);
     try {
-      if (!space.admits(leaseGrantCost)) {
-        space.wait(leaseGrantCost, reply, () => this.grant(request, reply, call));
+      if (!space.admits(leaseGrantCost, call?.requestId)) {
+        space.wait(leaseGrantCost, reply, () => this.grant(request, reply, call), call?.requestId);
         return;
       }
       const id = request.id === noLease ? this.#pickId() : request.id;

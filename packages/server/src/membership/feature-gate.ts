@@ -36,6 +36,8 @@ export interface FeatureGateOptions {
 
 export class FeatureGate {
   readonly #options: FeatureGateOptions;
+  /** A version that is known to be agreed, which saves parsing it for every write. */
+  #agreed: string | undefined;
 
   constructor(options: FeatureGateOptions) {
     this.#options = options;
@@ -44,7 +46,7 @@ export class FeatureGate {
   /** Whether the cluster's minimum version supports `request`. */
   isKnown(request: InternalRaftRequest): boolean {
     const needed = versionFor(request, this.#release.features);
-    return needed === undefined || this.#isAgreed(needed);
+    return needed === undefined || this.isAgreed(needed);
   }
 
   /** Throws KvError notCapable if `request` needs a feature that {@link admit} has not enabled. */
@@ -58,7 +60,11 @@ export class FeatureGate {
    */
   async admit(request: InternalRaftRequest): Promise<void> {
     const needed = versionFor(request, this.#release.features);
-    if (needed !== undefined) await this.agreeOn(needed);
+    if (needed === undefined) return;
+    if (request.requestId === undefined) return this.agreeOn(needed);
+    // An ID from another cluster, or from before a restore, must not enable the feature.
+    await caughtUp(this.#options.reads);
+    if (!this.isAgreed(needed)) throw new KvError('requestIdExpired');
   }
 
   /**
@@ -82,12 +88,13 @@ export class FeatureGate {
    * requests, such as a new format. Rejects with StatusError FAILED_PRECONDITION, naming the
    * members that are too old, or with KvError if the cluster is unavailable.
    */
-  async agreeOn(needed: string): Promise<void> {
+  async agreeOn(needed: string, logLevel: 'info' | 'warn' = 'warn'): Promise<void> {
     const options = this.#options;
-    if (this.#isAgreed(needed)) return;
+    if (this.isAgreed(needed)) return;
     await caughtUp(this.#options.reads);
+    if (this.isAgreed(needed)) return;
     this.#mustAllHave(needed);
-    options.runtime.logger.warn(
+    options.runtime.logger[logLevel](
       'enabling a feature that raises the minimum kvd version; older members can no longer join the cluster',
       {
         needed,
@@ -102,12 +109,16 @@ export class FeatureGate {
     await options.state().commits.commitDurably();
   }
 
-  get #release(): Release {
-    return this.#options.runtime.release ?? release;
+  /** Whether the cluster's minimum kvd version is at least `needed`. */
+  isAgreed(needed: string): boolean {
+    if (needed === this.#agreed) return true;
+    const isAgreed = isAtLeast(this.#options.state().members.neededVersion, needed);
+    if (isAgreed) this.#agreed = needed;
+    return isAgreed;
   }
 
-  #isAgreed(needed: string): boolean {
-    return isAtLeast(this.#options.state().members.neededVersion, needed);
+  get #release(): Release {
+    return this.#options.runtime.release ?? release;
   }
 
   #mustAllHave(needed: string): void {

@@ -2,7 +2,7 @@
 import { Notifier } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Attempt, Channel } from '@quorate/client/internal';
-import { type AnyMethod, type Codec, methodsByPath, Status } from '@quorate/proto';
+import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status } from '@quorate/proto';
 import {
   type BidiHandler,
   type Reply,
@@ -43,7 +43,9 @@ export class Forwarder {
 
   constructor(channel: Channel) {
     this.#channel = channel;
-    this.methods = [...methodsByPath.values()].map((method) => rawMethod(method.path, this.#handlerOf(method)));
+    this.methods = [...methodsByPath.values(), ...exactlyOnceMethods].map((method) =>
+      rawMethod(method.path, this.#handlerOf(method)),
+    );
   }
 
   /** Fails the open streams with UNAVAILABLE, so that their callers resume them elsewhere. */

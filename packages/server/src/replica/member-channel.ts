@@ -6,7 +6,7 @@
 import { type Clock, Fifo, type Logger, type Timer } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import { type Attempt, type BidiStream, type Channel, deadlineError, ReadAhead } from '@quorate/client/internal';
-import { type AnyMethod, kvService, leaseService, Status } from '@quorate/proto';
+import { type AnyMethod, identifiedMethods, kvService, leaseService, Status } from '@quorate/proto';
 import {
   type BidiHandler,
   cancelCall,
@@ -33,6 +33,7 @@ export const queuedWrites: ReadonlySet<string> = new Set(
   [kvService, leaseService]
     .flatMap(({ methods }): AnyMethod[] => Object.values(methods))
     .filter(({ effect, requestStream }) => effect !== 'read' && !requestStream)
+    .concat([...identifiedMethods.values()])
     .map(({ path }) => path),
 );
 

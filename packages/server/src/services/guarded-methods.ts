@@ -2,11 +2,13 @@
  * Wraps a member's services with request guards and metrics, for both network and in-process calls.
  */
 
-import type { Clock } from '@quorate/base';
+import { type Clock, silentMeter } from '@quorate/base';
 import { type InstrumentOptions, instrument, LeaderMonitor, learnerGuard, type ServiceMethod } from '@quorate/rpc';
+import { identifiedWrites, sessionMethods } from './identified-writes.ts';
+import type { MemberServices } from './services.ts';
 
 /** The state of a member that the guards read. */
-export interface GuardedMember {
+export interface GuardedMember extends Pick<MemberServices, 'access' | 'sessions'> {
   readonly config: { readonly electionMs: number };
   readonly leadership: { readonly leaderlessSinceMs: number | undefined };
   readonly isLearner: boolean;
@@ -18,7 +20,10 @@ export interface GuardedMethods {
   readonly stop: () => void;
 }
 
-/** Instruments `methods` with metrics and the standard guards. `guards` adds the caller's own. */
+/**
+ * Instruments `methods` with metrics and the standard guards, and adds the methods of exactly-once
+ * writes. `guards` adds the caller's own.
+ */
 export function guardedMethods(
   member: GuardedMember,
   methods: readonly ServiceMethod[],
@@ -28,9 +33,12 @@ export function guardedMethods(
   const leaderlessSinceMs = (): number | undefined => member.leadership.leaderlessSinceMs;
   const monitor = new LeaderMonitor({ clock, electionMs, leaderlessSinceMs });
   monitor.start();
-  const all = [learnerGuard(() => member.isLearner), ...guards, monitor.guard];
+  const learner = learnerGuard(() => member.isLearner);
+  const guarded = instrument(methods, { ...options, guards: [learner, ...guards, monitor.guard], keepers: [monitor] });
+  // The gRPC metrics list only etcd's methods.
+  const unmetered = { meter: silentMeter, guards: [learner, monitor.guard], keepers: [] };
   return {
-    methods: instrument(methods, { ...options, guards: all, keepers: [monitor] }),
+    methods: [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)],
     stop: () => monitor.stop(),
   };
 }

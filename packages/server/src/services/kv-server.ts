@@ -117,8 +117,8 @@ export class KvServer {
   put(request: PutRequest, reply: Reply<PutResponse>, call?: Credentials): void {
     try {
       const cost = putCost(request);
-      if (!this.#options.space.admits(cost)) {
-        this.#options.space.wait(cost, reply, () => this.put(request, reply, call));
+      if (!this.#options.space.admits(cost, call?.requestId)) {
+        this.#options.space.wait(cost, reply, () => this.put(request, reply, call), call?.requestId);
         return;
       }
       checkPutRequest(request);
@@ -140,8 +140,8 @@ export class KvServer {
   txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {
     try {
       const cost = txnCost(request);
-      if (!this.#options.space.admits(cost)) {
-        this.#options.space.wait(cost, reply, () => this.txn(request, reply, call));
+      if (!this.#options.space.admits(cost, call?.requestId)) {
+        this.#options.space.wait(cost, reply, () => this.txn(request, reply, call), call?.requestId);
         return;
       }
       checkTxnRequest(request, this.#options.maxTxnOps);
@@ -183,8 +183,8 @@ export class KvServer {
     const { access, space } = this.#options;
     try {
       const cost = costOf(request);
-      if (space.admits(cost)) access.propose(call, request, reply);
-      else space.wait(cost, reply, () => this.change(request, reply, call));
+      if (space.admits(cost, call?.requestId)) access.propose(call, request, reply);
+      else space.wait(cost, reply, () => this.change(request, reply, call), call?.requestId);
     } catch (error) {
       reply.fail(error);
     }

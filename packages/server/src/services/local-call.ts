@@ -6,7 +6,7 @@
 import { FatalError } from '@quorate/base';
 import type { CallOptions, ClosedError } from '@quorate/client';
 import { failedCall } from '@quorate/client/internal';
-import { type Codec, KvError } from '@quorate/proto';
+import { type Codec, KvError, type RequestId } from '@quorate/proto';
 import { cancelCall, listenForCancel, type Metadata, type Reply, type ServerCall } from '@quorate/rpc';
 import { type Credentials, OwnMetadata } from '../auth/access.ts';
 
@@ -135,6 +135,7 @@ export abstract class LocalCall implements ServerCall {
 /** An in-process unary call. */
 export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
   readonly promise: Promise<Res>;
+  requestId: RequestId | undefined = undefined;
   private resolve!: (response: Res | Promise<never>) => void;
   private readonly response: Codec<Res>;
 

@@ -12,7 +12,7 @@ import {
   SharedLeases,
   Turns,
 } from '@quorate/client/internal';
-import { type MethodInfo, Status } from '@quorate/proto';
+import { type MethodInfo, type RequestId, Status } from '@quorate/proto';
 import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '@quorate/rpc';
 import type { Credentials } from '../auth/access.ts';
 import { endpoint, type LocalCall, LocalUnary, OpenCalls } from './local-call.ts';
@@ -48,11 +48,13 @@ export class LocalCaller implements Caller {
     method: MethodInfo<Request, Response, boolean, boolean>,
     request: Partial<Request>,
     options?: CallOptions,
+    requestId?: RequestId,
   ): Promise<Response> {
     if (method.requestStream) return this.#firstResponse(method as Bidi<Request, Response>, request, options);
     try {
       const handler = this.#begin<AnyUnary>(method.path, options);
       const call = new LocalUnary(this.#calls, method, options);
+      call.requestId = requestId;
       if (options !== undefined) call.release = this.#limit(call, options);
       handler(method.request.create(request), call, call);
       return call.promise;

@@ -23,6 +23,7 @@ import type { KvServer } from './kv-server.ts';
 import type { LockServer } from './lock-server.ts';
 import type { MaintenanceServer } from './maintenance-server.ts';
 import { replyWithRecipe } from './recipe-error.ts';
+import type { SessionServer } from './session-server.ts';
 import type { WatchServer } from './watch-server.ts';
 
 /** A member's service implementations. */
@@ -36,6 +37,7 @@ export interface MemberServices {
   readonly auth: AuthServer;
   readonly maintenance: MaintenanceServer;
   readonly downgrades: DowngradeServer;
+  readonly sessions: SessionServer;
   readonly access: Access;
   readonly audit: AuditLog | undefined;
 }

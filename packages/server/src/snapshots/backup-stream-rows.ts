@@ -9,6 +9,7 @@
  * | `meta` | separate rows for index and term, the configuration as JSON, the storage version |
  * | `cluster` | only `neededVersion`, see {@link clusterRows} |
  * | `members` | JSON |
+ * | `sessions` | omitted, so a restored cluster rejects all earlier request IDs |
  *
  * backup/src/restore/etcd-rows.ts implements the reverse conversion.
  */
@@ -83,7 +84,7 @@ interface ExportedBucket {
 
 const unchanged = (value: Buffer): Buffer => value;
 
-/** All buckets, in the order of their names. */
+/** The exported buckets, in the order of their names. */
 const exportedBuckets: readonly ExportedBucket[] = (
   [
     { bucket: buckets.key, convert: recordOf },

@@ -5,7 +5,14 @@
  */
 import type { ApplyResult } from '@quorate/apply';
 import type { Clock, MemberId } from '@quorate/base';
-import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
+import {
+  AlarmRequest,
+  AlarmRequestAlarmAction,
+  AlarmType,
+  InternalRaftRequest,
+  KvError,
+  type RequestId,
+} from '@quorate/proto';
 import type { Quota } from '@quorate/quota';
 import type { Reply } from '@quorate/rpc';
 import type { StateMachine } from './state-machine.ts';
@@ -36,6 +43,7 @@ interface Waiting {
   /** Submits the request again. */
   readonly retry: () => void;
   readonly untilMs: number;
+  readonly id: RequestId | undefined;
 }
 
 /** How long the leader waits before disarming another member's alarm, and between attempts. */
@@ -61,8 +69,12 @@ export class SpaceGate {
     this.#options = options;
   }
 
-  /** Whether a write of `cost` bytes currently fits in this member's quota. Throws KvError. */
-  admits(cost: number): boolean {
+  /**
+   * Whether a write of `cost` bytes currently fits in this member's quota, or is marked so that it
+   * cannot use any space. Throws KvError.
+   */
+  admits(cost: number, id?: RequestId): boolean {
+    if (id?.isOverQuota === true) return true;
     const { disarms, memberId, quota, state } = this.#options;
     const { backend, alarms } = state();
     if (!quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)) return false;
@@ -74,11 +86,11 @@ export class SpaceGate {
    * freed, first raises the cluster-wide alarm, so that every member rejects the next write, and
    * then fails the request. Throws KvError.
    */
-  wait(cost: number, reply: Reply<unknown>, retry: () => void): void {
+  wait(cost: number, reply: Reply<unknown>, retry: () => void, id?: RequestId): void {
     if (this.#isStopped) throw new KvError('stopped');
     if (this.#waiting.length >= waitingMax) throw new KvError('tooManyRequests');
     const { clock, timeoutMs } = this.#options;
-    this.#waiting.push({ cost, reply, retry, untilMs: clock.nowMs() + timeoutMs });
+    this.#waiting.push({ cost, reply, retry, id, untilMs: clock.nowMs() + timeoutMs });
     // If other requests were already waiting, space is already being freed.
     if (this.#waiting.length === 1) this.check();
   }
@@ -193,8 +205,12 @@ export class SpaceGate {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const one of waiting) {
-      if (shouldReject(one)) one.reply.fail(error);
-      else this.#waiting.push(one);
+      if (!shouldReject(one)) this.#waiting.push(one);
+      else if (error.code === 'noSpace' && one.id !== undefined && one.id.attempt > 0) {
+        // An earlier attempt may have been applied, so only the log can reject a retry.
+        one.id.isOverQuota = true;
+        one.retry();
+      } else one.reply.fail(error);
     }
   }
 

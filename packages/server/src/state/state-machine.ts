@@ -1,8 +1,8 @@
 /**
- * A member's replicated state: keys, leases, alarms, members, users and the applied index. It is
- * opened from a backend, and replaced entirely when a snapshot is installed.
+ * A member's replicated state: keys, leases, alarms, members, users, write sessions and the applied
+ * index. It is opened from a backend, and replaced entirely when a snapshot is installed.
  */
-import { type ApplyHooks, ApplyLoop, type AuthListener, MembershipStore } from '@quorate/apply';
+import { type ApplyHooks, ApplyLoop, type AuthListener, MembershipStore, WriteSessions } from '@quorate/apply';
 import { AuthStore } from '@quorate/auth';
 import { type Backend, CommitSchedule } from '@quorate/backend';
 import type { MemberId } from '@quorate/base';
@@ -31,6 +31,7 @@ export class StateMachine {
   readonly alarms: AlarmStore;
   readonly members: MembershipStore;
   readonly auth: AuthStore;
+  readonly sessions: WriteSessions;
   readonly applyLoop: ApplyLoop;
   /** Commits applied changes by interval or batch size, and tracks the durable index. */
   readonly commits: CommitSchedule;
@@ -44,6 +45,7 @@ export class StateMachine {
     alarms: AlarmStore;
     members: MembershipStore;
     auth: AuthStore;
+    sessions: WriteSessions;
     applyLoop: ApplyLoop;
     commits: CommitSchedule;
     compactionHashes: CompactionHashes | undefined;
@@ -54,6 +56,7 @@ export class StateMachine {
     this.alarms = parts.alarms;
     this.members = parts.members;
     this.auth = parts.auth;
+    this.sessions = parts.sessions;
     this.applyLoop = parts.applyLoop;
     this.commits = parts.commits;
     this.compactionHashes = parts.compactionHashes;
@@ -73,7 +76,7 @@ export class StateMachine {
     const members = MembershipStore.open(backend, runtime.release?.version);
     const auth = AuthStore.open({ backend, meter, keysOf: (lease) => leases.eachKeyOf(lease) });
     const slice = { ms: config.applySliceMs, keys: config.applySliceKeys };
-    const state = { backend, store, leases, alarms, members, auth };
+    const state = { backend, store, leases, alarms, members, auth, sessions: new WriteSessions(backend) };
     const applyLoop = new ApplyLoop({ ...state, authListener, memberId, clock, meter, crash, hooks, slice });
     const commits = new CommitSchedule({
       backend,
