@@ -28,6 +28,10 @@ export const globalFlags = {
     value: ['127.0.0.1:2379'],
     help: 'comma-separated cluster endpoints',
   }),
+  dataDir: stringFlag({
+    argument: 'directory',
+    help: 'instead of endpoints, use the member of an application that opened this directory with shared: true',
+  }),
   writeOut: stringFlag({ short: 'w', argument: 'format', value: 'simple', help: `output format (${formatNames})` }),
   hex: booleanFlag({ help: 'print keys and values in hex' }),
   dialTimeout: durationFlag({ value: 2_000, help: 'timeout for a connection attempt' }),
@@ -97,7 +101,9 @@ const otherVariables: ReadonlySet<string> = new Set(['KVCTL_WATCH_KEY', 'KVCTL_W
 export function readGlobals({ path, given }: CommandLine, terminal: Terminal): Globals {
   const inherited: FlagTable = Object.assign({}, ...path.slice(0, -1).map(({ flags }) => flags));
   const kvctlValues = fromEnvironment(inherited, given, terminal);
-  const etcdctlValues = fromEtcdctl(inherited, new Map([...given, ...kvctlValues]), terminal);
+  const own = new Map([...given, ...kvctlValues]);
+  checkDataDir(own);
+  const etcdctlValues = fromEtcdctl(inherited, own, terminal);
   const all = new Map([...given, ...kvctlValues, ...etcdctlValues.values]);
   for (const name of ['cert', 'key', 'cacert'] as const) {
     if (all.get(globalFlags[name]) !== '') continue;
@@ -117,6 +123,18 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
     cluster: values['cluster'] === true,
     hasCommandTimeout: all.has(globalFlags.commandTimeout),
   };
+}
+
+/** The flags that select a member or a user, which `--data-dir` does by itself. */
+const connectionFields = ['endpoints', 'discoverySrv', 'user', 'authJwtToken', 'cert', 'key', 'cacert'] as const;
+
+function checkDataDir(given: ReadonlyMap<Flag, unknown>): void {
+  if (!given.has(globalFlags.dataDir)) return;
+  if (given.get(globalFlags.dataDir) === '') throw new ExitError(Exit.badArgs, '--data-dir must name a directory');
+  const other = connectionFields.find((field) => given.has(globalFlags[field]));
+  if (other === undefined) return;
+  const reason = 'a local socket that always has full access';
+  throw new ExitError(Exit.badArgs, `--${flagName(other)} cannot be combined with --data-dir, which uses ${reason}`);
 }
 
 /** Builds the client options. Throws ExitError if a certificate cannot be read. */
@@ -184,6 +202,8 @@ function fromEtcdctl(
     const variable = variableOf(field, prefixOfEtcdctl);
     const text = io.env[variable] ?? '';
     if (text === '' || given.has(flag)) continue;
+    // etcdctl's data directory is the target of offline commands, and never selects a member.
+    if (flag === globalFlags.dataDir) continue;
     // ETCDCTL_DISCOVERY_SRV must not override endpoints that were set for kvctl.
     if (flag === globalFlags.discoverySrv && given.has(globalFlags.endpoints)) continue;
     values.set(flag, variableValue(flag, { field, variable, text: fromText(text) }));

@@ -424,7 +424,7 @@ describe('TLS files', () => {
 describe('--debug', () => {
   test('--debug prints the flags as environment variables, and the client log', async () => {
     const { stderr } = await new FakeCluster().run('get k --debug --endpoints a:1,b:1 --command-timeout 1s');
-    expect(stderr).toContain('KVCTL_COMMAND_TIMEOUT=1s\nKVCTL_DEBUG=true\nKVCTL_DIAL_TIMEOUT=2s\n');
+    expect(stderr).toContain('KVCTL_COMMAND_TIMEOUT=1s\nKVCTL_DATA_DIR=\nKVCTL_DEBUG=true\nKVCTL_DIAL_TIMEOUT=2s\n');
     expect(stderr).toContain('\nKVCTL_ENDPOINTS=[a:1,b:1]\n');
     expect(stderr).toContain('debug: endpoint failed endpoint=a:1 error=RpcError: connect ECONNREFUSED a:1\n');
   });

@@ -36,6 +36,8 @@ interface SessionOptions {
   readonly line: CommandLine;
   readonly waits?: boolean;
   readonly logsIn?: boolean;
+  /** Replaces the global `--data-dir`, for a command that has its own. */
+  readonly dataDir?: ByteString;
 }
 
 /**
@@ -43,11 +45,28 @@ interface SessionOptions {
  * warns and keeps retrying while no member responds. Authenticates first and throws ExitError on
  * failure, unless `logsIn` is false.
  */
-export async function withSession(
-  { terminal, line, waits = false, logsIn = true }: SessionOptions,
+export async function withSession(options: SessionOptions, body: (session: Session) => Promise<void>): Promise<void> {
+  const globals = readGlobals(options.line, options.terminal);
+  const { dataDir = globals.dataDir } = options;
+  if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), options, body);
+  const { SocketPath } = await import('@quorate/runtime');
+  const socket = new SocketPath(toText(dataDir));
+  try {
+    if (!(await socket.exists()))
+      throw new ExitError(Exit.badConnection, `no process has opened ${dataDir} with shared: true`);
+    const anonymous = { user: '', password: '', authJwtToken: '', cert: '', key: '', cacert: '', discoverySrv: '' };
+    const endpoints = [fromText(`unix://${socket.address}`)];
+    await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, options, body);
+  } finally {
+    socket.close();
+  }
+}
+
+async function runSession(
+  given: Globals,
+  { terminal, waits = false, logsIn = true }: SessionOptions,
   body: (session: Session) => Promise<void>,
 ): Promise<void> {
-  const given = await withDiscovered(readGlobals(line, terminal), terminal);
   const format = new Format(given.writeOut, terminal, { hex: given.hex });
   const user = given.authJwtToken === '' ? given : { user: '', password: '' };
   const globals = { ...given, ...(await resolveCredentials(user, terminal)) };

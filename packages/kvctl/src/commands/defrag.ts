@@ -1,7 +1,7 @@
 /**
  * `defrag`: returns unused store space to the file system, for running members or a stopped one.
  */
-import { silentLogger } from '@quorate/base';
+import { StorageError, silentLogger } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
@@ -17,20 +17,33 @@ export const defragCommand: Command = command({
   isLong: true,
   summary: 'Returns unused storage space to the file system',
   more: `Defragments the endpoints one at a time. Members keep serving clients while they defragment. There
-is no timeout unless --command-timeout is set. With --data-dir, no endpoint is contacted.
+is no timeout unless --command-timeout is set. With --data-dir, no endpoint is contacted: the
+member must be stopped, or run in an application that opened the directory with shared: true.
 `,
   flags: {
     cluster: booleanFlag({ help: 'use the endpoints of all cluster members' }),
     dataDir: stringFlag({
       argument: 'directory',
-      help: 'defragment this data directory of a stopped member',
+      help: 'defragment this data directory',
     }),
   },
-  run: ({ flags, line, terminal }) => {
-    if (flags.dataDir !== '') return defragmentFiles(terminal, flags.dataDir);
-    return withSession({ terminal, line }, (session) => defragmentMembers(session, flags.cluster));
+  run: async ({ flags: { cluster, dataDir }, line, terminal }) => {
+    if (dataDir === '') return withSession({ terminal, line }, (session) => defragmentMembers(session, cluster));
+    try {
+      await defragmentFiles(terminal, dataDir);
+    } catch (error) {
+      const isLocked = error instanceof StorageError && error.verb === 'lock';
+      if (!isLocked || !(await isShared(dataDir))) throw error;
+      await withSession({ terminal, line, dataDir }, (session) => defragmentMembers(session, false));
+    }
   },
 });
+
+async function isShared(dataDir: ByteString): Promise<boolean> {
+  const { SocketPath } = await import('@quorate/runtime');
+  const socket = new SocketPath(toText(dataDir));
+  return socket.exists().finally(() => socket.close());
+}
 
 async function defragmentFiles(terminal: Terminal, dataDir: ByteString): Promise<void> {
   const { clock } = terminal.io;
