@@ -1,0 +1,100 @@
+/** Shares a data directory between real processes, and with kvctl. */
+import { spawnSync } from 'node:child_process';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { needs } from '@quorate/base/testing';
+import { open, type Quorate } from 'quorate';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { runKvctl, runModule } from '../support/kvctl.ts';
+import { freePorts } from '../support/ports.ts';
+import { SharedDirScenario } from '../support/shared-dir-scenario.ts';
+
+function newDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-shared-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+test('processes keep incrementing a counter while its owner is killed or frozen', async () => {
+  const scenario = new SharedDirScenario();
+  await scenario.progress();
+  await scenario.killOwner();
+  await scenario.progress();
+
+  // The script freezes the owner, and must exit although its last call never gets a response.
+  const { owner, dataDir } = scenario;
+  const script = await runModule(`
+    import { open } from 'quorate';
+    const options = { dataDir: ${JSON.stringify(dataDir)}, shared: true };
+    const db = await open(options);
+    process.kill(${owner.pid}, 'SIGSTOP');
+    console.log(await open({ ...options, timeoutMs: 300 }).catch((error) => error.name));
+    const pending = db.kv.get('counter').catch((error) => error.name);
+    await db.close();
+    console.log(await pending);
+  `);
+  expect(script).toEqual({ code: 0, stdout: 'StartError\nClosedError\n', stderr: '' });
+  expect(scenario.owner).toBe(owner);
+
+  await scenario.killOwner();
+  await scenario.progress();
+  expect(await scenario.finish()).toBeGreaterThan(0);
+});
+
+test('a shared member of a cluster moves to another handle, with its identity and its ports', async () => {
+  const directory = newDirectory();
+  const [a, b, c, client] = (await freePorts(4)).map((port) => `http://127.0.0.1:${port}`);
+  const cluster = { members: { a: a!, b: b!, c: c! } };
+  const start = async (name: string): Promise<Quorate> => {
+    const listenClientUrls = name === 'a' ? [client!] : [];
+    const db = await open({ name, dataDir: join(directory, name), shared: true, cluster, listenClientUrls });
+    onTestFinished(() => db.close());
+    return db;
+  };
+  const [owner, peer] = await Promise.all([start('a'), start('b'), start('c')]);
+  const other = await start('a');
+
+  await Promise.all([other.json.update<number>('count', (count = 0) => count + 1), owner.close()]);
+  await other.json.update<number>('count', (count = 0) => count + 1);
+
+  expect([other.isOwner, other.memberId, await peer.json.get('count')]).toEqual([true, owner.memberId, 2]);
+  expect((await fetch(`${client}/version`)).status).toBe(200);
+  const attached = await start('a');
+  await vi.waitFor(() => expect([peer.leader !== 0n, attached.leader]).toEqual([true, peer.leader]), 30_000);
+});
+
+test('kvctl --data-dir has full access to the running member, also at a long path', async () => {
+  const dataDir = join(newDirectory(), 'x'.repeat(150));
+  const kvctl = (...args: string[]) =>
+    runKvctl(['--data-dir', dataDir, ...args], { env: { ETCDCTL_USER: 'ignored:password' } });
+  const db = await open({ dataDir, shared: true });
+  onTestFinished(() => db.close());
+  await db.auth.userAdd('root');
+  await db.auth.userGrantRole('root', 'root');
+  await db.auth.enable();
+
+  const [put, defrag, conflict] = await Promise.all([
+    kvctl('put', 'hello', 'world'),
+    kvctl('defrag'),
+    kvctl('--endpoints', '127.0.0.1:1', 'get', 'hello'),
+  ]);
+  expect([put, await db.text.get('hello')]).toEqual([{ code: 0, stdout: 'OK\n', stderr: '' }, 'world']);
+  expect(defrag.stdout).toContain('Finished defragmenting etcd member');
+  expect(conflict.stderr).toContain('--endpoints cannot be combined with --data-dir');
+  await db.close();
+  expect((await kvctl('get', 'hello')).stderr).toContain('no process has opened');
+});
+
+test('another user cannot connect to the socket', needs('root', process.getuid?.() === 0), async () => {
+  const dataDir = newDirectory();
+  chmodSync(dataDir, 0o755);
+  await using _db = await open({ dataDir, shared: true });
+  const socket = join(dataDir, 'socket.tmp', 'member');
+  // The permissions of the socket itself depend on the umask, so they must not matter.
+  chmodSync(socket, 0o777);
+
+  const connect = `process.setuid(65534);
+    net.connect(process.argv[1], () => process.exit()).on('error', ({ code }) => console.log(code));`;
+  expect(spawnSync(process.execPath, ['-e', connect, socket], { encoding: 'utf8' }).stdout).toBe('EACCES\n');
+});
