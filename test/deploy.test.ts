@@ -26,18 +26,22 @@ const directory = fileURLToPath(new URL('../deploy/', import.meta.url));
 const read = (name: string): string => readFileSync(join(directory, name), 'utf8');
 
 const templates = readdirSync(join(directory, '../examples/templates')).map((name) => `../examples/templates/${name}`);
+const containerTemplates = templates.filter((template) => !template.endsWith('/pm2'));
 
-test.each(['.', ...templates])('%s/Dockerfile has no errors', (place) => {
+test.each(['.', ...containerTemplates])('%s/Dockerfile has no errors', (place) => {
   expect(validate(read(`${place}/Dockerfile`))).toEqual([]);
 });
 
-test.each(['Dockerfile', 'compose.yaml', 'tsconfig.json', '.gitignore', 'src/store.ts'])(
-  'all templates have the same %s',
-  (file) => {
-    expect(templates.length).toBeGreaterThanOrEqual(3);
-    expect(new Set(templates.map((template) => read(`${template}/${file}`))).size).toBe(1);
-  },
-);
+test.each([
+  ['Dockerfile', containerTemplates],
+  ['compose.yaml', containerTemplates],
+  ['tsconfig.json', templates],
+  ['.gitignore', templates],
+  ['src/store.ts', templates],
+])('the templates have the same %s', (file, among) => {
+  expect(among.length).toBeGreaterThanOrEqual(3);
+  expect(new Set(among.map((template) => read(`${template}/${file}`))).size).toBe(1);
+});
 
 test('the image builds from tracked files only, even in a built checkout', () => {
   const linesOf = (name: string): string[] => read(`../${name}`).trim().split('\n');

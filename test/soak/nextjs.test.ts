@@ -97,7 +97,7 @@ test('next dev keeps the member across reloads, and explains a second open', asy
   writeFileSync(join(app, routeFile), route.replace('count + 1', 'count + 1000'));
   await waitFor('the reload', 60_000, async () => Number(await server.visit()) > 1_000 || undefined);
 
-  writeFileSync(join(app, routeFile), route.replace('globalThis.db ??= ', ''));
+  writeFileSync(join(app, routeFile), route.replace('globalThis.db ??= ', '').replace(', shared: true', ''));
   await waitFor('the failure', 60_000, async () => !(Number(await server.visit()) > 0) || undefined);
   await server.logs('globalThis.db ??= open(options)');
 });

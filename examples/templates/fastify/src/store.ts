@@ -1,11 +1,15 @@
 import { open, type Quorate } from 'quorate';
 
-/** Opens this replica's member of the cluster, or a single member if REPLICAS is not set. */
+/**
+ * Opens this replica's member of the cluster, or a single member if REPLICAS is not set. Workers and
+ * scripts on the same host can call it too, and share that member.
+ */
 export function openStore(): Promise<Quorate> {
+  const storage = { dataDir: 'data', shared: process.platform !== 'win32' };
   const replicas = process.env.REPLICAS?.split(',');
-  if (replicas === undefined) return open({ dataDir: 'data' });
+  if (replicas === undefined) return open(storage);
   return open({
-    dataDir: 'data',
+    ...storage,
     cluster: {
       join: replicas,
       bootstrapExpect: replicas.length,

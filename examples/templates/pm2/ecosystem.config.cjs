@@ -1,0 +1,18 @@
+module.exports = {
+  apps: [
+    {
+      name: 'tickets',
+      script: 'src/main.ts',
+      interpreter: 'node',
+      // The data directory is relative to this one.
+      cwd: __dirname,
+      exec_mode: 'cluster',
+      instances: 4,
+      // A reload stops an old process only once its replacement is serving.
+      wait_ready: true,
+      listen_timeout: 30_000,
+      // Time to finish requests and close the store before PM2 sends SIGKILL.
+      kill_timeout: 15_000,
+    },
+  ],
+};
