@@ -48,7 +48,7 @@ else await runPlan();
 
 function list(): void {
   for (const { id, name, size, unit } of steps) {
-    console.log(`${id.padEnd(16)} ${name}${unit === undefined ? '' : ` (${size} ${unit})`}`);
+    console.log(`${id.padEnd(16)} ${name}${unit === undefined ? '' : ` (${unit}: ${size})`}`);
   }
 }
 

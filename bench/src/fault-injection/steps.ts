@@ -39,7 +39,7 @@ export const steps: readonly Step[] = [
     id: 'mutants',
     name: 'mutation testing',
     detects: 'known classes of bugs that no test catches',
-    unit: 'mutants, sampled at random',
+    unit: 'maximum number of mutants, sampled at random',
     size: 1_000,
     runs: 'once',
     command: ({ seed, size, jobs }) => `npm run test:mutants -- --sample ${size} --seed ${seed} --jobs ${jobs}`,
