@@ -9,6 +9,7 @@
  */
 import { createHash } from 'node:crypto';
 import { type Clock, type Key, keyToBytes } from '@quorate/base';
+import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import type { CallOptions } from './call-options.ts';
 import { pause } from './pause.ts';
 import { within } from './time-limits.ts';
@@ -19,7 +20,7 @@ export interface ClaimClient {
   readonly lease: {
     grant(ttl: number, options: { readonly id: bigint }): Promise<unknown>;
     revoke(id: bigint): Promise<unknown>;
-    timeToLive(id: bigint, options: object, call: CallOptions): Promise<{ readonly grantedTTL: number }>;
+    timeToLive(id: bigint, options: object, call: CallOptions): Promise<LeaseTimeToLiveResponse>;
   };
 }
 
@@ -49,6 +50,8 @@ interface Contention {
   /** Whether the last check found a claim. */
   isClaimed: boolean;
   ignoreUntilMs: number;
+  /** The highest Raft term that a check has seen. */
+  term?: number;
 }
 
 /** Tracks the keys that one client writes with compare-and-swap. */
@@ -132,11 +135,24 @@ export class GuardedWrite {
 
   async #check(signal?: AbortSignal): Promise<boolean> {
     const isClaimed = await this.#client.lease.timeToLive(this.#claimId, {}, { signal, retry: 'never' }).then(
-      ({ grantedTTL }) => grantedTTL > 0,
+      (response) => this.#isLive(response),
       () => false,
     );
     this.#record(isClaimed);
     return isClaimed;
+  }
+
+  /**
+   * Revokes a claim that outlived a leader, because its holder may have crashed along with that
+   * member. A holder that is still running claims again after its next conflict.
+   */
+  #isLive({ grantedTTL, header }: LeaseTimeToLiveResponse): boolean {
+    const term = header?.raftTerm ?? 0;
+    const { term: lastTerm = term } = this.#contention;
+    this.#contention.term = Math.max(term, lastTerm);
+    if (grantedTTL <= 0) return false;
+    if (term > lastTerm) this.#client.lease.revoke(this.#claimId).catch(() => undefined);
+    return term <= lastTerm;
   }
 
   #record(isClaimed: boolean): void {

@@ -85,9 +85,13 @@ describe('Values.update', () => {
     expect([...cluster.leases.values()].filter((ttl) => ttl < 60)).toEqual([]);
   });
 
-  test('a claim that is never released delays one update by a second, and is then ignored', async () => {
+  test.each([
+    ['delays one update by a second, and is then ignored', 0, [1_000]],
+    ['delays no update after a leader change', 1, []],
+  ])('a claim that is never released %s', async (_name, nextTerm, expectedMs) => {
     const { cluster, client } = setUp();
     const { clock } = cluster;
+    for (let i = 0; i < 8; i++) await clock.settle(client.json.update<number>('n', plusOne));
     const crashing = cluster.client();
     let runs = 0;
     void crashing.json.update<number>('n', () => {
@@ -96,12 +100,13 @@ describe('Values.update', () => {
       return 1;
     });
     await clock.run(0);
+    cluster.term = nextTerm;
     const tookMs: number[] = [];
     for (let i = 0; i < 20; i++) {
       const startMs = clock.nowMs();
       await clock.settle(client.json.update<number>('n', plusOne).then(() => tookMs.push(clock.nowMs() - startMs)));
     }
-    expect([tookMs.filter((ms) => ms > 0), cluster.state]).toEqual([[1_000], { n: '20' }]);
+    expect([tookMs.filter((ms) => ms > 0), cluster.state]).toEqual([expectedMs, { n: '20' }]);
   });
 
   test('reruns an update on the value that another client wrote concurrently', async () => {

@@ -56,6 +56,8 @@ export type Fault = 'none' | 'before' | 'after';
 const text = (bytes: Buffer): string => bytes.toString('latin1');
 
 export class MiniCluster {
+  /** The Raft term that responses report. */
+  term = 0;
   readonly clock: VirtualClock = new VirtualClock();
   readonly network: FakeNetwork;
   readonly watches: WatchMembers;
@@ -130,7 +132,7 @@ export class MiniCluster {
   }
 
   #header(): ResponseHeader {
-    return ResponseHeader.create({ clusterId: this.watches.clusterId, revision: this.revision });
+    return ResponseHeader.create({ clusterId: this.watches.clusterId, revision: this.revision, raftTerm: this.term });
   }
 
   #serve(endpoint: string, path: string, request: Buffer): Buffer {
