@@ -1,17 +1,56 @@
 /**
- * Runs a fixed sample of simulator seeds. `SIM_SEEDS` sets their number and `SIM_FIRST` the first.
- * `npm run sim` runs fresh ones.
+ * Runs a fixed sample of simulator seeds, and tests the simulator's determinism, shrinking and
+ * command. `SIM_SEEDS` sets the size of the sample and `SIM_FIRST` its first seed.
  */
-import { runSeed } from '@quorate/sim';
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { expect, test } from 'vitest';
 
 const first = Number(process.env['SIM_FIRST'] ?? 1);
-const count = Number(process.env['SIM_SEEDS'] ?? 50);
+const count = Number(process.env['SIM_SEEDS'] ?? 80);
 
 test(`${count} seeds find no violation`, async () => {
-  for (let seed = first; seed < first + count; seed++) await runSeed({ seed });
+  let faults = 0;
+  for (let seed = first; seed < first + count; seed++) faults += (await runSeed({ seed })).tallies.get('faults') ?? 0;
+  expect(faults).toBeGreaterThan(count);
 });
 
-test('the same seed produces an identical run', async () => {
-  for (let seed = first; seed < first + 5; seed++) expect(await runSeed({ seed })).toEqual(await runSeed({ seed }));
+test.each(workloadTypes.map(({ name }, i) => [name, i + 1] as const))(
+  'a seed with the workload %s produces an identical run twice',
+  async (workload, seed) => {
+    expect(await runSeed({ seed, workload })).toEqual(await runSeed({ seed, workload }));
+  },
+);
+
+test('shrinks a failure to the fault that causes it, and prints the timeline and the replay command', async () => {
+  // Treats the first pause of any member as a violation.
+  const onCluster = ({ trace, scheduler }: SimCluster): void => {
+    const addFault = trace.addFault.bind(trace);
+    trace.addFault = (text) => {
+      addFault(text);
+      if (/^m\d pauses/.test(text)) scheduler.fail(new Error('a member paused'));
+    };
+  };
+  let failure: unknown;
+  for (let seed = 1; failure === undefined && seed < 100; seed++)
+    await runSeed({ seed, onCluster }).catch((error) => (failure = error));
+  expect(failure).toBeInstanceOf(SeedFailure);
+
+  const { message, options } = await shrinkSeed(failure as SeedFailure);
+
+  expect(options.only!.length).toBeLessThanOrEqual(3);
+  expect(message).toMatch(/^seed \d+ failed: a member paused\n[\s\S]* s \* m\d pauses for \d+ ms\n/);
+  expect(message).toContain(`replay: npm run sim -- --seed ${options.seed} --only ${options.only}`);
+  await expect(runSeed(options)).rejects.toThrow(message);
+});
+
+test('the command prints a tally, and rejects invalid options', () => {
+  const main = fileURLToPath(new URL('../dist/sim/main.js', import.meta.url));
+  const run = (...flags: string[]) => spawnSync(process.execPath, [main, ...flags], { encoding: 'utf8' });
+  expect(run('--seed', '1', '--only', 'kv')).toMatchObject({
+    status: 0,
+    stdout: expect.stringMatching(/\ntally \{"clusters":1,"failures":0,.*\}\n$/),
+  });
+  expect(run('--seeds', 'many')).toMatchObject({ status: 2, stderr: expect.stringContaining('--seeds must be') });
 });

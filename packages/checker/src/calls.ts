@@ -70,8 +70,6 @@ export interface CompletedOperation {
 
 export class History {
   readonly operations: Operation[] = [];
-  /** Number of calls that reached a member while it was partway through applying a long entry. */
-  midEntryCount = 0;
 
   begin(call: Call, nowMs: number, caller?: Caller): Operation {
     const operation: Operation = {

@@ -340,3 +340,20 @@ test.each([2, 3, 4])('users converge on all members despite faults, seed %d', as
   expect(users).toContain('undefined');
   expect([usersOf(1), usersOf(2)]).toEqual([users, users]);
 });
+
+test('enabling authentication cancels anonymous watches, but not those of the embedding application', async () => {
+  await start(1);
+  const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
+  const [embedded, remote] = [begin('Watch/Watch', watch), begin('Watch/Watch', watch, none)];
+  await enable();
+  await must('KV/Put', { key: key('/a/1') });
+  await cluster.run(100);
+  const summary = ({ answers }: Call): (string | number)[] =>
+    answers.map(({ message }) =>
+      (message as WatchResponse).canceled ? 'canceled' : (message as WatchResponse).events.length,
+    );
+  expect([summary(embedded), summary(remote)]).toEqual([
+    [0, 1, 1],
+    [0, 1, 'canceled'],
+  ]);
+});

@@ -32,7 +32,10 @@ async function holdBack(cluster: SimCluster, held: readonly SimMember[], isDone:
     return isDone();
   };
   await cluster.runUntil('one member bootstrapped', step, limitMs);
-  for (const member of held) member.crash('process');
+  for (const member of held) {
+    member.crash('process');
+    member.disarm();
+  }
 }
 
 test.each([1, 2, 3])(

@@ -22,7 +22,7 @@ import {
   watchCancelReasons,
 } from '@quorate/proto';
 import type { BidiHandler, ClientStream, ServerCall, ServerStream } from '@quorate/rpc';
-import type { Access } from '../auth/access.ts';
+import { type Access, OwnMetadata } from '../auth/access.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
 
@@ -210,6 +210,8 @@ class WatchSession implements WatchSink {
   }
 
   cancelForbidden(): void {
+    // The embedding application keeps full access, even to watches that predate authentication.
+    if (this.#ends.call.metadata instanceof OwnMetadata) return;
     const { access } = this.#options;
     for (const [watcher, { caller, end }] of this.#settings) {
       const denial = access.stillMayRead(caller, { key: keyToBytes(watcher.key), rangeEnd: keyToBytes(end) });

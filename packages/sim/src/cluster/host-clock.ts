@@ -1,4 +1,6 @@
-/** The clock of one simulated host, which can drift from virtual time and whose wall time can jump. */
+/**
+ * The clock of one simulated host, which can drift from virtual time and whose wall time can jump.
+ */
 import type { Clock, Timer } from '@quorate/base';
 import type { Scheduler } from '../scheduler.ts';
 

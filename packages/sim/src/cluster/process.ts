@@ -8,11 +8,14 @@ import { Gate } from './gate.ts';
 export class SimProcess {
   readonly #scheduler: Scheduler;
   readonly #frozen: Gate;
+  readonly #onUncaught: ((error: unknown) => void) | undefined;
   readonly #deathListeners: (() => void)[] = [];
   #alive = true;
   #pausedUntilMs = 0;
 
-  constructor(scheduler: Scheduler) {
+  /** `onUncaught` receives the errors that callbacks throw. By default they fail the run. */
+  constructor(scheduler: Scheduler, onUncaught?: (error: unknown) => void) {
+    this.#onUncaught = onUncaught;
     this.#scheduler = scheduler;
     this.#frozen = new Gate(scheduler);
   }
@@ -30,10 +33,19 @@ export class SimProcess {
       const waitMs = this.#pausedUntilMs - this.#scheduler.nowMs;
       if (waitMs > 0) this.#scheduler.after(waitMs, guarded);
       else if (this.#frozen.isClosed) this.#frozen.pass(guarded);
-      else run();
+      else this.#run(run);
     };
     return guarded;
   };
+
+  #run(run: () => void): void {
+    try {
+      run();
+    } catch (error) {
+      if (this.#onUncaught === undefined) throw error;
+      this.#onUncaught(error);
+    }
+  }
 
   /**
    * Runs `make` after a delay, through {@link guard}, and settles with its result. Never settles if

@@ -1,13 +1,13 @@
 /**
  * A cluster of production members on a virtual clock, network and disks, with its invariant checks.
  */
-import { buckets } from '@quorate/backend';
 import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
 import { checkHistory, type Finding, History } from '@quorate/checker';
-import { KeyValue } from '@quorate/proto';
-import { type InitialMember, initialMemberIds, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
+import { type InitialMember, initialMemberIds, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from '../scheduler.ts';
 import { forkRandom } from './random.ts';
+import { checkKeys, compareReplicas, unfinishedWork } from './replica-checks.ts';
+import { Requests, type Result } from './requests.ts';
 import { checkSentBytes } from './sent-entries.ts';
 import { normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
@@ -17,6 +17,8 @@ import { Truth } from './truth.ts';
 /** Member settings that differ from the defaults. */
 export type SimConfig = Partial<MemberConfig>;
 
+/** Time limit for each step of a recovery. It covers the longest backoffs and request timeouts. */
+const recoveryLimitMs = 60_000;
 /** Interval at which {@link SimCluster.waitFor} checks its condition. */
 const pollMs = 25;
 /** Number of events after which {@link SimCluster.simulate} reports a livelock. */
@@ -35,6 +37,7 @@ export class SimCluster {
   readonly truth: Truth = new Truth();
   readonly history: History = new History();
   readonly network: SimNetwork;
+  readonly requests: Requests = new Requests();
   /** The settings that all members share. */
   readonly config: typeof memberDefaults;
   /** Number of times each crash point was reached. */
@@ -69,6 +72,7 @@ export class SimCluster {
       }),
     );
     this.ids = [...initialMemberIds(configs[0]!).values()];
+    this.network.initialVoters = this.ids;
     this.members = configs.map((config) => this.createMember(config));
   }
 
@@ -125,15 +129,56 @@ export class SimCluster {
   }
 
   /**
-   * Resolves once `missing` returns undefined, and rejects with what it names after `limitMs`. Unlike
-   * {@link runUntil}, it is for code that runs inside the simulation.
+   * Resolves once `missing` returns undefined, and rejects with what it names after `limitMs`.
+   * Unlike {@link runUntil}, it is for code that runs inside the simulation.
    */
-  async waitFor(missing: () => string | undefined, limitMs: number): Promise<void> {
+  async waitFor(missing: () => string | undefined, limitMs: number = recoveryLimitMs): Promise<void> {
     const endMs = this.scheduler.nowMs + limitMs;
     for (let what = missing(); what !== undefined; what = missing()) {
       if (this.scheduler.nowMs >= endMs) throw new Error(`timed out after ${limitMs} ms waiting for ${what}`);
       await this.scheduler.sleep(pollMs);
     }
+  }
+
+  /** Runs a task in the background. The run fails if it rejects. */
+  spawn(task: Promise<unknown>): void {
+    task.catch((error: unknown) => this.scheduler.fail(error));
+  }
+
+  /** Settles like `task`, or resolves with a timeout error after `limitMs`. The task continues. */
+  within<T>(
+    limitMs: number,
+    task: Promise<T>,
+  ): Promise<T | { readonly response?: undefined; readonly error: 'timeout' }> {
+    this.spawn(task);
+    return Promise.race([task, this.scheduler.sleep(limitMs).then(() => ({ error: 'timeout' as const }))]);
+  }
+
+  /** Retries a request until it succeeds. Rejects if it has not after the recovery limit. */
+  async retry<T>(what: string, send: () => Promise<Result<T>>): Promise<T> {
+    const endMs = this.scheduler.nowMs + recoveryLimitMs;
+    for (; ; await this.scheduler.sleep(100)) {
+      const { response, error } = await this.within(2_000, send());
+      if (error === undefined) return response;
+      if (this.scheduler.nowMs >= endMs)
+        throw new Error(`${what} kept failing for ${recoveryLimitMs} ms, last with ${error}`);
+    }
+  }
+
+  /** Resolves with the leader once all members have caught up and have no unfinished work. */
+  async converge(): Promise<SimMember> {
+    await this.waitFor(() => {
+      const isCurrent =
+        this.converged() &&
+        this.leaderOf(this.members)?.serving?.state.store.currentRevision === this.truth.lastRevision;
+      if (!isCurrent) return 'all members to converge';
+      for (const { name, running } of this.members) {
+        const work = unfinishedWork(running!);
+        if (work !== undefined) return `${name} to finish ${work}`;
+      }
+      return undefined;
+    });
+    return this.leaderOf(this.members)!;
   }
 
   /** Returns the leader with the highest term. */
@@ -180,7 +225,6 @@ export class SimCluster {
 
   /** Checks that every member's keys match the reference history at the last revision. */
   checkReplicas(): string[] {
-    const expected = this.truth.stateAt(this.truth.lastRevision);
     return this.members.flatMap((member) => {
       const running = member.running;
       if (running === undefined) return [`${member.name} is not running`];
@@ -188,20 +232,14 @@ export class SimCluster {
       if (revision !== this.truth.lastRevision) {
         return [`${member.name} ends at revision ${revision}, the cluster at ${this.truth.lastRevision}`];
       }
-      const actual = allKeys(running);
-      return JSON.stringify(actual) === JSON.stringify(expected) ? [] : [`${member.name} has the wrong keys`];
+      return checkKeys(member.name, running, this.truth);
     });
   }
 
-  /**
-   * Checks that all members have the same leases and the right keys attached. Requires
-   * {@link converged}.
-   */
-  checkLeases(): string[] {
-    const rows = this.members.map((member) => leaseRows(member.running!));
-    const different = this.members.filter((_, i) => rows[i] !== rows[0]).map(({ name }) => name);
-    const violations = different.map((name) => `${name} has different leases than ${this.members[0]!.name}`);
-    return [...violations, ...this.members.flatMap(({ name, running }) => attachmentProblems(name, running!))];
+  /** Checks that all members have identical state. Requires {@link converge}. */
+  compareReplicas(): string[] {
+    const [first, ...others] = this.members;
+    return others.flatMap(({ name, running }) => compareReplicas(name, running!, first!.name, first!.running!));
   }
 
   /** Checks that every alarm caused by a fault was disarmed automatically. */
@@ -209,11 +247,6 @@ export class SimCluster {
     return this.members.flatMap(({ name, running }) =>
       running!.state.alarms.list().map(({ alarm, memberID }) => `${name} has alarm ${alarm} of ${formatId(memberID)}`),
     );
-  }
-
-  /** Whether no member has a lease. */
-  get hasNoLeases(): boolean {
-    return this.members.every(({ running }) => running?.isServing === true && running.state.leases.size === 0);
   }
 
   describe(): string {
@@ -230,30 +263,4 @@ export class SimCluster {
 
 function describe({ text, operations }: Finding): string {
   return `${operations.map(({ id, call }) => `operation ${id} (${JSON.stringify(call)})`).join(' and ')}: ${text}`;
-}
-
-function allKeys(member: Member): [string, string][] {
-  return member.state.store
-    .read()
-    .range('\0', '\0')
-    .rows.map((row) => {
-      const { key, value } = KeyValue.decode(row);
-      return [key.toString('latin1'), value.toString('latin1')];
-    });
-}
-
-function leaseRows({ state }: Member): string {
-  const rows = state.backend.range(buckets.lease, { from: '' });
-  return rows.map(({ key, value }) => `${key}=${value.toString('latin1')}`).join('\n');
-}
-
-/** Checks that each key is attached to the lease in its latest version. */
-function attachmentProblems(name: string, { state }: Member): string[] {
-  const records = state.store
-    .read()
-    .range('\0', '\0')
-    .rows.map((row) => KeyValue.decode(row));
-  return records
-    .filter(({ key, lease }) => state.leases.leaseOf(key.toString('latin1')) !== lease)
-    .map(({ key, lease }) => `on ${name}, ${key} is not attached to lease ${lease}`);
 }

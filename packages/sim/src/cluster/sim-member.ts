@@ -4,6 +4,7 @@
  */
 import { MemoryBackendFactory } from '@quorate/backend';
 import {
+  CorruptionError,
   type CrashPointName,
   type Logger,
   type MemberId,
@@ -12,6 +13,7 @@ import {
   SimulatedCrash,
   silentLogger,
   silentMeter,
+  UnsupportedError,
 } from '@quorate/base';
 import { Member, type MemberConfig, type PasswordHasher, type Runtime, StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
@@ -19,6 +21,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
 import { SimProcess } from './process.ts';
+import { checkKeys } from './replica-checks.ts';
 import { injectedError, isInjected, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimPeers } from './sim-peers.ts';
@@ -76,6 +79,13 @@ const healthy: Readonly<HostConditions> = {
 export class Volume {
   readonly disk: MemoryDisk = new MemoryDisk();
   readonly backends: MemoryBackendFactory = new MemoryBackendFactory();
+  /**
+   * What a fault did to it. A member must refuse to start on an `unusable` one. When it reports a
+   * `corruptStore`, it is restarted with `--rebuild-store`.
+   */
+  defect: 'unusable' | 'empty' | 'corruptStore' | 'rebuilding' | undefined;
+  /** A log index by which this directory knew the incarnations of all members. */
+  joinedIndex: number | undefined;
 }
 
 export class SimMember {
@@ -142,6 +152,10 @@ export class SimMember {
     return member?.isServing === true && !this.conditions.isPaused ? member : undefined;
   }
 
+  get needsRebuild(): boolean {
+    return this.volume.defect === 'corruptStore' || this.volume.defect === 'rebuilding';
+  }
+
   /** The current or last process. */
   get process(): SimProcess | undefined {
     return this.#process;
@@ -165,14 +179,15 @@ export class SimMember {
   start(): void {
     const { scheduler, config } = this.#options;
     if (this.alive) return;
-    const simProcess = new SimProcess(scheduler);
+    const simProcess: SimProcess = new SimProcess(scheduler, (error) => this.fail(error, simProcess));
     simProcess.setPaused(this.conditions.isPaused);
     this.#process = simProcess;
     this.#member = undefined;
     this.#startError = undefined;
-    Member.start(config, this.#runtime(simProcess)).then(
+    const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
+    Member.start({ ...config, rebuildStore }, this.#runtime(simProcess)).then(
       (member) => this.#started(simProcess, member),
-      (error: unknown) => this.#failed(simProcess, error),
+      (error: unknown) => this.fail(error, simProcess),
     );
   }
 
@@ -190,7 +205,7 @@ export class SimMember {
     simProcess.guard(() => {
       member.stop().then(
         () => this.#died(simProcess, 'process', 'has shut down'),
-        (error: unknown) => this.#failed(simProcess, error),
+        (error: unknown) => this.fail(error, simProcess),
       );
     })();
   }
@@ -243,13 +258,24 @@ export class SimMember {
     this.#member = member;
     this.#memberId = member.identity.memberId;
     this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
+    if (this.volume.defect === 'rebuilding') this.volume.defect = undefined;
+    simProcess.guard(() => this.#checkRecovery(member))();
     member.published().then(
       () => (this.#published = member),
-      (error: unknown) => this.#failed(simProcess, error),
+      (error: unknown) => this.fail(error, simProcess),
     );
   }
 
-  #failed(simProcess: SimProcess, error: unknown): void {
+  #checkRecovery(member: Member): void {
+    const { network, truth } = this.#options;
+    if (this.volume.defect === 'unusable') throw new Error('it started on a corrupt or foreign data directory');
+    const forgotten = network.raftCheckerOf(member.identity).restarted(member.identity, member.raftStatus);
+    const violation = forgotten ?? (member.isServing ? checkKeys(this.name, member, truth)[0] : undefined);
+    if (violation !== undefined) this.#options.scheduler.fail(new Error(violation));
+  }
+
+  /** Handles an error that ends a process. Unless a fault explains it, the run fails. */
+  fail(error: unknown, simProcess: SimProcess): void {
     if (!simProcess.alive || error instanceof SimulatedCrash) return;
     // The member cannot start or continue. The process exits, and the operator decides what to do.
     if (error instanceof StartError) {
@@ -257,7 +283,11 @@ export class SimMember {
       this.#startError = error.message;
       return;
     }
-    if (isInjected(error)) {
+    const { volume } = this;
+    const isExplained =
+      volume.defect !== undefined && (error instanceof CorruptionError || error instanceof UnsupportedError);
+    if (isExplained && volume.defect === 'corruptStore') volume.defect = 'rebuilding';
+    if (isExplained || isInjected(error)) {
       this.#died(simProcess, 'process', `exits: ${(error as Error).message}`);
       return;
     }
@@ -303,8 +333,8 @@ export class SimMember {
       crash,
       checksum: crc32c,
       passwords: plainPasswords,
-      onRejected: (error) => this.#failed(simProcess, error),
-      onFatal: (error) => this.#failed(simProcess, error),
+      onRejected: (error) => this.fail(error, simProcess),
+      onFatal: (error) => this.fail(error, simProcess),
       onChanges: (revision, changes) => {
         if (simProcess.alive) truth.record(this.name, revision, changes, scheduler.nowMs);
       },

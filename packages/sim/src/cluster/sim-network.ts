@@ -32,6 +32,7 @@ import type {
 } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
 import type { SimProcess } from './process.ts';
+import { RaftChecker } from './raft-checker.ts';
 import { SentEntries } from './sent-entries.ts';
 import type { Trace } from './trace.ts';
 
@@ -113,17 +114,30 @@ export class SimNetwork {
   readonly #links = new Map<string, Map<string, LinkFaults>>();
   readonly #sendListeners: SendListener[] = [];
   /** Arrival time of the last in-order message on each directed link. */
-  readonly #arrivalsMs = new Map<string, number>();
+  readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
   readonly sentEntries: SentEntries = new SentEntries();
-  /** Leaders by cluster and term. */
-  readonly #leaders = new Map<string, MemberId>();
-  /** Called with the sender and type of each delivered message. */
-  onDelivered: ((sender: PeerIdentity, type: number) => void) | undefined;
+  /** The IDs of the initial members, from which the Raft checks know the quorum. */
+  initialVoters: readonly MemberId[] = [];
+  /** Checkers by cluster ID. */
+  readonly #checkers = new Map<bigint, RaftChecker>();
 
   constructor(scheduler: Scheduler, random: Random, trace: Trace) {
     this.#scheduler = scheduler;
     this.#random = random;
     this.#trace = trace;
+  }
+
+  raftCheckerOf({ clusterId }: PeerIdentity): RaftChecker {
+    let checker = this.#checkers.get(clusterId);
+    if (checker === undefined) {
+      checker = new RaftChecker({
+        initialVoters: this.initialVoters,
+        nameOf: (id) => this.#nameOf(id),
+        onLeader: (id, term) => this.#trace.add(`${this.#nameOf(id)} leads term ${term}`),
+      });
+      this.#checkers.set(clusterId, checker);
+    }
+    return checker;
   }
 
   /** Cuts the link from one member to another, in that direction only. */
@@ -217,7 +231,8 @@ export class SimNetwork {
   }
 
   send(from: MemberId, message: RaftMessage, onLost: () => void): void {
-    this.#checkLeader(message);
+    const sender = this.#endpoints.get(from)?.identity;
+    if (sender !== undefined) this.#report(this.raftCheckerOf(sender).sent(sender, message));
     this.#announce(message);
     this.sentEntries.sent(message);
     const bytes = Message.encode(message);
@@ -429,7 +444,8 @@ export class SimNetwork {
         if (this.#endpoints.get(to) !== target || this.#isRefused(sender, target)) lost();
         else {
           const message = Message.decode(bytes);
-          if (sender !== undefined) this.onDelivered?.(sender.identity, message.type);
+          if (sender !== undefined)
+            this.#report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
           target.handler.receive([message]);
         }
       })();
@@ -443,13 +459,13 @@ export class SimNetwork {
       this.sentEntries.disturbed(from, to);
       return detour * this.#directDelay();
     }
-    const link = linkName(from, to);
-    const previousMs = this.#arrivalsMs.get(link) ?? 0;
+    const arrivalsMs = this.#arrivalsMs.get(from) ?? new Map<MemberId, number>();
+    const previousMs = arrivalsMs.get(to) ?? 0;
     const extraMs = this.#links
       .get(this.#endpoints.get(from)?.home ?? '')
       ?.get(this.#endpoints.get(to)?.home ?? '')?.delayMs;
     const arrivalMs = Math.max(nowMs + (extraMs ?? 0) + this.#directDelay(), previousMs + leastGapMs);
-    this.#arrivalsMs.set(link, arrivalMs);
+    this.#arrivalsMs.set(from, arrivalsMs.set(to, arrivalMs));
     return arrivalMs - nowMs;
   }
 
@@ -498,18 +514,8 @@ export class SimNetwork {
     return this.#random.below(1000) < this.faults.reorderPerMille;
   }
 
-  /** Checks election safety (R1): only one member per term sends appends or heartbeats. */
-  #checkLeader(message: RaftMessage): void {
-    if (message.type !== MessageType.MSG_APP && message.type !== MessageType.MSG_HEARTBEAT) return;
-    const term = `${this.#endpoints.get(message.from)?.identity.clusterId}/${message.term}`;
-    const known = this.#leaders.get(term);
-    if (known === undefined) {
-      this.#leaders.set(term, message.from);
-      this.#trace.add(`${this.#nameOf(message.from)} leads term ${message.term}`);
-    } else if (known !== message.from) {
-      const both = `${formatId(known)} and ${formatId(message.from)}`;
-      this.#scheduler.fail(new Error(`two leaders in term ${message.term}: ${both}`));
-    }
+  #report(violation: string | undefined): void {
+    if (violation !== undefined) this.#scheduler.fail(new Error(violation));
   }
 }
 

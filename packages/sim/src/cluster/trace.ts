@@ -1,6 +1,6 @@
 /**
- * Records the notable events of a run and prints them as a timeline. Two runs of a seed must produce
- * identical traces, which a running hash verifies.
+ * Records the notable events of a run and prints them as a timeline. Two runs of a seed must
+ * produce identical traces, which a running hash verifies.
  */
 import type { Scheduler } from '../scheduler.ts';
 import { hashText } from './random.ts';

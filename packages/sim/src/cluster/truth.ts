@@ -14,11 +14,10 @@ interface Step {
   readonly appliedMs: number;
 }
 
-/** A key's state from a revision on. `value` is undefined after a delete. */
+/** A key's state from a revision on. `record` is undefined after a delete. */
 interface Version {
   readonly revision: number;
-  readonly value: string | undefined;
-  readonly modRevision: number;
+  readonly record: KeyValue | undefined;
 }
 
 /** Revision of an empty store. */
@@ -74,19 +73,26 @@ export class Truth implements KnownTruth {
 
   /** Returns the key's state at `revision`, or undefined if it did not exist. */
   at(key: Key, revision: number): StoredValue | undefined {
-    const versions = this.#versions.get(key) ?? [];
-    for (let i = versions.length - 1; i >= 0; i--) {
-      const version = versions[i]!;
-      if (version.revision > revision) continue;
-      return version.value === undefined ? undefined : { value: version.value, modRevision: version.modRevision };
-    }
-    return undefined;
+    const record = this.recordAt(key, revision);
+    return record === undefined
+      ? undefined
+      : { value: record.value.toString('latin1'), modRevision: record.modRevision };
+  }
+
+  recordAt(key: Key, revision: number): KeyValue | undefined {
+    return this.#versions.get(key)?.findLast((version) => version.revision <= revision)?.record;
+  }
+
+  /** Returns the records of all live keys with `prefix` at `revision`, in byte order. */
+  recordsAt(revision: number, prefix = ''): KeyValue[] {
+    const keys = [...this.#versions.keys()].filter((key) => key.startsWith(prefix)).sort();
+    return keys.flatMap((key) => this.recordAt(key, revision) ?? []);
   }
 
   /** Returns the revision that deleted the key, or undefined if it exists or never existed. */
   deletedAt(key: Key): number | undefined {
     const last = this.#versions.get(key)?.at(-1);
-    return last !== undefined && last.value === undefined ? last.revision : undefined;
+    return last !== undefined && last.record === undefined ? last.revision : undefined;
   }
 
   /** Returns the revision that wrote this unique value, if any. */
@@ -94,18 +100,8 @@ export class Truth implements KnownTruth {
     return this.#byValue.get(value);
   }
 
-  /** Returns all live keys at `revision` and their values, in byte order. */
-  stateAt(revision: number): [Key, string][] {
-    const state: [Key, string][] = [];
-    for (const key of [...this.#versions.keys()].sort()) {
-      const found = this.at(key, revision);
-      if (found !== undefined) state.push([key, found.value]);
-    }
-    return state;
-  }
-
   under(prefix: Key, revision: number): [Key, string][] {
-    return this.stateAt(revision).filter(([key]) => key.startsWith(prefix));
+    return this.recordsAt(revision, prefix).map(({ key, value }) => [key.toString('latin1'), value.toString('latin1')]);
   }
 
   /** Always true, because the simulation observes every write. */
@@ -122,7 +118,7 @@ export class Truth implements KnownTruth {
       this.#byValue.set(value, revision);
     }
     const versions = this.#versions.get(change.key) ?? [];
-    versions.push({ revision, value, modRevision: revision });
+    versions.push({ revision, record: value === undefined ? undefined : record });
     this.#versions.set(change.key, versions);
   }
 }

@@ -1,28 +1,37 @@
 /**
- * Checks liveness under lasting faults, as TigerBeetle's simulator does. Only a quorum is healed, and
- * all other faults stay in place. That quorum must elect a leader, keep it, and serve requests.
+ * Checks liveness under lasting faults, as TigerBeetle's simulator does. Only a quorum is healed,
+ * and all other faults stay in place. That quorum must elect a leader, keep it, and serve requests.
+ * No further crash or election is allowed, so none can hide an operation that is stuck.
  */
 import type { Random } from '@quorate/base';
+import { services } from '@quorate/proto';
 import { chance, shuffled } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultInjector } from './injector.ts';
 
-/** Time limit for each step toward recovery. It covers the longest backoffs and request timeouts. */
-export const recoveryLimitMs = 60_000;
+const pollMs = 100;
+/** Deleting a key that does not exist goes through the log, but needs no space. */
+const probe = { key: Buffer.from('probe') };
 
 export class HealthyQuorum {
   readonly #cluster: SimCluster;
   readonly #injector: FaultInjector;
+  readonly #changesMembers: boolean;
   #members: readonly SimMember[];
+  /** The leader that must stay in office, if nothing that happened earlier can still depose it. */
+  #kept: { readonly leader: SimMember; readonly term: number } | undefined;
+  #isWatching = true;
 
-  /** Heals a random quorum, or every member if `isWholeCluster`. */
-  constructor(cluster: SimCluster, injector: FaultInjector, random: Random, isWholeCluster: boolean) {
+  /** Heals a random quorum. While members are added or removed, it heals all of them. */
+  constructor(cluster: SimCluster, injector: FaultInjector, random: Random, changesMembers: boolean) {
     this.#cluster = cluster;
     this.#injector = injector;
+    this.#changesMembers = changesMembers;
     // Without pre-vote, Raft does not protect a quorum from a partially connected member.
-    this.#members = isWholeCluster || !cluster.config.preVote ? cluster.members : drawQuorum(cluster, random);
+    this.#members = changesMembers || !cluster.config.preVote ? cluster.members : drawQuorum(cluster, random);
     this.#heal();
+    cluster.spawn(this.#watch());
   }
 
   get members(): readonly SimMember[] {
@@ -31,23 +40,55 @@ export class HealthyQuorum {
 
   /** Resolves once the quorum has followed one of its members for two election timeouts. */
   async elect(): Promise<void> {
-    const { scheduler, config } = this.#cluster;
+    const cluster = this.#cluster;
+    const { scheduler, config } = cluster;
     let known: string | undefined;
     let sinceMs = 0;
-    const missing = (): string | undefined => {
-      this.#admitOutsideLeader();
-      const leader = this.#cluster.leaderOf(this.#members);
+    await cluster.waitFor(() => {
+      const leader = cluster.leaderOf(this.#members);
       const current = leader === undefined ? undefined : `${leader.name} ${leader.term}`;
       if (current !== known) [known, sinceMs] = [current, scheduler.nowMs];
       return known !== undefined && scheduler.nowMs - sinceMs >= 2 * config.electionMs ? undefined : 'a stable leader';
-    };
-    await this.#cluster.waitFor(missing, recoveryLimitMs);
+    });
+    const leader = cluster.leaderOf(this.#members)!;
+    const { highestTerm } = cluster.network.raftCheckerOf(leader.running!.identity);
+    const isRebuilding = this.#members.some(({ volume }) => volume.defect !== undefined);
+    if (highestTerm <= leader.term && !this.#changesMembers && !isRebuilding)
+      this.#kept = { leader, term: leader.term };
   }
 
-  /** Ends all remaining faults. */
+  /** Requires that every member of the quorum serves, and that deposed leaders step down. */
+  async serve(): Promise<void> {
+    const cluster = this.#cluster;
+    const { kv } = services;
+    if (this.#changesMembers) return;
+    const serves = async (member: SimMember): Promise<void> => {
+      await cluster.retry(`a write on ${member.name}`, () =>
+        cluster.requests.send(member, kv.methods.deleteRange, probe),
+      );
+      await cluster.retry(`a read on ${member.name}`, () => cluster.requests.send(member, kv.methods.range, probe));
+    };
+    await Promise.all(this.#members.map(serves));
+    await cluster.waitFor(() => {
+      const leader = cluster.leader();
+      const deposed = cluster.members.find(
+        (member) => member !== leader && member.serving?.leadership.isLeader === true,
+      );
+      return deposed === undefined ? undefined : `${deposed.name} to step down`;
+    });
+  }
+
+  /** Ends all remaining faults. The returning members must not depose the leader. */
   healAll(): void {
+    if (this.#members.length === this.#cluster.members.length) return;
     this.#members = this.#cluster.members;
     this.#heal();
+  }
+
+  /** Allows leader changes again. */
+  release(): void {
+    this.#checkLeader();
+    this.#isWatching = false;
   }
 
   #heal(): void {
@@ -58,30 +99,44 @@ export class HealthyQuorum {
     this.#injector.heal(isAll ? undefined : this.#members);
   }
 
+  async #watch(): Promise<void> {
+    while (this.#isWatching) {
+      this.#checkLeader();
+      this.#admitOutsideLeader();
+      await this.#cluster.scheduler.sleep(pollMs);
+    }
+  }
+
+  #checkLeader(): void {
+    if (this.#kept === undefined) return;
+    const { leader, term } = this.#kept;
+    if (leader.term === term && leader.running?.leadership.isLeader === true) return;
+    throw new Error(`${leader.name} lost the leadership of term ${term} although its quorum was healthy`);
+  }
+
   /**
    * Heals a leader outside the quorum that works and exchanges messages with a quorum of its own.
    * Raft has no reason to replace it, even though some healthy members may not reach it.
    */
   #admitOutsideLeader(): void {
     const { members, network } = this.#cluster;
-    const works = ({ running, conditions }: SimMember): boolean => running !== undefined && !conditions.isPaused;
-    for (const leader of members) {
-      if (this.#members.includes(leader) || !works(leader) || !leader.running!.leadership.isLeader) continue;
-      const followers = members.filter(
-        (member) =>
-          works(member) && network.connects(leader.url, member.url) && network.connects(member.url, leader.url),
-      );
-      if (leader.conditions.isDiskStalled || followers.length <= members.length / 2) continue;
-      this.#members = [...this.#members, leader];
-      this.#heal();
-    }
+    const leader = this.#cluster.leader();
+    if (leader?.serving === undefined || this.#members.includes(leader) || leader.conditions.isDiskStalled) return;
+    const followers = members.filter(
+      ({ serving, url }) =>
+        serving !== undefined && network.connects(leader.url, url) && network.connects(url, leader.url),
+    );
+    if (followers.length <= members.length / 2) return;
+    this.#members = [...this.#members, leader];
+    this.#heal();
   }
 }
 
 /** Picks a minimal quorum, which often includes the leader so that its state is not reset. */
 function drawQuorum(cluster: SimCluster, random: Random): SimMember[] {
-  const leader = chance(random, 50) ? cluster.leader() : undefined;
-  const rankOf = (member: SimMember): number => (member === leader ? 0 : 1);
+  const leader = chance(random, 60) ? cluster.leader() : undefined;
+  // A store can only be rebuilt from a quorum of the other members.
+  const rankOf = (member: SimMember): number => (member.needsRebuild ? 2 : Number(member !== leader));
   const ranked = shuffled(random, cluster.members).sort((a, b) => rankOf(a) - rankOf(b));
   const quorum = ranked.slice(0, Math.floor(ranked.length / 2) + 1);
   return cluster.members.filter((member) => quorum.includes(member));

@@ -1,7 +1,7 @@
 /**
- * Injects planned faults into a cluster, tracks the conditions that they cause, and restarts crashed
- * members like a process supervisor. Conditions can overlap: the state of the hosts and the network
- * is recomputed from all active ones.
+ * Injects planned faults into a cluster, tracks the conditions that they cause, and restarts
+ * crashed members like a process supervisor. Conditions can overlap: the state of the hosts and the
+ * network is recomputed from all active ones.
  */
 import { type Random, SeededRandom, type Timer } from '@quorate/base';
 import type { Message } from '@quorate/proto';
@@ -22,7 +22,7 @@ export interface FaultContext {
   readonly cluster: SimCluster;
   /** This fault's own random stream. */
   readonly random: Random;
-  /** The member to disturb. The leader is more likely than the others. */
+  /** The member to disturb. */
   readonly victim: SimMember;
   /** How long the fault lasts. */
   readonly forMs: number;
@@ -37,6 +37,8 @@ export interface PlannedFault {
   readonly atMs: number;
   readonly type: FaultType;
   readonly seed: number;
+  /** Prefers the leader as the victim, or spares it so that no election resets its state. */
+  readonly aim?: 'leader' | 'follower' | undefined;
   /** Delays the fault until a Raft message of this type is sent, and aims it at one of its ends. */
   readonly trigger?: number | undefined;
 }
@@ -45,7 +47,9 @@ export interface PlannedFault {
 export interface Condition {
   /** The affected members. If the healthy quorum includes all of them, the condition ends. */
   readonly members: readonly SimMember[];
-  /** Sets the condition on healthy hosts and links. Called whenever any condition starts or ends. */
+  /**
+   * Sets the condition on healthy hosts and links. Called whenever any condition starts or ends.
+   */
   apply?(): void;
   end?(): void;
 }
@@ -103,17 +107,18 @@ export class FaultInjector {
     this.#end([...this.#conditions.keys()].filter((condition) => condition.members.every(isHealed)));
   }
 
-  #inject({ type, seed }: PlannedFault, among?: readonly SimMember[]): void {
+  #inject({ type, seed, aim }: PlannedFault, among: readonly SimMember[] = this.#cluster.members): void {
     const cluster = this.#cluster;
-    if (!this.#isInjecting || cluster.members.length === 0) return;
+    if (!this.#isInjecting || among.length === 0) return;
     const random = new SeededRandom(seed);
     const { electionMs } = cluster.config;
     const forMs = chance(random, 25)
       ? logUniform(random, 1, electionMs)
       : logUniform(random, electionMs / 2, 6 * electionMs);
-    const leader = chance(random, 35) && among === undefined ? cluster.leader() : undefined;
-    const anyone = pick(random, among ?? cluster.members);
-    const text = type.inject({ cluster, random, victim: leader ?? anyone, forMs, injector: this });
+    const leader = cluster.leader();
+    const aimed = among.filter((member) => aim !== undefined && (member === leader) === (aim === 'leader'));
+    const victim = pick(random, aimed.length > 0 ? aimed : among);
+    const text = type.inject({ cluster, random, victim, forMs, injector: this });
     if (text === undefined) return;
     this.counts.set(type.name, (this.counts.get(type.name) ?? 0) + 1);
     cluster.trace.addFault(text);
@@ -128,7 +133,7 @@ export class FaultInjector {
     const ends = members.filter(({ url }) => url === from || url === to);
     // Strikes either before the message arrives or while it is being processed.
     const delayMs = fault!.seed % 2 === 0 ? 0 : (fault!.seed % 4_096) / 512;
-    if (ends.length > 0) scheduler.after(delayMs, () => this.#inject(fault!, ends));
+    scheduler.after(delayMs, () => this.#inject(fault!, ends));
   }
 
   #end(conditions: readonly Condition[]): void {

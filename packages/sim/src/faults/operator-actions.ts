@@ -2,7 +2,7 @@
  * Maintenance requests at bad moments. They may fail, but must neither lose data nor leave anything
  * stuck.
  */
-import { CompactionRequest, MoveLeaderRequest } from '@quorate/proto';
+import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
@@ -12,21 +12,16 @@ export const operatorActions: readonly FaultType[] = [
   { name: 'move-leader', weight: 10, inject: moveLeader },
 ];
 
-const ignore = (): void => {};
-
-function compact({ victim, random }: FaultContext): string | undefined {
-  const member = victim.serving;
-  if (member === undefined) return undefined;
-  const revision = member.state.store.currentRevision + 1 - logUniform(random, 1, 50);
-  if (revision < 1) return undefined;
-  const request = CompactionRequest.create({ revision, physical: chance(random, 30) });
-  member.kv.compact(request, { ok: ignore, encoded: ignore, pieces: ignore, fail: ignore });
+function compact({ cluster, victim, random }: FaultContext): string | undefined {
+  const revision = cluster.truth.lastRevision + 1 - logUniform(random, 1, 50);
+  if (victim.running === undefined || revision < 1) return undefined;
+  void cluster.requests.send(victim, services.kv.methods.compact, { revision, physical: chance(random, 30) });
   return `${victim.name} is asked to compact at revision ${revision}`;
 }
 
-function defragment({ victim }: FaultContext): string | undefined {
-  if (victim.serving === undefined) return undefined;
-  victim.serving.maintenance.defragment().catch(ignore);
+function defragment({ cluster, victim }: FaultContext): string | undefined {
+  if (victim.running === undefined) return undefined;
+  void cluster.requests.send(victim, services.maintenance.methods.defragment, {});
   return `${victim.name} is asked to defragment`;
 }
 
@@ -34,8 +29,8 @@ function defragment({ victim }: FaultContext): string | undefined {
 function moveLeader({ cluster, random }: FaultContext): string | undefined {
   const leader = cluster.leader();
   const others = cluster.members.filter((member) => member !== leader && member.id !== undefined);
-  if (leader?.serving === undefined || others.length === 0) return undefined;
+  if (leader === undefined || others.length === 0) return undefined;
   const target = pick(random, others);
-  leader.serving.maintenance.moveLeader(MoveLeaderRequest.create({ targetID: target.id! })).catch(ignore);
+  void cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: target.id! });
   return `${leader.name} is asked to transfer leadership to ${target.name}`;
 }

@@ -47,13 +47,25 @@ export function planFaults(random: Random, { types, count, durationMs }: PlanOpt
   if (types.length === 0) return [];
   const weighted = types.map((type) => [type, type.weight] as const);
   const triggerPercent = pick(random, [0, 20, 50]);
+  const aims = pick<PlannedFault['aim'][]>(random, [
+    ['follower'],
+    ['leader', undefined],
+    ['leader', undefined, undefined],
+    [undefined],
+  ]);
   let previousMs = 0;
   const faults = Array.from({ length: count }, () => {
     // Faults often come in bursts, so that one strikes during the recovery from another.
     const atMs = chance(random, 25) ? previousMs + logUniform(random, 1, 500) : random.below(durationMs);
     previousMs = atMs;
     const trigger = chance(random, triggerPercent) ? pick(random, triggers) : undefined;
-    return { atMs, type: pickWeighted(random, weighted), seed: random.below(2 ** 32), trigger };
+    return {
+      atMs,
+      type: pickWeighted(random, weighted),
+      seed: random.below(2 ** 32),
+      trigger,
+      aim: pick(random, aims),
+    };
   });
   return faults.sort((a, b) => a.atMs - b.atMs).map((fault, id) => ({ ...fault, id }));
 }

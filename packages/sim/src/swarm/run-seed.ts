@@ -2,9 +2,11 @@
  * Runs one seed through all phases: faults, a healthy quorum amid lasting faults, full recovery and
  * final checks. Everything derives from the seed.
  */
-import { chance } from '../cluster/random.ts';
+import type { Random } from '@quorate/base';
+import { services } from '@quorate/proto';
+import { chance, pick } from '../cluster/random.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
-import { HealthyQuorum, recoveryLimitMs } from '../faults/healthy-quorum.ts';
+import { HealthyQuorum } from '../faults/healthy-quorum.ts';
 import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
@@ -124,21 +126,26 @@ class SeedRun {
     const changesMembers = workloads.some((type) => type.changesMembers === true);
     const quorum = new HealthyQuorum(cluster, this.#injector, random, changesMembers);
     await quorum.elect();
+    await quorum.serve();
     for (const workload of this.#workloads) workload.healed?.(quorum.members);
     await this.#waitForWorkloads();
 
-    if (quorum.members.length < cluster.members.length) quorum.healAll();
+    quorum.healAll();
     for (const workload of this.#workloads) workload.stop();
     await this.#waitForWorkloads();
-    await this.#converge();
+    await cluster.waitFor(() => cluster.requests.unanswered);
+    await cluster.converge();
+    quorum.release();
+    await this.#checkMembers();
 
+    if (chance(random, 30)) await this.#maintain(random);
     if (chance(random, 50)) {
       trace.addFault('every member loses power and restarts');
       for (const member of cluster.members) member.crash('power');
-      await this.#converge();
+      await cluster.converge();
     }
     for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
-    await this.#converge();
+    await this.#checkMembers();
     mustHold(cluster.checkAll());
   }
 
@@ -153,14 +160,35 @@ class SeedRun {
   }
 
   async #waitForWorkloads(): Promise<void> {
-    for (const workload of this.#workloads) await this.cluster.waitFor(() => workload.waitingFor?.(), recoveryLimitMs);
+    for (const workload of this.#workloads) await this.cluster.waitFor(() => workload.waitingFor?.());
   }
 
-  async #converge(): Promise<void> {
+  /** Checks the converged members. Alarms that faults caused must be disarmed automatically. */
+  async #checkMembers(): Promise<void> {
     const { cluster } = this;
-    const isDone = (): boolean =>
-      cluster.converged() && cluster.members[0]!.serving!.state.store.currentRevision === cluster.truth.lastRevision;
-    await cluster.waitFor(() => (isDone() ? undefined : 'all members to converge'), recoveryLimitMs);
+    await cluster.converge();
+    await cluster.waitFor(() => (cluster.converged() ? cluster.checkAlarms()[0]?.concat(' disarmed') : 'convergence'));
+    await cluster.converge();
+    mustHold([...cluster.checkReplicas(), ...cluster.compareReplicas()]);
+  }
+
+  /** Requires that no earlier failure blocks a defragmentation or a leadership transfer. */
+  async #maintain(random: Random): Promise<void> {
+    const { cluster } = this;
+    const { defragment, moveLeader } = services.maintenance.methods;
+    await Promise.all(
+      cluster.members.map((member) =>
+        cluster.retry('a defragmentation', () => cluster.requests.send(member, defragment, {})),
+      ),
+    );
+    const target = pick(
+      random,
+      cluster.members.filter(({ running }) => running?.isLearner === false),
+    );
+    cluster.trace.addFault(`leadership is transferred to ${target.name}`);
+    await cluster.retry('a leadership transfer', () =>
+      cluster.requests.send(cluster.leader() ?? target, moveLeader, { targetID: target.id! }),
+    );
   }
 
   #tally(name: string, count: number): void {

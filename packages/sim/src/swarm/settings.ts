@@ -1,6 +1,6 @@
 /**
- * Draws everything that varies between seeds: the workloads, the cluster, its settings and the fault
- * plan. Each seed enables only a subset of what exists, which is known as swarm testing.
+ * Draws everything that varies between seeds: the workloads, the cluster, its settings and the
+ * fault plan. Each seed enables only a subset of what exists, which is known as swarm testing.
  */
 import type { Random } from '@quorate/base';
 import { chance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
@@ -61,8 +61,10 @@ function drawWorkloads(seed: number, required: string | undefined): WorkloadType
 }
 
 function areCompatible(a: WorkloadType, b: WorkloadType): boolean {
-  if (a === b || (a.changesMembers === true && b.changesMembers === true)) return false;
-  return a.excludes?.includes(b.name) !== true && b.excludes?.includes(a.name) !== true;
+  const rulesOut = (one: WorkloadType, other: WorkloadType): boolean =>
+    one.excludes?.includes(other.name) === true ||
+    (other.changesMembers === true && (one.changesMembers === true || one.needsFixedMembers === true));
+  return a !== b && !rulesOut(a, b) && !rulesOut(b, a);
 }
 
 /** Tiny limits make rare paths common: snapshots, spilled logs, saved indexes, sliced applies. */

@@ -4,26 +4,18 @@
  * can be traced to its operation.
  */
 import type { Random } from '@quorate/base';
-import type { Call as AnyCall, CallResult, Outcome } from '@quorate/checker';
+import type { Call as AnyCall, CallResult } from '@quorate/checker';
 import {
   Compare,
   CompareCompareResult,
   CompareCompareTarget,
-  DeleteRangeRequest,
-  DeleteRangeResponse,
-  KvError,
   PutRequest,
-  PutResponse,
-  RangeRequest,
-  RangeResponse,
   RequestOp,
   type ResponseHeader,
-  TxnRequest,
-  TxnResponse,
+  services,
 } from '@quorate/proto';
-import type { Reply } from '@quorate/rpc';
-import type { Member } from '@quorate/server';
 import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
+import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { WorkloadType } from './workload.ts';
@@ -45,8 +37,6 @@ type Call = Exclude<AnyCall, { kind: 'fill' }>;
 const prefix = 'kv/';
 const endOfAll = Buffer.from('kv0');
 
-/** Error codes that guarantee that the call had no effect. */
-const definiteFailures = new Set(['tooManyRequests', 'requestTooLarge', 'noSpace', 'compacted', 'futureRev']);
 /** Time after which a client sends its next call. A later response is still recorded. */
 const patienceMs = 500;
 
@@ -60,18 +50,16 @@ export const kvWorkload: WorkloadType = {
     const meanPauseMs = (count * faultsMs) / logUniform(random, 150, 700);
     const dutyCycle = pick(random, [1, 1, 0.2, 0.05]);
     const isActive = (): boolean => scheduler.nowMs % 700 < 700 * dutyCycle;
-    let healthy: readonly SimMember[] | undefined;
     const clients = Array.from({ length: count }, (_, i) => {
       const prefersLeader = chance(random, 25);
       const pickMember = (): SimMember | undefined =>
-        healthy === undefined && prefersLeader ? cluster.leader() : pick(random, cluster.members);
+        (prefersLeader ? cluster.leader() : undefined) ?? pick(random, cluster.members);
       return new Client(`c${i}`, { cluster, random, keyCount, pickMember, isActive, pauseMs: meanPauseMs * dutyCycle });
     });
     for (const client of clients) client.start();
     let okBefore = 0;
     return {
-      healed(members) {
-        healthy = members;
+      healed() {
         okBefore = cluster.history.okCount;
       },
       waitingFor: () => (cluster.history.okCount > okBefore + 5 ? undefined : 'key-value calls to succeed'),
@@ -121,7 +109,7 @@ export class Client {
     const { cluster, random, pickMember, isActive } = this.#options;
     const host = pickMember === undefined ? pick(random, cluster.members) : pickMember();
     if (host?.running === undefined || isActive?.() === false) cluster.scheduler.after(20, () => this.#next());
-    else this.#issue(host, host.running, this.#pick());
+    else cluster.spawn(this.#issue(host, this.#pick()));
   }
 
   #pick(): Call {
@@ -146,110 +134,83 @@ export class Client {
     }
   }
 
-  #issue(host: SimMember, member: Member, call: Call): void {
-    const { scheduler, history } = this.#options.cluster;
-    const simProcess = host.process!;
+  async #issue(host: SimMember, call: Call): Promise<void> {
+    const { cluster } = this.#options;
+    const { scheduler, history, truth } = cluster;
     const operation = history.begin(call, scheduler.nowMs);
-    if (member.isServing && member.state.applyLoop.isWithinEntry) history.midEntryCount++;
+    const floor = truth.lastRevision;
     let hasMovedOn = false;
     const moveOn = (): void => {
       if (!hasMovedOn) this.#rest();
       hasMovedOn = true;
     };
     const timeout = scheduler.after(patienceMs, moveOn);
-    const end = (outcome: Outcome): void => {
-      if (!simProcess.alive) return;
-      timeout.cancel();
-      history.end(operation, outcome, scheduler.nowMs);
-      if (outcome.at === 'ok' && outcome.result.kind === 'get') {
-        this.#seen.set(call.key, outcome.result.found?.modRevision ?? 0);
-      }
-      moveOn();
-    };
-    const encoded = (bytes: Buffer): void => end({ at: 'ok', result: decodeResult(call, bytes) });
-    const reply = {
-      ok: () => end({ at: 'unknown' }),
-      encoded,
-      pieces: (pieces: readonly Buffer[]) => encoded(Buffer.concat(pieces)),
-      fail: (error: unknown) => end(outcomeOf(error)),
-    };
-    // A paused member receives the request when it resumes.
-    simProcess.guard(() => send(member, call, reply))();
+    const { response: result, error } = await send(cluster, host, call);
+    timeout.cancel();
+    moveOn();
+    if (error !== undefined) {
+      if (!isAmbiguous(error)) history.end(operation, { at: 'refused', reason: error }, scheduler.nowMs);
+      return;
+    }
+    history.end(operation, { at: 'ok', result }, scheduler.nowMs);
+    if (result.kind === 'get') this.#seen.set(call.key, result.found?.modRevision ?? 0);
+    // Anything that one member has applied is committed, even if no client has seen it yet.
+    if (result.revision < floor && !('serializable' in call && call.serializable)) {
+      throw new Error(
+        `${host.name} served a ${call.kind} at revision ${result.revision}, although ${floor} preceded it`,
+      );
+    }
   }
 }
 
-function outcomeOf(error: unknown): Outcome {
-  if (error instanceof KvError && definiteFailures.has(error.code)) return { at: 'refused', reason: error.code };
-  return { at: 'unknown' };
-}
-
-function send(member: Member, call: Call, reply: Reply<never>): void {
+async function send({ requests }: SimCluster, host: SimMember, call: Call): Promise<Result<CallResult>> {
+  const { put, range, deleteRange, txn } = services.kv.methods;
   const key = Buffer.from(call.key);
   switch (call.kind) {
     case 'put':
-      member.kv.put(PutRequest.create({ key, value: Buffer.from(call.value) }), reply);
-      return;
+      return convert(await requests.send(host, put, { key, value: Buffer.from(call.value) }), () => ({ kind: 'put' }));
     case 'delete':
-      member.kv.deleteRange(DeleteRangeRequest.create({ key }), reply);
-      return;
+      return convert(await requests.send(host, deleteRange, { key }), ({ deleted }) => ({ kind: 'delete', deleted }));
     case 'get':
-      member.kv.range(RangeRequest.create({ key, serializable: call.serializable }), reply);
-      return;
+      return convert(await requests.send(host, range, { key, serializable: call.serializable }), ({ kvs: [kv] }) => ({
+        kind: 'get',
+        found: kv === undefined ? undefined : { value: kv.value.toString('latin1'), modRevision: kv.modRevision },
+      }));
     case 'clear':
-      member.kv.deleteRange(DeleteRangeRequest.create({ key, rangeEnd: endOfAll, prevKv: true }), reply);
-      return;
+      return convert(
+        await requests.send(host, deleteRange, { key, rangeEnd: endOfAll, prevKv: true }),
+        ({ deleted, prevKvs }) => {
+          if (deleted !== prevKvs.length) throw new Error(`${deleted} keys deleted, ${prevKvs.length} returned`);
+          return { kind: 'clear', deleted: prevKvs.map((kv) => kv.key.toString('latin1')) };
+        },
+      );
     case 'list':
-      member.kv.range(RangeRequest.create({ key, rangeEnd: endOfAll, serializable: call.serializable }), reply);
-      return;
-    case 'swap':
-      member.kv.txn(swapRequest(key, call.expectModRevision, call.value), reply);
-      return;
-  }
-}
-
-function swapRequest(key: Buffer, modRevision: number, value: string): TxnRequest {
-  const compare = Compare.create({
-    key,
-    target: CompareCompareTarget.MOD,
-    result: CompareCompareResult.EQUAL,
-    modRevision,
-  });
-  const requestPut = PutRequest.create({ key, value: Buffer.from(value) });
-  return TxnRequest.create({ compare: [compare], success: [RequestOp.create({ requestPut })] });
-}
-
-function decodeResult(call: Call, bytes: Buffer): CallResult {
-  switch (call.kind) {
-    case 'put':
-      return { kind: 'put', revision: revisionOf(PutResponse.decode(bytes).header) };
-    case 'delete': {
-      const { header, deleted } = DeleteRangeResponse.decode(bytes);
-      return { kind: 'delete', revision: revisionOf(header), deleted };
-    }
-    case 'get': {
-      const { header, kvs } = RangeResponse.decode(bytes);
-      const kv = kvs[0];
-      const found = kv === undefined ? undefined : { value: kv.value.toString('latin1'), modRevision: kv.modRevision };
-      return { kind: 'get', revision: revisionOf(header), found };
-    }
-    case 'clear': {
-      const { header, deleted, prevKvs } = DeleteRangeResponse.decode(bytes);
-      if (deleted !== prevKvs.length) throw new Error(`${deleted} keys deleted, ${prevKvs.length} returned`);
-      return { kind: 'clear', revision: revisionOf(header), deleted: prevKvs.map(({ key }) => key.toString('latin1')) };
-    }
-    case 'list': {
-      const { header, kvs } = RangeResponse.decode(bytes);
-      const found = kvs.map(({ key, value }) => [key.toString('latin1'), value.toString('latin1')] as const);
-      return { kind: 'list', revision: revisionOf(header), found };
-    }
+      return convert(
+        await requests.send(host, range, { key, rangeEnd: endOfAll, serializable: call.serializable }),
+        ({ kvs }) => ({
+          kind: 'list',
+          found: kvs.map((kv) => [kv.key.toString('latin1'), kv.value.toString('latin1')] as const),
+        }),
+      );
     case 'swap': {
-      const { header, succeeded } = TxnResponse.decode(bytes);
-      return { kind: 'swap', revision: revisionOf(header), succeeded };
+      const { MOD: target } = CompareCompareTarget;
+      const compare = [
+        Compare.create({ key, target, result: CompareCompareResult.EQUAL, modRevision: call.expectModRevision }),
+      ];
+      const success = [RequestOp.create({ requestPut: PutRequest.create({ key, value: Buffer.from(call.value) }) })];
+      return convert(await requests.send(host, txn, { compare, success }), ({ succeeded }) => ({
+        kind: 'swap',
+        succeeded,
+      }));
     }
   }
 }
 
-function revisionOf(header: ResponseHeader | undefined): number {
-  if (header === undefined) throw new Error('response without a header');
-  return header.revision;
+type WithoutRevision<T> = T extends unknown ? Omit<T, 'revision'> : never;
+
+function convert<Response extends { readonly header?: ResponseHeader | undefined }>(
+  { response, error }: Result<Response>,
+  read: (response: Response) => WithoutRevision<CallResult>,
+): Result<CallResult> {
+  return error === undefined ? { response: { ...read(response), revision: response.header!.revision } } : { error };
 }

@@ -1,220 +1,298 @@
 /**
- * A simulated client that grants leases, attaches keys, renews them through any member, and revokes
- * or abandons some. It checks that a lease lives for its TTL after the last successful renewal was
- * sent, that its keys are deleted together, and that none remain at the end.
+ * Grants leases, attaches keys, renews them through any member, and revokes or abandons some. A
+ * lease must live for its TTL after the last successful renewal was sent, expire on time under a
+ * stable leader, and take exactly its current keys with it. Long leases must keep their remaining
+ * TTL across restarts.
  */
-import type { LeaseId, Random } from '@quorate/base';
+import type { LeaseId } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';
-import {
-  KvError,
-  LeaseGrantRequest,
-  type LeaseKeepAliveRequest,
-  type LeaseKeepAliveResponse,
-  LeaseRevokeRequest,
-  PutRequest,
-} from '@quorate/proto';
-import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
-import type { Member } from '@quorate/server';
+import { services } from '@quorate/proto';
+import { chance, pick } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { Truth } from '../cluster/truth.ts';
-import type { Scheduler } from '../scheduler.ts';
-import type { WorkloadType } from './workload.ts';
+import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
-export interface LeaseClientOptions {
-  readonly scheduler: Scheduler;
-  readonly random: Random;
-  readonly members: readonly SimMember[];
-  readonly truth: Truth;
-}
+const { kv, lease: leaseService } = services;
+const { leaseGrant, leaseRevoke, leaseKeepAlive, leaseTimeToLive } = leaseService.methods;
 
-interface Held {
-  readonly id: LeaseId;
-  readonly ttlMs: number;
-  /** Send time of the last successful renewal. */
-  grantedMs: number;
-  /** Send time of the last renewal attempt. */
-  sentMs: number;
-  isRevoked: boolean;
-  isAbandoned: boolean;
-  /** Attached keys whose puts were acknowledged. */
-  readonly keys: string[];
-}
-
-const heldMax = 3;
-const ttlMin = 2;
-const ttlSpread = 4;
-const tickMs = 500;
+/** How late a lease may expire under a stable leader, as documented. */
+const latenessMs = 2_000;
+/** Age at which a long lease is checkpointed, and by which the checkpoint is surely committed. */
+const checkpoint = { dueMs: 10_000, doneMs: 14_000 };
 
 export const leaseWorkload: WorkloadType = {
   name: 'leases',
-  percent: 40,
-  excludes: ['clock-drift'],
-  start({ cluster: { members, truth }, scheduler, random }) {
-    const client = new LeaseClient({ scheduler, random, members, truth });
-    client.start();
-    return { stop: () => client.stop() };
-  },
+  percent: 35,
+  start: (context) => new ShortLeases(context),
 };
 
-class LeaseClient {
-  readonly #options: LeaseClientOptions;
-  readonly #leases: Held[] = [];
-  #grants = 0;
-  #isCalm = false;
-  #isOver = false;
+export const longLeaseWorkload: WorkloadType = {
+  name: 'long-leases',
+  percent: 10,
+  needsFixedMembers: true,
+  start: (context) => new LongLeases(context),
+};
 
-  constructor(options: LeaseClientOptions) {
-    this.#options = options;
-    options.truth.onRecorded((changes) => this.#recorded(changes));
+/** A lease as its holder knows it. Every response is checked against that knowledge. */
+class Lease {
+  readonly id: LeaseId;
+  readonly ttlMs: number;
+  /** Attached keys whose puts were acknowledged. */
+  readonly keys: string[] = [];
+  /** When the last request that may have extended the lease ended. Infinity while one is open. */
+  settledMs = 0;
+  readonly #context: WorkloadContext;
+  /** Send time of the grant or of the last successful renewal. */
+  #renewedMs = 0;
+  #openCount = 0;
+  #isRevoking = false;
+  /** When the lease was first known to be gone. */
+  #goneMs = Number.POSITIVE_INFINITY;
+
+  constructor(context: WorkloadContext, id: LeaseId, ttl: number) {
+    this.#context = context;
+    this.id = id;
+    this.ttlMs = ttl * 1_000;
   }
 
-  /** Number of leases granted so far. */
-  get count(): number {
-    return this.#leases.length;
+  get isGone(): boolean {
+    return this.#goneMs < Number.POSITIVE_INFINITY;
   }
 
-  start(): void {
-    this.#rest();
+  async grant(host: SimMember): Promise<boolean> {
+    const { cluster, scheduler, tally } = this.#context;
+    this.#renewedMs = scheduler.nowMs;
+    const { error } = await this.#extending(
+      cluster.requests.send(host, leaseGrant, { id: this.id, ttl: this.ttlMs / 1_000 }),
+    );
+    if (error === undefined) tally('leases granted');
+    return error === undefined;
   }
 
-  /** From now on, only renews the current leases. */
-  calm(): void {
-    this.#isCalm = true;
+  /** Attaches a key. With `thenDetach`, overwrites it without a lease, so that it must survive. */
+  async attach(host: SimMember, name: string, thenDetach: boolean): Promise<void> {
+    const { cluster, scheduler } = this.#context;
+    const key = `lease/${this.id}/${name}`;
+    const put = { key: Buffer.from(key), value: Buffer.from(key) };
+    const sentMs = scheduler.nowMs;
+    const { error } = await cluster.requests.send(host, kv.methods.put, { ...put, lease: this.id });
+    if (error === 'leaseNotFound') this.ended('a put did not find it');
+    if (error !== undefined) return;
+    this.#mustHaveLivedAt(sentMs, 'accepted a key');
+    if (thenDetach) await cluster.requests.send(host, kv.methods.put, put);
+    else this.keys.push(key);
   }
 
-  stop(): void {
-    this.#isOver = true;
+  async renew(host: SimMember): Promise<boolean> {
+    const { cluster, scheduler } = this.#context;
+    const sentMs = scheduler.nowMs;
+    const { response } = await this.#extending(cluster.requests.send(host, leaseKeepAlive, { id: this.id }));
+    if (response === undefined) return false;
+    if (response.ttl <= 0) {
+      this.ended('a renewal did not find it');
+      return false;
+    }
+    this.#renewedMs = Math.max(this.#renewedMs, sentMs);
+    this.#mustHaveLivedAt(sentMs, 'was renewed');
+    if (this.isGone) this.#mustBeDueAt(this.#goneMs, 'a renewal succeeded later');
+    return true;
   }
 
-  /** Returns violations concerning attached keys. Call it after all leases are gone. */
+  async revoke(host: SimMember): Promise<void> {
+    this.#isRevoking = true;
+    const { error } = await this.#context.cluster.requests.send(host, leaseRevoke, { id: this.id });
+    if (error === undefined) this.ended('it was revoked');
+  }
+
+  /** Returns the remaining TTL that the cluster reports, or undefined if it reports none. */
+  async remainingMs(host: SimMember): Promise<number | undefined> {
+    const { cluster, scheduler } = this.#context;
+    const [sentMs, renewedMs, keys] = [scheduler.nowMs, this.#renewedMs, [...this.keys]];
+    const { response } = await cluster.requests.send(host, leaseTimeToLive, { id: this.id, keys: true });
+    if (response === undefined) return undefined;
+    if (response.grantedTTL === 0) {
+      this.ended('a query did not find it');
+      return undefined;
+    }
+    this.#mustHaveLivedAt(sentMs, 'was reported');
+    const missing = keys.find((key) => !response.keys.some((listed) => listed.toString() === key));
+    if (missing !== undefined) this.fail(`does not list its key ${missing}`);
+    // The response is rounded down to seconds.
+    const leastMs = this.ttlMs - (scheduler.nowMs - renewedMs) * (1 + cluster.clockDrift) - 1_000;
+    if (leastMs > 0 && response.ttl * 1_000 < leastMs) this.fail(`has only ${response.ttl} s left`);
+    return response.ttl * 1_000;
+  }
+
+  ended(how: string): void {
+    const { nowMs } = this.#context.scheduler;
+    this.#goneMs = Math.min(this.#goneMs, nowMs);
+    this.#mustBeDueAt(nowMs, how);
+  }
+
+  fail(text: string): void {
+    const renewed = (this.#renewedMs / 1_000).toFixed(3);
+    this.#context.scheduler.fail(
+      new Error(`lease ${this.id} (TTL ${this.ttlMs / 1_000} s, renewed at ${renewed} s) ${text}`),
+    );
+  }
+
+  #mustBeDueAt(atMs: number, how: string): void {
+    const earlyMs = this.#renewedMs + this.ttlMs / (1 + this.#context.cluster.clockDrift) - atMs;
+    if (earlyMs > 0 && !this.#isRevoking) this.fail(`expired ${Math.ceil(earlyMs)} ms early: ${how}`);
+  }
+
+  #mustHaveLivedAt(atMs: number, what: string): void {
+    if (this.#goneMs < atMs) this.fail(`${what} after it had ended`);
+  }
+
+  async #extending<T>(request: Promise<T>): Promise<T> {
+    this.#openCount++;
+    this.settledMs = Number.POSITIVE_INFINITY;
+    const result = await request;
+    if (--this.#openCount === 0) this.settledMs = this.#context.scheduler.nowMs;
+    return result;
+  }
+}
+
+class ShortLeases implements Workload {
+  readonly #context: WorkloadContext;
+  readonly #leases = new Map<string, Lease>();
+  #isHealed = false;
+  /** The current leader's term, and when it was first seen in the healthy quorum. */
+  #leadership = { term: 0, sinceMs: 0 };
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    context.cluster.truth.onRecorded((changes) => this.#recorded(changes));
+    for (let i = context.random.below(3); i >= 0; i--) context.cluster.spawn(this.#hold());
+  }
+
+  healed(): void {
+    this.#isHealed = true;
+  }
+
+  waitingFor(): string | undefined {
+    const { cluster, scheduler } = this.#context;
+    const leader = cluster.leader();
+    if (leader?.serving === undefined) return 'a leader';
+    if (leader.term !== this.#leadership.term) this.#leadership = { term: leader.term, sinceMs: scheduler.nowMs };
+    const { leases } = leader.serving.state;
+    const left = [...this.#leases.values()].filter(({ id }) => leases.has(id));
+    for (const lease of left) {
+      const fromMs = Math.max(lease.settledMs, this.#leadership.sinceMs + cluster.config.electionMs);
+      if (scheduler.nowMs > fromMs + lease.ttlMs / (1 - cluster.clockDrift) + latenessMs)
+        lease.fail('did not expire on time');
+    }
+    return left.length === 0 ? undefined : `lease ${left[0]!.id} to expire`;
+  }
+
+  stop(): void {}
+
   check(): string[] {
-    const { truth } = this.#options;
-    return this.#leases.flatMap((lease) => {
-      const ends = lease.keys.map((key) => truth.deletedAt(key));
-      if (ends.includes(undefined)) return [`lease ${lease.id} is gone, but its keys still exist`];
-      if (new Set(ends).size > 1) return [`keys of lease ${lease.id} were deleted at revisions ${ends.join(', ')}`];
-      return [];
+    const { truth } = this.#context.cluster;
+    return [...this.#leases.values()].flatMap(({ id, keys }) => {
+      const ends = keys.map((key) => truth.deletedAt(key));
+      if (ends.includes(undefined)) return [`lease ${id} is gone, but its keys still exist`];
+      return new Set(ends).size > 1 ? [`keys of lease ${id} were deleted at revisions ${ends.join(', ')}`] : [];
     });
   }
 
-  #rest(): void {
-    const { scheduler, random } = this.#options;
-    scheduler.after(random.below(2 * tickMs), () => this.#tick());
-  }
-
-  #tick(): void {
-    if (this.#isOver) return;
-    const { random, scheduler } = this.#options;
-    const held = this.#leases.filter((lease) => !lease.isAbandoned);
-    if (held.length < heldMax && !this.#isCalm) this.#grant();
-    for (const lease of held) {
-      const dice = random.below(60);
-      if (dice === 0 && !this.#isCalm) this.#revoke(lease);
-      if (dice <= 2 && !this.#isCalm) lease.isAbandoned = true;
-      else if (scheduler.nowMs - lease.sentMs > lease.ttlMs / 3) this.#renew(lease);
+  /** Holds one lease after another. */
+  async #hold(): Promise<void> {
+    const { cluster, scheduler, random } = this.#context;
+    const host = (): SimMember => pick(random, cluster.members);
+    while (!this.#isHealed) {
+      await scheduler.sleep(random.below(500));
+      if (this.#isHealed) return;
+      const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), 2 + random.below(2));
+      this.#leases.set(`${lease.id}`, lease);
+      if ((await cluster.within(1_000, lease.grant(host()))) !== true) continue;
+      for (const name of ['a', 'b', 'c']) cluster.spawn(lease.attach(host(), name, chance(random, 20)));
+      // Some renewals come at the last moment, or too late.
+      const pauseMs = pick(random, [0.3, 0.6, 1.5]) * lease.ttlMs;
+      for (let left = random.below(8); left > 0 && !lease.isGone && !this.#isHealed; left--) {
+        await scheduler.sleep(random.below(pauseMs));
+        cluster.spawn(chance(random, 80) ? lease.renew(host()) : lease.remainingMs(host()));
+      }
+      if (chance(random, 30)) cluster.spawn(lease.revoke(host()).then(() => lease.renew(host())));
     }
-    this.#rest();
-  }
-
-  #member(): Member | undefined {
-    const { members, random } = this.#options;
-    return members[random.below(members.length)]!.running;
-  }
-
-  #grant(): void {
-    const { random, scheduler } = this.#options;
-    // Never reuse an ID, even if the grant fails.
-    const id = BigInt(++this.#grants);
-    const ttl = ttlMin + random.below(ttlSpread);
-    const sentMs = scheduler.nowMs;
-    const granted = (): void => {
-      const lease = {
-        id,
-        ttlMs: ttl * 1_000,
-        grantedMs: sentMs,
-        sentMs,
-        isRevoked: false,
-        isAbandoned: false,
-        keys: [],
-      };
-      this.#leases.push(lease);
-      for (const name of ['a', 'b']) this.#attach(lease, `l${id}${name}`);
-    };
-    this.#member()?.leases.grant(LeaseGrantRequest.create({ id, ttl }), replyOf(granted));
-  }
-
-  #attach(lease: Held, key: string): void {
-    const put = PutRequest.create({ key: Buffer.from(key), value: Buffer.from(key), lease: lease.id });
-    const failed = (error: unknown): void => {
-      if (error instanceof KvError && error.code === 'leaseNotFound')
-        this.#gone(lease, 'a put failed with leaseNotFound');
-    };
-    this.#member()?.kv.put(
-      put,
-      replyOf(() => lease.keys.push(key), failed),
-    );
-  }
-
-  #revoke(lease: Held): void {
-    lease.isRevoked = true;
-    this.#member()?.leases.revoke(
-      LeaseRevokeRequest.create({ id: lease.id }),
-      replyOf(() => {}),
-    );
-  }
-
-  /** Renews a lease on a new stream. */
-  #renew(lease: Held): void {
-    const sentMs = this.#options.scheduler.nowMs;
-    lease.sentMs = sentMs;
-    let take: (request: LeaseKeepAliveRequest) => void = () => {};
-    const requests: ClientStream<LeaseKeepAliveRequest> = {
-      onMessage: (fn) => (take = fn),
-      onEnd: () => {},
-      pause: () => {},
-      resume: () => {},
-    };
-    const stream = {
-      send: ({ ttl }: LeaseKeepAliveResponse) => {
-        if (ttl > 0) this.#renewed(lease, sentMs);
-        else this.#gone(lease, 'a renewal returned a TTL of 0');
-        return true;
-      },
-      fail: () => {},
-      onDrain: () => {},
-    } as unknown as ServerStream<LeaseKeepAliveResponse>;
-    this.#member()?.leases.keepAlive(requests, { cancelled: false } as ServerCall, stream);
-    take({ id: lease.id });
-  }
-
-  #renewed(lease: Held, sentMs: number): void {
-    const { truth } = this.#options;
-    lease.grantedMs = Math.max(lease.grantedMs, sentMs);
-    const ends = lease.keys.map((key) => truth.appliedMs(truth.deletedAt(key) ?? 0) ?? Number.POSITIVE_INFINITY);
-    const earliestMs = lease.isRevoked ? sentMs : sentMs + lease.ttlMs;
-    if (Math.min(...ends) < earliestMs) this.#fail(lease, `was renewed at ${sentMs} although its keys are gone`);
-  }
-
-  #gone(lease: Held, how: string): void {
-    lease.isAbandoned = true;
-    if (lease.isRevoked || this.#options.scheduler.nowMs >= lease.grantedMs + lease.ttlMs) return;
-    this.#fail(lease, `expired ${lease.grantedMs + lease.ttlMs - this.#options.scheduler.nowMs} ms too early: ${how}`);
   }
 
   /** Detects the end of a lease from the deletion of its keys. */
   #recorded(changes: readonly Change[]): void {
+    const { truth } = this.#context.cluster;
     for (const { type, key, modRevision } of changes) {
-      if (type !== 'delete' || !key.startsWith('l')) continue;
-      const lease = this.#leases.find(({ id }) => key === `l${id}a` || key === `l${id}b`);
-      if (lease !== undefined) this.#gone(lease, `${key} was deleted at revision ${modRevision}`);
+      if (type !== 'delete' || !key.startsWith('lease/')) continue;
+      const lease = this.#leases.get(key.split('/')[1]!);
+      if (truth.recordAt(key, modRevision - 1)?.lease === 0n) lease?.fail(`deleted ${key}, which was detached from it`);
+      lease?.ended(`${key} was deleted at revision ${modRevision}`);
     }
-  }
-
-  #fail({ id, grantedMs, ttlMs }: Held, text: string): void {
-    this.#options.scheduler.fail(new Error(`lease ${id} (granted at ${grantedMs} for ${ttlMs} ms) ${text}`));
   }
 }
 
-function replyOf(ok: () => void, fail: (error: unknown) => void = () => {}): Reply<never> {
-  return { ok, encoded: ok, pieces: ok, fail };
+/** Lets two leases age until they are checkpointed, renews one, and then replaces the leader. */
+class LongLeases implements Workload {
+  readonly #context: WorkloadContext;
+  readonly #leases: Lease[] = [];
+  #isHealed = false;
+  #isAged = false;
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    context.cluster.spawn(this.#age());
+  }
+
+  healed(): void {
+    this.#isHealed = true;
+  }
+
+  waitingFor(): string | undefined {
+    return this.#isAged ? undefined : 'the TTL of long leases to count down';
+  }
+
+  stop(): void {}
+
+  async check(): Promise<string[]> {
+    const { cluster, random, trace } = this.#context;
+    const [idle, renewed] = this.#leases as [Lease, Lease];
+    await this.#until('a renewal', async () => ((await renewed.renew(this.#host())) ? true : undefined));
+    const victims = chance(random, 50) ? cluster.members : [cluster.leader() ?? this.#host()];
+    trace.addFault(`${victims.map(({ name }) => name).join(', ')} lose power after a long lease was renewed`);
+    for (const member of victims) member.crash('power');
+    await this.#remainingMs(renewed);
+    const remainingMs = await this.#remainingMs(idle);
+    // A checkpoint is rounded up to seconds, and a new leader adds an election timeout.
+    const mostMs = idle.ttlMs - checkpoint.dueMs + 1_000 + cluster.config.electionMs;
+    return remainingMs <= mostMs ? [] : [`a leader change extended long lease ${idle.id} to ${remainingMs} ms`];
+  }
+
+  async #age(): Promise<void> {
+    const { scheduler, random } = this.#context;
+    for (let id = 1_000_000n; this.#leases.length < 2; id++) {
+      const lease = new Lease(this.#context, id, 400 + random.below(10_000));
+      if (await lease.grant(this.#host())) this.#leases.push(lease);
+      else await scheduler.sleep(200);
+    }
+    while (!this.#isHealed) await scheduler.sleep(200);
+    // Under a stable leader, the checkpoint follows within a few seconds.
+    await scheduler.sleep(checkpoint.doneMs - checkpoint.dueMs);
+    for (const lease of this.#leases) {
+      while ((await this.#remainingMs(lease)) > lease.ttlMs - checkpoint.doneMs) await scheduler.sleep(1_000);
+    }
+    this.#isAged = true;
+  }
+
+  #remainingMs(lease: Lease): Promise<number> {
+    return this.#until('a lease query', () => lease.remainingMs(this.#host()));
+  }
+
+  #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
+    return this.#context.cluster.retry(what, async () => {
+      const response = await attempt();
+      return response === undefined ? { error: 'other' } : { response };
+    });
+  }
+
+  #host(): SimMember {
+    return pick(this.#context.random, this.#context.cluster.members);
+  }
 }

@@ -16,6 +16,8 @@ import {
 } from '@quorate/proto';
 import type { ServerCall, ServerStream } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
+import { chance, pick } from '../cluster/random.ts';
+import { rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { Truth } from '../cluster/truth.ts';
 import type { Scheduler } from '../scheduler.ts';
@@ -55,14 +57,23 @@ const readPauseMaxMs = 3_000;
 export const watchWorkload: WorkloadType = {
   name: 'watches',
   percent: 50,
-  start({ cluster: { members, truth }, scheduler, random, tally }) {
+  start({ cluster, scheduler, random, tally }) {
+    const { members, truth } = cluster;
     const clients = [1, 2, 3].map((i) => new WatchClient({ name: `watcher ${i}`, scheduler, random, members, truth }));
     for (const client of clients) client.start();
+    let target = 0;
+    const expectEvents = (hosts: readonly SimMember[]): void => {
+      target = truth.lastRevision;
+      for (const client of clients) client.calm(hosts);
+    };
     return {
-      stop() {
-        for (const client of clients) client.calm();
-      },
-      check() {
+      healed: expectEvents,
+      waitingFor: () =>
+        clients.every((client) => client.hasSeen(target)) ? undefined : `watches to reach revision ${target}`,
+      stop: () => expectEvents(members),
+      async check() {
+        target = truth.lastRevision;
+        await cluster.waitFor(() => this.waitingFor?.());
         for (const client of clients) tally('watch events', client.eventCount);
         return [];
       },
@@ -78,20 +89,21 @@ class WatchClient {
   #next: number;
   #isCreated = false;
   #isCalm = false;
-  #isOver = false;
+  /** The members that it may connect to. */
+  #hosts: readonly SimMember[];
   eventCount = 0;
-  connectionCount = 0;
 
   constructor(options: WatchClientOptions) {
     const { random } = options;
     this.#options = options;
+    this.#hosts = options.members;
     this.#next = [0, 1, 1 + random.below(100)][random.below(3)]!;
     const [key, end] = (
       [
         ['\0', '\0'],
         ['kv/', 'kv0'],
         ['kv/1', ''],
-        ['l', '\0'],
+        ['lease/', '\0'],
       ] as const
     )[random.below(4)]!;
     const filter = random.below(6);
@@ -103,41 +115,41 @@ class WatchClient {
     scheduler.after(random.below(tickMs), () => this.#tick());
   }
 
-  /** From now on, keeps reading and stays on its member. */
-  calm(): void {
+  /** From now on, keeps reading and stays on one of `hosts`. */
+  calm(hosts: readonly SimMember[]): void {
     this.#isCalm = true;
+    this.#hosts = hosts;
+    if (this.#connection === undefined || hosts.includes(this.#connection.host)) return;
+    this.#connection.cancel();
+    this.#connection = undefined;
   }
 
-  stop(): void {
-    this.#isOver = true;
-    this.#connection?.cancel();
-  }
-
-  /** Whether the client is caught up with the last revision. */
-  get isCurrent(): boolean {
-    return this.#next > this.#options.truth.lastRevision;
+  /** Whether the client has received all its events up to `revision`. */
+  hasSeen(revision: number): boolean {
+    return this.#next > 0 && this.#due(revision).length === 0;
   }
 
   #tick(): void {
-    if (this.#isOver) return;
     const { scheduler, random } = this.#options;
     const connection = this.#connection;
-    if (connection !== undefined && connection.host.running !== connection.member) this.#connection = undefined;
-    else if (connection !== undefined && !this.#isCalm && random.below(12) === 0) {
+    if (
+      connection !== undefined &&
+      (connection.host.running !== connection.member ||
+        !this.#hosts.includes(connection.host) ||
+        (!this.#isCalm && random.below(12) === 0))
+    ) {
       connection.cancel();
       this.#connection = undefined;
     }
     if (this.#connection === undefined) this.#connect();
-    else if (this.#isCalm || random.below(3) === 0) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
+    else if (chance(random, 30)) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
     scheduler.after(tickMs / 2 + random.below(tickMs), () => this.#tick());
   }
 
   #connect(): void {
-    const { members, random } = this.#options;
-    const host = members[random.below(members.length)]!;
-    const member = host.running;
-    if (member?.isServing !== true) return;
-    this.connectionCount++;
+    const host = pick(this.#options.random, this.#hosts);
+    const member = host.serving;
+    if (member === undefined) return;
     this.#isCreated = false;
     const connection = this.#open(host, member);
     this.#connection = connection;
@@ -151,7 +163,14 @@ class WatchClient {
     if (noDelete) filters.push(WatchCreateRequestFilterType.NODELETE);
     const [keyBytes, rangeEnd] = [Buffer.from(key, 'latin1'), Buffer.from(end, 'latin1')];
     const startRevision = this.#next;
-    const createRequest = WatchCreateRequest.create({ key: keyBytes, rangeEnd, startRevision, prevKv, filters });
+    const createRequest = WatchCreateRequest.create({
+      key: keyBytes,
+      rangeEnd,
+      startRevision,
+      prevKv,
+      filters,
+      progressNotify: chance(this.#options.random, 50),
+    });
     if (connection.send(WatchRequest.create({ createRequest }))) return;
     this.#options.scheduler.after(tickMs, () => this.#createAgain(connection));
   }
@@ -164,19 +183,20 @@ class WatchClient {
     let take: (request: WatchRequest) => void = () => {};
     let cancelled: () => void = () => {};
     let drained: () => void = () => {};
+    const { guard } = host.process!;
     let isPaused = false;
     let isOver = false;
     const connection: Connection = {
       host,
       member,
       send: (request) => {
-        if (isPaused) return false;
-        take(request);
+        if (isPaused || host.serving !== member) return false;
+        guard(() => take(request))();
         return true;
       },
       cancel: () => {
         isOver = true;
-        cancelled();
+        guard(() => cancelled())();
       },
     };
     const requests = {
@@ -185,17 +205,20 @@ class WatchClient {
       pause: () => (isPaused = true),
       resume: () => (isPaused = false),
     };
-    const call = { onCancel: (fn: () => void) => (cancelled = fn) } as unknown as ServerCall;
+    const call = { metadata: rootMetadata, onCancel: (fn: () => void) => (cancelled = fn) } as unknown as ServerCall;
     const stream = {
       sendHeaders: () => {},
       onDrain: (fn: () => void) => (drained = fn),
       sendEncoded: (bytes: Buffer) => {
-        if (!isOver) this.#receive(connection, WatchResponse.decode(bytes));
+        if (!isOver && host.running === member) this.#receive(connection, WatchResponse.decode(bytes));
         return this.#takesMore(() => {
-          if (!isOver && host.running === member) drained();
+          if (!isOver) guard(drained)();
         });
       },
-      fail: () => (isOver = true),
+      fail: () => {
+        isOver = true;
+        if (this.#connection === connection) this.#connection = undefined;
+      },
     } as unknown as ServerStream<WatchResponse>;
     member.watch.watch(requests, call, stream);
     return connection;

@@ -17,6 +17,8 @@ export interface WorkloadType {
    * the leader may change. At most one such workload runs in a seed.
    */
   readonly changesMembers?: boolean;
+  /** Whether it cannot run together with a workload that changes members. */
+  readonly needsFixedMembers?: boolean;
   /** Cluster sizes to draw from, if it needs particular ones. */
   readonly sizes?: readonly number[];
   /** Fault types of its own, which make up about half of the plan. */

@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest';
+import { Scheduler } from '../scheduler.ts';
+import { HostClock } from './host-clock.ts';
+
+test('timers follow the local rate, even if it changes, and ignore jumps of the wall clock', async () => {
+  const scheduler = new Scheduler();
+  const host = new HostClock(scheduler);
+  const clock = host.forProcess((run) => run);
+  const startMs = clock.wallMs();
+  const fired: number[][] = [];
+  clock.after(1_000, () => fired.push([scheduler.nowMs, clock.nowMs(), clock.wallMs() - startMs].map(Math.round)));
+  scheduler.after(500, () => {
+    host.setRate(0.5);
+    host.wallOffsetMs = -60_000;
+  });
+  await scheduler.run(5_000);
+  expect(fired).toEqual([[1_500, 1_000, -59_000]]);
+});

@@ -1,0 +1,56 @@
+import { Message, MessageType } from '@quorate/proto';
+import type { RaftStatus } from '@quorate/raft';
+import { expect, test } from 'vitest';
+import { RaftChecker } from './raft-checker.ts';
+
+type Step = Partial<Message>;
+
+const { MSG_APP, MSG_APP_RESP, MSG_VOTE, MSG_VOTE_RESP } = MessageType;
+const identityOf = (memberId: bigint) => ({ clusterId: 1n, memberId, incarnation: memberId });
+const vote = (from: bigint, to: bigint, term: number): Step => ({ type: MSG_VOTE_RESP, from, to, term });
+const append = (from: bigint, term: number, rest: Step): Step => ({ type: MSG_APP, from, to: 2n, term, ...rest });
+const ack = (from: bigint, index: number): Step => ({ type: MSG_APP_RESP, from, to: 1n, term: 2, index });
+
+/** Member 1 leads term 2 from index 6 on. */
+const elected = [vote(2n, 1n, 2), append(1n, 2, { index: 5, logTerm: 1, commit: 3 })];
+const committed = [...elected, ack(2n, 6), append(1n, 2, { commit: 6 })];
+
+function run(steps: readonly Step[]): { checker: RaftChecker; violations: string[] } {
+  const checker = new RaftChecker({ initialVoters: [1n, 2n, 3n], nameOf: (id) => `m${id}`, onLeader: () => {} });
+  const violations = steps.flatMap((step) => checker.sent(identityOf(step.from!), Message.create(step)) ?? []);
+  return { checker, violations };
+}
+
+test('accepts a correct change of leader', () => {
+  const request = { type: MSG_VOTE, from: 2n, to: 3n, term: 3, index: 6, logTerm: 2 };
+  expect(run([...committed, request, vote(3n, 2n, 3), append(2n, 3, { index: 6, logTerm: 2 })]).violations).toEqual([]);
+});
+
+test.each<[string, Step[]]>([
+  ['two leaders in term 2: m1 and m3', [...elected, append(3n, 2, {})]],
+  ['m2 voted twice in term 2', [...elected, vote(2n, 3n, 2)]],
+  ['m3 leads term 3 without a quorum of votes', [append(3n, 3, {})]],
+  ['m1 committed index 6 without a quorum', [...elected, append(1n, 2, { commit: 6 })]],
+  ['m1 committed index 5 before an entry of its term 2', [...elected, ack(2n, 5), append(1n, 2, { commit: 5 })]],
+  [
+    'm3 leads term 3 without committed index 6 of term 2',
+    [...committed, vote(2n, 3n, 3), append(3n, 3, { index: 5, logTerm: 1 })],
+  ],
+  [
+    'm2 voted in term 3 for m3, whose log is behind its own',
+    [...committed, { type: MSG_VOTE, from: 3n, to: 2n, term: 3, index: 9, logTerm: 1 }, vote(2n, 3n, 3)],
+  ],
+])('reports that %s', (violation, steps) => {
+  expect(run(steps).violations).toEqual([violation]);
+});
+
+test.each<[bigint, Partial<RaftStatus>, string | undefined]>([
+  [2n, {}, undefined],
+  [2n, { term: 1 }, 'm2 restarted in term 1 after responding in term 2'],
+  [2n, { vote: 0n }, 'm2 forgot its vote in term 2'],
+  [2n, { lastIndex: 5 }, 'm2 acknowledged index 6, but restarted with a log that ends at 5'],
+  [1n, { lastIndex: 5 }, 'm1 acknowledged index 6, but restarted with a log that ends at 5'],
+])('compares a restarted member with its promises (%#)', (id, lost, violation) => {
+  const status = { term: 2, vote: 1n, lastIndex: 6, ...lost } as RaftStatus;
+  expect(run(committed).checker.restarted(identityOf(id), status)).toBe(violation);
+});

@@ -1,0 +1,189 @@
+/**
+ * Checks Raft's safety rules on the messages that members send, and that a restarted member has
+ * kept what it promised. This reports a violation when it happens, whereas losing data through it
+ * usually takes several more faults.
+ */
+import { formatId, type MemberId } from '@quorate/base';
+import { EntryType, type Message, MessageType } from '@quorate/proto';
+import type { RaftStatus } from '@quorate/raft';
+import type { PeerIdentity } from '@quorate/server';
+
+/** What a data directory has told its peers is durable. */
+interface Promises {
+  /** Its latest vote for another member. */
+  vote: { readonly term: number; readonly candidate: MemberId };
+  /** Its highest acknowledgment in the latest term in which it sent one. */
+  ack: { readonly term: number; readonly index: number };
+}
+
+/** What is known about the leader of a term. */
+interface Leadership {
+  readonly leader: MemberId;
+  /** Index of its first entry. */
+  readonly firstIndex: number;
+  commit: number;
+  /** Highest acknowledged index by follower. */
+  readonly acks: Map<MemberId, number>;
+}
+
+interface Term {
+  leadership: Leadership | undefined;
+  /** The last entry of each candidate. */
+  readonly candidates: Map<MemberId, { readonly term: number; readonly index: number }>;
+  /** Candidates by voter. */
+  readonly votes: Map<MemberId, MemberId>;
+}
+
+export interface RaftCheckerOptions {
+  readonly initialVoters: readonly MemberId[];
+  readonly nameOf: (id: MemberId) => string;
+  readonly onLeader: (leader: MemberId, term: number) => void;
+}
+
+/** Checks one cluster. Its methods return the violation, if any. */
+export class RaftChecker {
+  /** The highest term that any member has reached, or was given leave to campaign for. */
+  highestTerm = 0;
+  readonly #options: RaftCheckerOptions;
+  readonly #terms = new Map<number, Term>();
+  /** Promises by incarnation. */
+  readonly #promises = new Map<bigint, Promises>();
+  /** The incarnation whose votes and acknowledgments were accepted under each ID. */
+  readonly #incarnations = new Map<MemberId, bigint>();
+  /** The quorum size, until the membership changes. */
+  #quorum: number | undefined;
+
+  constructor(options: RaftCheckerOptions) {
+    this.#options = options;
+    this.#quorum = Math.floor(options.initialVoters.length / 2) + 1;
+  }
+
+  sent(sender: PeerIdentity, message: Message): string | undefined {
+    const { type, term, reject } = message;
+    if (type === MessageType.MSG_TIMEOUT_NOW) this.highestTerm = Math.max(this.highestTerm, term + 1);
+    else if (type !== MessageType.MSG_PRE_VOTE) this.highestTerm = Math.max(this.highestTerm, term);
+    if (!this.#options.initialVoters.includes(message.to)) this.#quorum = undefined;
+    switch (type) {
+      case MessageType.MSG_APP:
+      case MessageType.MSG_HEARTBEAT:
+        return this.#led(sender, message);
+      case MessageType.MSG_APP_RESP:
+        // A response without an index only tells a deposed leader the term.
+        if (!reject && message.index > 0) this.#acknowledged(sender, term, message.index);
+        return undefined;
+      case MessageType.MSG_VOTE:
+        this.#term(term).candidates.set(message.from, { term: message.logTerm, index: message.index });
+        return undefined;
+      case MessageType.MSG_VOTE_RESP:
+        return reject ? undefined : this.#voted(sender, message);
+      default:
+        return undefined;
+    }
+  }
+
+  /** Checks that only one data directory ever votes or acknowledges under a member ID. */
+  delivered({ memberId, incarnation }: PeerIdentity, { type }: Message): string | undefined {
+    if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return undefined;
+    const known = this.#incarnations.get(memberId) ?? incarnation;
+    this.#incarnations.set(memberId, known);
+    return known === incarnation ? undefined : `two data directories responded as member ${formatId(memberId)}`;
+  }
+
+  restarted(identity: PeerIdentity, { term, vote, lastIndex }: RaftStatus): string | undefined {
+    const promised = this.#promisesOf(identity);
+    const name = this.#options.nameOf(identity.memberId);
+    const promisedTerm = Math.max(promised.vote.term, promised.ack.term);
+    if (term < promisedTerm) return `${name} restarted in term ${term} after responding in term ${promisedTerm}`;
+    if (term > 0 && term === promised.vote.term && vote !== promised.vote.candidate) {
+      return `${name} forgot its vote in term ${term}`;
+    }
+    if (term === promised.ack.term && lastIndex < promised.ack.index) {
+      return `${name} acknowledged index ${promised.ack.index}, but restarted with a log that ends at ${lastIndex}`;
+    }
+    return undefined;
+  }
+
+  #led(sender: PeerIdentity, message: Message): string | undefined {
+    const { nameOf } = this.#options;
+    const { from, term, entries, commit } = message;
+    if (entries.some((entry) => entry.type !== EntryType.ENTRY_NORMAL && entry.term > 1)) this.#quorum = undefined;
+    const { leadership } = this.#term(term);
+    if (leadership === undefined) return this.#elected(message);
+    if (leadership.leader !== from)
+      return `two leaders in term ${term}: ${nameOf(leadership.leader)} and ${nameOf(from)}`;
+    if (commit <= leadership.commit || this.#quorum === undefined) return undefined;
+    leadership.commit = commit;
+    if (commit < leadership.firstIndex)
+      return `${nameOf(from)} committed index ${commit} before an entry of its term ${term}`;
+    const followers = [...leadership.acks].filter(([id, index]) => id !== from && index >= commit).length;
+    if (followers + 1 < this.#quorum) return `${nameOf(from)} committed index ${commit} without a quorum`;
+    if (followers < this.#quorum) this.#acknowledged(sender, term, commit);
+    return undefined;
+  }
+
+  /** Handles a leader's first message, which is an append that follows its last entry. */
+  #elected({ from, term, index, logTerm, commit }: Message): string | undefined {
+    const { nameOf, onLeader } = this.#options;
+    const current = this.#term(term);
+    current.leadership = { leader: from, firstIndex: index + 1, commit, acks: new Map() };
+    onLeader(from, term);
+    if (this.#quorum === undefined) return undefined;
+    const votes = [...current.votes.values()].filter((candidate) => candidate === from).length;
+    if (votes + 1 < this.#quorum) return `${nameOf(from)} leads term ${term} without a quorum of votes`;
+    if (current.votes.has(from)) return `${nameOf(from)} leads term ${term}, in which it voted for another member`;
+    for (const [earlier, { leadership }] of this.#terms) {
+      if (earlier >= term || leadership === undefined || leadership.commit < leadership.firstIndex) continue;
+      if (index < leadership.commit || logTerm < earlier) {
+        return `${nameOf(from)} leads term ${term} without committed index ${leadership.commit} of term ${earlier}`;
+      }
+    }
+    return undefined;
+  }
+
+  #acknowledged(sender: PeerIdentity, term: number, index: number): void {
+    const promises = this.#promisesOf(sender);
+    if (term > promises.ack.term || (term === promises.ack.term && index > promises.ack.index)) {
+      promises.ack = { term, index };
+    }
+    const acks = this.#term(term).leadership?.acks;
+    acks?.set(sender.memberId, Math.max(index, acks.get(sender.memberId) ?? 0));
+  }
+
+  #voted(sender: PeerIdentity, { from, to, term }: Message): string | undefined {
+    const { nameOf } = this.#options;
+    const { votes, candidates } = this.#term(term);
+    const promises = this.#promisesOf(sender);
+    if ((votes.get(from) ?? to) !== to) return `${nameOf(from)} voted twice in term ${term}`;
+    votes.set(from, to);
+    if (term >= promises.vote.term) promises.vote = { term, candidate: to };
+    const last = candidates.get(to);
+    const { ack } = promises;
+    const firstIndex = this.#term(ack.term).leadership?.firstIndex ?? Number.POSITIVE_INFINITY;
+    if (last === undefined || this.#quorum === undefined || ack.term >= term || ack.index < firstIndex)
+      return undefined;
+    // A leader in between may have overwritten the acknowledged entries.
+    for (let between = ack.term + 1; between < term; between++) if (this.#term(between).leadership) return undefined;
+    const isCurrent = last.term > ack.term || (last.term === ack.term && last.index >= ack.index);
+    return isCurrent
+      ? undefined
+      : `${nameOf(from)} voted in term ${term} for ${nameOf(to)}, whose log is behind its own`;
+  }
+
+  #term(number: number): Term {
+    let term = this.#terms.get(number);
+    if (term === undefined) {
+      term = { leadership: undefined, candidates: new Map(), votes: new Map() };
+      this.#terms.set(number, term);
+    }
+    return term;
+  }
+
+  #promisesOf({ incarnation }: PeerIdentity): Promises {
+    let promises = this.#promises.get(incarnation);
+    if (promises === undefined) {
+      promises = { vote: { term: 0, candidate: 0n }, ack: { term: 0, index: 0 } };
+      this.#promises.set(incarnation, promises);
+    }
+    return promises;
+  }
+}

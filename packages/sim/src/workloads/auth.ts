@@ -1,0 +1,273 @@
+/**
+ * Enables authentication, then creates users, lets them send permitted and forbidden requests to
+ * any member, and withdraws their access while they write and watch. No forbidden request may
+ * succeed, no permitted one may be denied, and a withdrawal must hold from its revision on.
+ */
+import {
+  Compare,
+  DeleteRangeRequest,
+  type MethodInfo,
+  Permission,
+  PermissionType,
+  PutRequest,
+  RangeRequest,
+  RequestOp,
+  type ResponseHeader,
+  services,
+  TxnRequest,
+  WatchCreateRequest,
+} from '@quorate/proto';
+import type { ServerCall } from '@quorate/rpc';
+import { chance, pick } from '../cluster/random.ts';
+import { isAmbiguous, type Result } from '../cluster/requests.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+
+type Metadata = ServerCall['metadata'];
+type AnyResult = Result<{ readonly header?: ResponseHeader | undefined }>;
+
+interface User {
+  /** Also the name of its role, and its password. */
+  readonly name: string;
+  readonly canRead: boolean;
+  readonly canWrite: boolean;
+  /** The keys that its permission covers. */
+  readonly range: { readonly key: Buffer; readonly rangeEnd: Buffer };
+  metadata: Metadata;
+}
+
+/** A request, and whether its user may send it. */
+interface Attempt {
+  readonly what: string;
+  readonly isPermitted: boolean;
+  readonly send: () => Promise<AnyResult>;
+}
+
+const auth = services.auth.methods;
+const kv = services.kv.methods;
+const anonymous: Metadata = { get: () => undefined };
+/** Errors with which a retried change reports that an earlier attempt succeeded. */
+const alreadyDone = /Already|NotFound|NotGranted/;
+
+export const authWorkload: WorkloadType = {
+  name: 'auth',
+  percent: 15,
+  start: (context) => new Users(context),
+};
+
+class Users implements Workload {
+  readonly #context: WorkloadContext;
+  /** Users whose access was withdrawn. */
+  readonly #former: User[] = [];
+  #hosts: readonly SimMember[];
+  #userCount = 0;
+  /** Number of former users at which the workload ends. */
+  #target = Number.POSITIVE_INFINITY;
+  /** Requests about users wait until every member has reported once that it supports them. */
+  #isSupported = false;
+  #isDone = false;
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    this.#hosts = context.cluster.members;
+    context.cluster.spawn(this.#run());
+  }
+
+  healed(members: readonly SimMember[]): void {
+    this.#hosts = members;
+    this.#target = this.#former.length + 1;
+  }
+
+  waitingFor(): string | undefined {
+    return this.#isDone || !this.#isSupported ? undefined : 'users to be served';
+  }
+
+  stop(): void {
+    this.#isSupported = true;
+  }
+
+  /** Checks that restarts and snapshots have not restored any access. */
+  async check(): Promise<string[]> {
+    this.#hosts = this.#context.cluster.members;
+    for (const user of this.#former.slice(-4)) {
+      await this.#logIn(user);
+      await this.#mustBeLockedOut(user);
+    }
+    return [];
+  }
+
+  async #run(): Promise<void> {
+    await this.#change(auth.userAdd, { name: 'root', password: 'root' });
+    this.#isSupported = true;
+    await this.#change(auth.userGrantRole, { user: 'root', role: 'root' });
+    await this.#change(auth.authEnable, {});
+    const lives = async (): Promise<void> => {
+      while (this.#former.length < this.#target) {
+        await this.#live(`u${this.#userCount++}`);
+        await this.#context.scheduler.sleep(this.#context.random.below(1_500));
+      }
+    };
+    await Promise.all([lives(), lives()]);
+    this.#isDone = true;
+  }
+
+  /** Takes a user from creation to the loss of its access. */
+  async #live(name: string): Promise<void> {
+    const { cluster, scheduler, random, tally } = this.#context;
+    const user = await this.#create(name);
+    if (user === undefined) return;
+    for (let i = 0; i < 8; i++) {
+      if (user.metadata === anonymous) await this.#logIn(user);
+      const { what, isPermitted, send } = pick(random, this.#attempts(user));
+      const { error } = await cluster.within(1_000, send());
+      if (error === undefined && !isPermitted) throw new Error(`${name} was allowed ${what}`);
+      if (error === 'permissionDenied' && isPermitted) throw new Error(`${name} was denied ${what}`);
+      if (error === 'invalidAuthToken') user.metadata = anonymous;
+      tally('permission checks');
+    }
+    const revisions: number[] = [];
+    const cancelWatch = this.#watch(user, revisions);
+    await scheduler.sleep(random.below(20));
+    const writes = [0, 1, 2].map(async () => {
+      await scheduler.sleep(random.below(60) / 10);
+      const { response } = await this.#send(kv.put, { key: user.range.key }, user.metadata);
+      if (response !== undefined) revisions.push(response.header!.revision);
+    });
+    const { revision, cancelsWatches } = await this.#withdraw(user);
+    if (!cancelsWatches) cancelWatch();
+    await this.#change(kv.put, { key: user.range.key });
+    await this.#mustBeLockedOut(user);
+    await cluster.within(1_000, Promise.all(writes));
+    cancelWatch();
+    const late = revisions.find((one) => one > revision);
+    if (late !== undefined)
+      throw new Error(`${name} wrote or watched revision ${late} after losing access at ${revision}`);
+    this.#former.push(user);
+  }
+
+  /** Returns undefined if a delayed attempt could still grant access after it was withdrawn. */
+  async #create(name: string): Promise<User | undefined> {
+    const { READ, WRITE, READWRITE } = PermissionType;
+    const permType = pick(this.#context.random, [READ, WRITE, READWRITE, READWRITE]);
+    const range = { key: Buffer.from(`auth/${name}/`), rangeEnd: Buffer.from(`auth/${name}0`) };
+    const steps = [
+      () => this.#send(auth.userAdd, { name, password: name }),
+      () => this.#send(auth.roleAdd, { name }),
+      () => this.#send(auth.roleGrantPermission, { name, perm: Permission.create({ permType, ...range }) }),
+      () => this.#send(auth.userGrantRole, { user: name, role: name }),
+    ];
+    for (const step of steps)
+      if ((await this.#context.cluster.within<AnyResult>(1_000, step())).error !== undefined) return undefined;
+    return { name, range, canRead: permType !== WRITE, canWrite: permType !== READ, metadata: anonymous };
+  }
+
+  async #logIn(user: User): Promise<void> {
+    const { name } = user;
+    const isWrong = chance(this.#context.random, 10);
+    const { response } = await this.#send(auth.authenticate, { name, password: isWrong ? 'wrong' : name }, anonymous);
+    if (response === undefined) return;
+    if (isWrong) throw new Error(`${name} logged in with the wrong password`);
+    user.metadata = { get: (field) => (field === 'token' ? response.token : undefined) };
+  }
+
+  #attempts({ range, metadata, canRead, canWrite }: User): Attempt[] {
+    const { key } = range;
+    const other = Buffer.from('auth/other');
+    const attempt = <Request>(
+      what: string,
+      isPermitted: boolean,
+      method: MethodInfo<Request, NonNullable<AnyResult['response']>, false, false>,
+      request: Partial<Request>,
+      as = metadata,
+    ): Attempt => ({ what, isPermitted: isPermitted && as !== anonymous, send: () => this.#send(method, request, as) });
+    const nested = (op: Partial<RequestOp>): Partial<TxnRequest> => {
+      const branch = (): string => pick(this.#context.random, ['success', 'failure']);
+      return {
+        [branch()]: [RequestOp.create({ requestTxn: TxnRequest.create({ [branch()]: [RequestOp.create(op)] }) })],
+      };
+    };
+    return [
+      attempt('a put', canWrite, kv.put, { key }),
+      attempt('a range', canRead, kv.range, range),
+      attempt('a delete', canWrite, kv.deleteRange, range),
+      attempt('a put with the previous value', canRead && canWrite, kv.put, { key, prevKv: true }),
+      attempt('a delete with the previous values', canRead && canWrite, kv.deleteRange, { key, prevKv: true }),
+      attempt('a nested put', canWrite, kv.txn, nested({ requestPut: PutRequest.create({ key }) })),
+      attempt('a nested range', canRead, kv.txn, nested({ requestRange: RangeRequest.create(range) })),
+      attempt('a comparison', canRead, kv.txn, { compare: [Compare.create({ key, version: 0 })] }),
+      attempt('a put of another key', false, kv.put, { key: other }),
+      attempt('a range beyond its keys', false, kv.range, { key, rangeEnd: Buffer.from('auth0') }),
+      attempt('a range without an end', false, kv.range, { key, rangeEnd: Buffer.of(0) }),
+      attempt(
+        'a nested delete of another key',
+        false,
+        kv.txn,
+        nested({ requestDeleteRange: DeleteRangeRequest.create({ key: other }) }),
+      ),
+      attempt('to add a role', false, auth.roleAdd, { name: 'other' }),
+      attempt('a put without a token', false, kv.put, { key }, anonymous),
+      attempt('a range without a token', false, kv.range, range, anonymous),
+    ];
+  }
+
+  /** Collects the revisions that the user sees through a watch. */
+  #watch({ name, range, metadata, canRead }: User, revisions: number[]): () => void {
+    const { cluster, scheduler } = this.#context;
+    const request = { createRequest: WatchCreateRequest.create(range) };
+    return cluster.requests.stream(this.#host(), services.watch.methods.watch, request, metadata, ({ response }) => {
+      for (const event of response?.events ?? []) revisions.push(event.kv!.modRevision);
+      if (!canRead && (response?.events.length ?? 0) > 0) scheduler.fail(new Error(`${name} was allowed to watch`));
+      return true;
+    });
+  }
+
+  /**
+   * Withdraws a user's access in one of five ways. Returns a revision by which that had happened.
+   */
+  async #withdraw({ name, range }: User): Promise<{ revision: number; cancelsWatches: boolean }> {
+    const ways = [
+      () => this.#change(auth.userChangePassword, { name, password: 'changed' }),
+      () => this.#change(auth.roleRevokePermission, { role: name, ...range }),
+      () => this.#change(auth.userRevokeRole, { name, role: name }),
+      () => this.#change(auth.roleDelete, { role: name }),
+      () => this.#change(auth.userDelete, { name }),
+    ];
+    const way = this.#context.random.below(ways.length);
+    return { revision: await ways[way]!(), cancelsWatches: way > 0 };
+  }
+
+  async #mustBeLockedOut({ name, range, metadata }: User): Promise<void> {
+    const requests = [this.#send(kv.put, { key: range.key }, metadata), this.#send(kv.range, range, metadata)];
+    for (const request of requests) {
+      const { error } = await this.#context.cluster.within<AnyResult>(1_000, request);
+      if (error === undefined) throw new Error(`${name} was served after losing access`);
+    }
+  }
+
+  /** Retries an idempotent change as root. Returns a revision by which it was applied. */
+  async #change<Request>(
+    method: MethodInfo<Request, NonNullable<AnyResult['response']>, false, false>,
+    request: Partial<Request>,
+  ): Promise<number> {
+    const { cluster, scheduler } = this.#context;
+    for (let mayBeDone = false; ; await scheduler.sleep(100)) {
+      const { response, error } = await cluster.within(1_000, this.#send(method, request));
+      if (error === undefined) return response.header?.revision ?? cluster.truth.lastRevision;
+      if (alreadyDone.test(error) && !mayBeDone) throw new Error(`${method.path} failed with ${error}`);
+      if (alreadyDone.test(error)) return cluster.truth.lastRevision;
+      mayBeDone ||= isAmbiguous(error);
+    }
+  }
+
+  #send<Request, Response>(
+    method: MethodInfo<Request, Response, false, false>,
+    request: Partial<Request>,
+    metadata?: Metadata,
+  ): Promise<Result<Response>> {
+    return this.#context.cluster.requests.send(this.#host(), method, request, metadata);
+  }
+
+  #host(): SimMember {
+    return pick(this.#context.random, this.#hosts);
+  }
+}

@@ -1,0 +1,12 @@
+/** Adds the faults that damage data directories. The other workloads check their effects. */
+import { dataFaults } from '../faults/data-faults.ts';
+import type { WorkloadType } from './workload.ts';
+
+export const corruptionWorkload: WorkloadType = {
+  name: 'corruption',
+  percent: 15,
+  needsFixedMembers: true,
+  sizes: [3, 3, 5],
+  faults: dataFaults,
+  start: () => ({ stop: () => {} }),
+};

@@ -1,0 +1,178 @@
+/**
+ * Changes the membership like an operator: adds voters, adds and promotes learners, and removes
+ * members, including the leader. Every change must eventually succeed. A removed member that
+ * restarts must learn of its removal without disrupting the others.
+ */
+import type { MemberId } from '@quorate/base';
+import { type Member as MemberInfo, type MethodInfo, services } from '@quorate/proto';
+import { chance, logUniform, pick } from '../cluster/random.ts';
+import type { Result } from '../cluster/requests.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+
+const { memberAdd, memberPromote, memberRemove, memberList } = services.cluster.methods;
+const sizeMax = 5;
+const retryMs = 200;
+
+export const membershipWorkload: WorkloadType = {
+  name: 'membership',
+  percent: 15,
+  changesMembers: true,
+  sizes: [1, 2, 3, 3, 4],
+  settings: (random) => ({ strictReconfigCheck: chance(random, 25), maxLearners: 2 }),
+  start: (context) => new Operator(context),
+};
+
+class Operator implements Workload {
+  readonly #context: WorkloadContext;
+  /** Removed members, which keep their data. */
+  readonly #removed: SimMember[] = [];
+  #addedCount = 0;
+  #isHealed = false;
+  #current: string | undefined = 'a leader';
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    context.cluster.spawn(this.#run());
+  }
+
+  healed(): void {
+    this.#isHealed = true;
+  }
+
+  waitingFor(): string | undefined {
+    return this.#current;
+  }
+
+  stop(): void {}
+
+  /** Restarts all removed members with their old data, and checks that they stay out. */
+  async check(): Promise<string[]> {
+    const { cluster, scheduler } = this.#context;
+    const list = await cluster.retry('the member list', () => this.#send(memberList, { linearizable: true }));
+    const [listed, expected] = [list.members, cluster.members].map((all) =>
+      all
+        .map(({ id }) => id)
+        .sort()
+        .join(),
+    );
+    if (listed !== expected) return [`the members are ${listed}, expected ${expected}`];
+    // A removed member that knows no current member can neither learn of its removal nor disrupt.
+    const isLost = ({ serving }: SimMember): boolean =>
+      serving !== undefined && cluster.members.every(({ id }) => !serving.state.members.has(id!));
+    const checker = cluster.network.raftCheckerOf(cluster.members[0]!.running!.identity);
+    const leader = cluster.leaderOf(cluster.members);
+    const term = leader?.term;
+    const isSettled = checker.highestTerm === term;
+    for (const member of this.#removed) member.start();
+    await cluster.waitFor(() =>
+      this.#removed.find((member) => member.alive && !isLost(member))?.name.concat(' to exit'),
+    );
+    await scheduler.sleep(cluster.config.electionMs);
+    if (isSettled && leader?.term !== term) return ['removed members caused an election'];
+    return this.#removed
+      .filter((member) => !member.alive && !wasToldOfRemoval(member))
+      .map(({ name, startError }) => `${name} exited with ${startError}`);
+  }
+
+  async #run(): Promise<void> {
+    const { cluster, scheduler, random } = this.#context;
+    const { members } = cluster;
+    const restMs = logUniform(random, 20, 2_000);
+    while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
+    // The last change starts after the faults, and shows that no earlier one blocks it.
+    for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
+      isLast = this.#isHealed;
+      if (members.length === 1 || (members.length < sizeMax && chance(random, 50))) await this.#add();
+      else await this.#remove(chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members));
+    }
+    this.#current = undefined;
+  }
+
+  async #add(): Promise<void> {
+    const { random, tally } = this.#context;
+    const name = `n${++this.#addedCount}`;
+    const url = `http://${name}:2380`;
+    const isLearner = chance(random, 60);
+    // The response to an attempt may be lost. Check locally, since there may be no quorum now.
+    const { id } = await this.#until(`${name} is added as a ${isLearner ? 'learner' : 'voter'}`, async () => {
+      const known = this.#localList().find(({ peerURLs }) => peerURLs.includes(url));
+      return known ?? (await this.#send(memberAdd, { peerURLs: [url], isLearner })).response?.member;
+    });
+    tally('members added');
+    await this.#join(name, url, id);
+    if (!isLearner) return;
+    await this.#until(`${name} is promoted`, async () => {
+      const { error } = await this.#send(memberPromote, { id });
+      if (error === undefined) return true;
+      return this.#localList().some((member) => member.id === id && !member.isLearner) || undefined;
+    });
+  }
+
+  /** Starts the new member, retrying while the peers that it contacts are down. */
+  async #join(name: string, url: string, id: MemberId): Promise<void> {
+    const { cluster } = this.#context;
+    const joined = cluster.createMember({
+      ...cluster.config,
+      name,
+      initialClusterState: 'existing',
+      initialCluster: [
+        { name, peerUrls: [url] },
+        ...cluster.members.map((other) => ({ name: other.name, peerUrls: [other.url] })),
+      ],
+      advertiseClientUrls: [`http://${name}:2379`],
+    });
+    await this.#until(`${name} joins`, async () => {
+      joined.start();
+      return joined.id === id || undefined;
+    });
+    cluster.members.push(joined);
+  }
+
+  async #remove(victim: SimMember): Promise<void> {
+    const { cluster, tally } = this.#context;
+    await this.#until(`${victim.name} is removed`, async () => {
+      const list = (await this.#send(memberList, { linearizable: true })).response?.members;
+      const known = list?.find(({ peerURLs }) => peerURLs.includes(victim.url));
+      if (known === undefined) return list;
+      return (await this.#send(memberRemove, { id: known.id })).response;
+    });
+    tally('members removed');
+    victim.disarm();
+    cluster.members.splice(cluster.members.indexOf(victim), 1);
+    this.#removed.push(victim);
+    // Keep it running: its vote may be needed until a peer confirms the removal.
+    await this.#until(`${victim.name} has exited`, async () => {
+      if (wasToldOfRemoval(victim)) return true;
+      victim.start();
+      return undefined;
+    });
+  }
+
+  async #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
+    const { scheduler, trace } = this.#context;
+    this.#current = `this change: ${what}`;
+    for (; ; await scheduler.sleep(retryMs)) {
+      const result = await attempt();
+      if (result === undefined) continue;
+      trace.add(what);
+      return result;
+    }
+  }
+
+  #localList(): readonly MemberInfo[] {
+    return pick(this.#context.random, this.#context.cluster.members).serving?.state.members.list() ?? [];
+  }
+
+  #send<Request, Response>(
+    method: MethodInfo<Request, Response, false, false>,
+    request: Partial<Request>,
+  ): Promise<Result<Response>> {
+    const { cluster, random } = this.#context;
+    return cluster.within(2_000, cluster.requests.send(pick(random, cluster.members), method, request));
+  }
+}
+
+function wasToldOfRemoval({ startError }: SimMember): boolean {
+  return /permanently removed/.test(startError ?? '');
+}

@@ -1,0 +1,314 @@
+/**
+ * Sends nested transactions, and paged, sorted and historical reads. Each response, and each change
+ * that a transaction makes, is compared with a model that runs on the reference history.
+ */
+import type { Random } from '@quorate/base';
+import {
+  Compare,
+  CompareCompareResult,
+  CompareCompareTarget,
+  DeleteRangeRequest,
+  KeyValue,
+  PutRequest,
+  RangeRequest,
+  RangeRequestSortOrder,
+  RangeRequestSortTarget,
+  type RangeResponse,
+  RequestOp,
+  services,
+  TxnRequest,
+  type TxnResponse,
+} from '@quorate/proto';
+import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
+import { isAmbiguous } from '../cluster/requests.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import type { Truth } from '../cluster/truth.ts';
+import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+
+const prefix = 'txn/';
+/** Groups of keys. A transaction writes to each at most once, because etcd rejects overlaps. */
+const groups = ['a', 'b', 'c', 'd', 'e'];
+const everything = { key: Buffer.from(prefix), rangeEnd: Buffer.from('txn0') };
+const { kv } = services;
+
+export const transactionWorkload: WorkloadType = {
+  name: 'transactions',
+  percent: 35,
+  start: (context) => new Transactions(context),
+};
+
+class Transactions implements Workload {
+  readonly #context: WorkloadContext;
+  /** Values that rejected transactions tried to write. */
+  readonly #rejected: string[] = [];
+  #valueCount = 0;
+  #missing = 1;
+  #isStopped = false;
+
+  constructor(context: WorkloadContext) {
+    this.#context = context;
+    context.cluster.truth.expectUniqueValues(prefix);
+    context.cluster.spawn(this.#run());
+  }
+
+  healed(): void {
+    this.#missing = 3;
+  }
+
+  waitingFor(): string | undefined {
+    return this.#missing > 0 ? 'transactions to succeed' : undefined;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  check(): string[] {
+    const { truth } = this.#context.cluster;
+    return this.#rejected
+      .filter((value) => truth.revisionOf(value) !== undefined)
+      .map((value) => `a rejected transaction wrote ${value}`);
+  }
+
+  async #run(): Promise<void> {
+    const { cluster, scheduler, random, faultsMs } = this.#context;
+    const pauseMs = Math.ceil(faultsMs / logUniform(random, 30, 120));
+    while (!this.#isStopped) {
+      cluster.spawn(chance(random, 70) ? this.#transact() : this.#readPages());
+      await scheduler.sleep(random.below(2 * pauseMs));
+    }
+  }
+
+  async #transact(): Promise<void> {
+    const { cluster, random, tally } = this.#context;
+    const { truth } = cluster;
+    const firstValue = this.#valueCount;
+    const request = this.#drawTxn(chance(random, 15) ? [] : shuffled(random, groups), 0);
+    const values = Array.from({ length: this.#valueCount - firstValue }, (_, i) => `t${firstValue + i}`);
+    const floor = truth.lastRevision;
+    const { response, error } = await cluster.requests.send(this.#host(), kv.methods.txn, request);
+    if (error === 'duplicateKey') throw new Error('a valid transaction was rejected for duplicate keys');
+    if (error !== undefined && !isAmbiguous(error)) this.#rejected.push(...values);
+    if (response === undefined) return;
+    const { revision } = response.header!;
+    const actual = describeTxn(response);
+    const changes = truth.changesAt(revision).map(({ type, record }) => `${type} ${describe(KeyValue.decode(record))}`);
+    // The transaction either created the revision in its header, or ran at it and wrote nothing.
+    const [writing, reading] = [new Model(truth, revision - 1), new Model(truth, revision)];
+    const [asWriter, asReader] = [writing.run(request), reading.run(request)];
+    const isWriter = changes.length > 0 && actual === asWriter && writing.changes.join() === changes.join();
+    if (!isWriter && (actual !== asReader || reading.changes.length > 0)) {
+      const expected = `${asWriter} with [${writing.changes}], or ${asReader} with [${reading.changes}]`;
+      throw new Error(
+        `a transaction at revision ${revision} returned ${actual} with [${changes}]; expected ${expected}`,
+      );
+    }
+    if (revision < floor) throw new Error(`a transaction ran at revision ${revision}, although ${floor} preceded it`);
+    this.#missing--;
+    tally('transactions');
+  }
+
+  /** Reads one revision in pages, each from any member. */
+  async #readPages(): Promise<void> {
+    const { cluster, random, tally } = this.#context;
+    const { truth } = cluster;
+    let revision = chance(random, 50) ? 0 : Math.max(1, truth.lastRevision + 1 - logUniform(random, 1, 100));
+    for (let { key } = everything; !this.#isStopped; ) {
+      const host = this.#host();
+      const request = RangeRequest.create({ ...drawRangeOptions(random), ...everything, key, revision });
+      const { response, error } = await cluster.requests.send(host, kv.methods.range, request);
+      if (error === 'futureRev') throw new Error(`${host.name} called the applied revision ${revision} a future one`);
+      if (
+        error === 'compacted' &&
+        revision > 0 &&
+        (host.serving?.state.store.compactRevision ?? Infinity) <= revision
+      ) {
+        throw new Error(`${host.name} called revision ${revision} compacted, although it is not`);
+      }
+      if (response === undefined) return;
+      revision ||= response.header!.revision;
+      const [actual, expected] = [describeRange(response), new Model(truth, revision).range(request)];
+      if (actual !== expected)
+        throw new Error(`${host.name} read ${actual} at revision ${revision}, expected ${expected}`);
+      tally('pages read');
+      const last = response.kvs.at(-1);
+      if (!response.more || last === undefined) return;
+      key = Buffer.concat([last.key, Buffer.of(0)]);
+    }
+  }
+
+  #host(): SimMember {
+    return pick(this.#context.random, this.#context.cluster.members);
+  }
+
+  /** Draws a transaction that writes only to groups that it takes from `free`. */
+  #drawTxn(free: string[], depth: number): TxnRequest {
+    const { random } = this.#context;
+    const compare = Array.from({ length: random.below(3) }, () => this.#drawCompare());
+    const ops = (): RequestOp[] => Array.from({ length: 1 + random.below(3) }, () => this.#drawOp(free, depth));
+    const [success, failure] = shuffled(random, [ops(), ops()]);
+    return TxnRequest.create({ compare, success: success!, failure: failure! });
+  }
+
+  #drawOp(free: string[], depth: number): RequestOp {
+    const { random } = this.#context;
+    const dice = random.below(10);
+    if (dice < 2 && depth < 3) return RequestOp.create({ requestTxn: this.#drawTxn(free, depth + 1) });
+    const group = dice < 8 ? free.pop() : undefined;
+    if (group === undefined) {
+      const keys = chance(random, 50) ? everything : drawKeys(random, pick(random, groups));
+      return RequestOp.create({ requestRange: RangeRequest.create({ ...drawRangeOptions(random), ...keys }) });
+    }
+    const prevKv = chance(random, 50);
+    if (dice === 7)
+      return RequestOp.create({
+        requestDeleteRange: DeleteRangeRequest.create({ ...drawKeys(random, group), prevKv }),
+      });
+    const value = Buffer.from(`t${this.#valueCount++}`);
+    return RequestOp.create({ requestPut: PutRequest.create({ key: drawKey(random, group), value, prevKv }) });
+  }
+
+  #drawCompare(): Compare {
+    const { random, cluster } = this.#context;
+    const keys = drawKeys(random, pick(random, groups));
+    const near = cluster.truth.recordAt(keys.key.toString('latin1'), cluster.truth.lastRevision) ?? KeyValue.create();
+    const { VERSION, CREATE, MOD, VALUE } = CompareCompareTarget;
+    const operand = pick<Partial<Compare>>(random, [
+      { target: VERSION, version: near.version },
+      { target: CREATE, createRevision: near.createRevision },
+      { target: MOD, modRevision: near.modRevision },
+      { target: VALUE, value: near.value },
+    ]);
+    return Compare.create({ ...keys, ...operand, result: pick(random, Object.values(CompareCompareResult)) });
+  }
+}
+
+function drawKey(random: Random, group: string): Buffer {
+  return Buffer.from(`${prefix}${group}${random.below(3)}`);
+}
+
+/** Draws one key of a group, or the whole group. */
+function drawKeys(random: Random, group: string): { key: Buffer; rangeEnd: Buffer } {
+  if (chance(random, 50)) return { key: drawKey(random, group), rangeEnd: Buffer.alloc(0) };
+  return { key: Buffer.from(`${prefix}${group}`), rangeEnd: Buffer.from(`${prefix}${group}~`) };
+}
+
+function drawRangeOptions(random: Random): Partial<RangeRequest> {
+  const { KEY, MOD } = RangeRequestSortTarget;
+  const { ASCEND, DESCEND } = RangeRequestSortOrder;
+  const order = chance(random, 30)
+    ? { sortTarget: pick(random, [KEY, MOD]), sortOrder: pick(random, [ASCEND, DESCEND]) }
+    : {};
+  const minModRevision = chance(random, 15) ? logUniform(random, 1, 200) : 0;
+  return {
+    ...order,
+    minModRevision,
+    limit: random.below(5),
+    keysOnly: chance(random, 15),
+    countOnly: chance(random, 10),
+  };
+}
+
+/** Executes requests as etcd specifies them, and describes their results as text. */
+class Model {
+  readonly changes: string[] = [];
+  /** Conditions see this state, even those of a nested transaction that follows a write. */
+  readonly #initial: readonly KeyValue[];
+  readonly #nextRevision: number;
+  #records: readonly KeyValue[];
+
+  constructor(truth: Truth, revision: number) {
+    this.#initial = truth.recordsAt(revision, prefix);
+    this.#records = this.#initial;
+    this.#nextRevision = revision + 1;
+  }
+
+  run({ compare, success, failure }: TxnRequest): string {
+    const succeeded = compare.every((one) => this.#holds(one));
+    return `txn(${succeeded} ${(succeeded ? success : failure).map((op) => this.#execute(op))})`;
+  }
+
+  range(request: RangeRequest): string {
+    const { sortTarget, sortOrder, limit, minModRevision, countOnly, keysOnly } = request;
+    const all = this.#records.filter((record) => covers(request, record));
+    const found = countOnly ? [] : all.filter(({ modRevision }) => modRevision >= minModRevision);
+    const sign = sortOrder === RangeRequestSortOrder.DESCEND ? -1 : 1;
+    const byMod = sortTarget === RangeRequestSortTarget.MOD;
+    found.sort((a, b) => sign * (byMod ? a.modRevision - b.modRevision : a.key.compare(b.key)));
+    const kvs = found
+      .slice(0, limit || undefined)
+      .map((record) => (keysOnly ? { ...record, value: Buffer.alloc(0) } : record));
+    return describeRange({ kvs, count: all.length, more: kvs.length < found.length });
+  }
+
+  #execute({ requestTxn, requestRange, requestPut, requestDeleteRange }: RequestOp): string {
+    if (requestTxn !== undefined) return this.run(requestTxn);
+    if (requestRange !== undefined) return this.range(requestRange);
+    return requestPut === undefined ? this.#delete(requestDeleteRange!) : this.#put(requestPut);
+  }
+
+  #put({ key, value, prevKv }: PutRequest): string {
+    const before = this.#records.find((record) => record.key.equals(key));
+    const modRevision = this.#nextRevision;
+    const createRevision = before?.createRevision ?? modRevision;
+    const record = KeyValue.create({ key, value, modRevision, createRevision, version: (before?.version ?? 0) + 1 });
+    this.#records = [...this.#records.filter((other) => other !== before), record].sort((a, b) => a.key.compare(b.key));
+    this.changes.push(`put ${describe(record)}`);
+    return `put(${describe(prevKv ? before : undefined)})`;
+  }
+
+  #delete(request: DeleteRangeRequest): string {
+    const deleted = this.#records.filter((record) => covers(request, record));
+    this.#records = this.#records.filter((record) => !deleted.includes(record));
+    for (const { key } of deleted)
+      this.changes.push(`delete ${describe(KeyValue.create({ key, modRevision: this.#nextRevision }))}`);
+    return `delete(${deleted.length} ${request.prevKv ? deleted.map(describe) : ''})`;
+  }
+
+  #holds(compare: Compare): boolean {
+    const { target, result } = compare;
+    const found = this.#initial.filter((record) => covers(compare, record));
+    if (found.length === 0 && target === CompareCompareTarget.VALUE) return false;
+    return (found.length === 0 ? [KeyValue.create()] : found).every((record) => {
+      const difference = differenceOf(record, compare);
+      if (result === CompareCompareResult.EQUAL) return difference === 0;
+      if (result === CompareCompareResult.NOT_EQUAL) return difference !== 0;
+      return result === CompareCompareResult.GREATER ? difference > 0 : difference < 0;
+    });
+  }
+}
+
+function differenceOf(record: KeyValue, { target, value, version, createRevision, modRevision }: Compare): number {
+  if (target === CompareCompareTarget.VALUE) return record.value.compare(value!);
+  if (target === CompareCompareTarget.VERSION) return record.version - version!;
+  return target === CompareCompareTarget.MOD
+    ? record.modRevision - modRevision!
+    : record.createRevision - createRevision!;
+}
+
+function covers({ key, rangeEnd }: { readonly key: Buffer; readonly rangeEnd: Buffer }, record: KeyValue): boolean {
+  return rangeEnd.length === 0
+    ? record.key.equals(key)
+    : record.key.compare(key) >= 0 && record.key.compare(rangeEnd) < 0;
+}
+
+function describeTxn({ succeeded, responses }: TxnResponse): string {
+  const results = responses.map(({ responseTxn, responseRange, responsePut, responseDeleteRange: deletion }) => {
+    if (responseTxn !== undefined) return describeTxn(responseTxn);
+    if (responseRange !== undefined) return describeRange(responseRange);
+    return deletion === undefined
+      ? `put(${describe(responsePut?.prevKv)})`
+      : `delete(${deletion.deleted} ${deletion.prevKvs.map(describe)})`;
+  });
+  return `txn(${succeeded} ${results})`;
+}
+
+function describeRange({ kvs, count, more }: Pick<RangeResponse, 'kvs' | 'count' | 'more'>): string {
+  return `range(${count} ${more} ${kvs.map(describe)})`;
+}
+
+function describe(record: KeyValue | undefined): string {
+  return record === undefined
+    ? ''
+    : `${record.key}=${record.value}@${record.createRevision}/${record.modRevision}/${record.version}`;
+}
