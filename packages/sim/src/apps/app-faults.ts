@@ -22,9 +22,8 @@ function appFault(name: string, weight: number, inject: InjectAppFault): FaultTy
       const { cluster, random } = context;
       const targets = appsOf(cluster).all.filter((app) => app.isTarget);
       // Some faults outlast a lease, and some do not.
-      const forMs = chance(random, 50)
-        ? logUniform(random, 20, 2_000)
-        : 2_000 + random.below(appsOf(cluster).faultMsMax - 2_000);
+      const { faultMsMax } = appsOf(cluster);
+      const forMs = chance(random, 35) ? logUniform(random, 1, faultMsMax) : 1 + random.below(faultMsMax);
       return targets.length === 0 ? undefined : inject(pick(random, targets), forMs, context);
     },
   };

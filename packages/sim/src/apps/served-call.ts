@@ -1,6 +1,6 @@
 /** The member's side of a call over the simulated network, which runs the real service handler. */
 import { type Clock, SimulatedCrash, silentLogger, type Timer } from '@quorate/base';
-import { Status } from '@quorate/proto';
+import { Status, WatchResponse, watchService } from '@quorate/proto';
 import {
   type BidiHandler,
   cancelCall,
@@ -28,6 +28,8 @@ export interface CallHead {
 export interface ResponsePath {
   /** Number of unread bytes above which the handler must wait. */
   readonly windowBytes: number;
+  /** Whether each watch event gets its own fragment, as if all values were huge. */
+  readonly splitsEvents: boolean;
   message(bytes: Buffer): void;
   end(status: RpcStatus): void;
 }
@@ -129,8 +131,11 @@ export class ServedCall implements ServerCall, Reply<unknown>, ServerStream<unkn
 
   sendEncoded(bytes: Buffer): boolean {
     if (this.#isOver) return false;
-    this.queuedBytes += bytes.length;
-    this.#responses.message(Buffer.from(bytes));
+    const splits = this.#responses.splitsEvents && this.path === watchService.methods.watch.path;
+    for (const message of splits ? fragmentsOf(bytes) : [Buffer.from(bytes)]) {
+      this.queuedBytes += message.length;
+      this.#responses.message(message);
+    }
     this.#isBlocked ||= this.queuedBytes > this.#responses.windowBytes;
     return !this.#isBlocked;
   }
@@ -152,4 +157,13 @@ export class ServedCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     this.#deadline?.cancel();
     return true;
   }
+}
+
+function fragmentsOf(bytes: Buffer): Buffer[] {
+  const response = WatchResponse.decode(bytes);
+  const { events } = response;
+  if (events.length <= 1) return [Buffer.from(bytes)];
+  return events.map((event, i) =>
+    WatchResponse.encode({ ...response, events: [event], fragment: response.fragment || i < events.length - 1 }),
+  );
 }

@@ -29,6 +29,8 @@ export interface AppOptions {
   readonly client?: Partial<ClientOptions>;
   /** Exempts the application from planned faults. */
   readonly isReliable?: boolean;
+  /** Wraps every callback into the process, for example to set its async context. */
+  readonly enter?: (clock: Clock, run: () => void) => void;
   /** Runs at every start. A rejection fails the simulation. */
   readonly main: (context: AppContext) => Promise<void>;
 }
@@ -56,6 +58,8 @@ const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
 
 export class SimApp {
   readonly name: string;
+  /** The end of the latest pause, or 0 if there was none. */
+  pausedUntilMs = 0;
   readonly #options: AppOptions;
   readonly #network: AppNetwork;
   readonly #connections = new Set<SimConnection>();
@@ -63,7 +67,7 @@ export class SimApp {
   #startCount = 0;
   #isDone = false;
   #cuts: Cut[] = [];
-  #flaky = { perMille: 0, untilMs: 0 };
+  #flaky: { readonly perMille: number; readonly untilMs: number }[] = [];
 
   constructor(network: AppNetwork, options: AppOptions) {
     this.name = options.name;
@@ -89,10 +93,11 @@ export class SimApp {
   start(): void {
     if (this.alive || this.#isDone) return;
     const { scheduler } = this.#network;
-    const simProcess = new SimProcess(scheduler);
+    const { enter } = this.#options;
+    const simProcess = new SimProcess(scheduler, undefined, enter && ((run) => enter(clock, run)));
     this.#process = simProcess;
     const id = `${this.name}#${++this.#startCount}`;
-    const clock = nodeLikeClock(scheduler, simProcess);
+    const clock: Clock = nodeLikeClock(scheduler, simProcess);
     const connect = (options?: Partial<ClientOptions>): Client =>
       new Client({
         endpoints: this.#network.endpoints(),
@@ -122,6 +127,7 @@ export class SimApp {
   /** Pauses the process, like SIGSTOP or a long garbage collection. */
   pause(durationMs: number): void {
     this.#process?.pause(durationMs);
+    this.pausedUntilMs = Math.max(this.pausedUntilMs, this.#network.scheduler.nowMs + durationMs);
   }
 
   /** Blocks the traffic to and from the named members, or all of them. */
@@ -138,13 +144,13 @@ export class SimApp {
 
   /** For `durationMs`, resets a connection at this share of its requests and responses. */
   makeFlaky(perMille: number, durationMs: number): void {
-    this.#flaky = { perMille, untilMs: this.#network.scheduler.nowMs + durationMs };
+    this.#flaky.push({ perMille, untilMs: this.#network.scheduler.nowMs + durationMs });
   }
 
   /** Ends the network faults and restarts a crashed process. A pause runs its course. */
   heal(): void {
     this.#cuts = [];
-    this.makeFlaky(0, 0);
+    this.#flaky = [];
     this.start();
   }
 
@@ -161,7 +167,8 @@ export class SimApp {
       down: { scheduler, delayMs, isCut: () => this.#isCut(member, 'responses') },
       connections: this.#connections,
       port: () => this.#network.portOf(member),
-      isFlaky: () => scheduler.nowMs < this.#flaky.untilMs && random.below(1000) < this.#flaky.perMille,
+      isFlaky: () =>
+        this.#flaky.some(({ perMille, untilMs }) => scheduler.nowMs < untilMs && random.below(1000) < perMille),
     };
     const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
     return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
@@ -178,7 +185,7 @@ export class SimApp {
 }
 
 /** As in Node.js, time counts from the start of the process, and timers take whole milliseconds. */
-export function nodeLikeClock(scheduler: Scheduler, simProcess: SimProcess): Clock {
+function nodeLikeClock(scheduler: Scheduler, simProcess: SimProcess): Clock {
   const clock = clockOf(scheduler, simProcess.guard);
   const startedMs = scheduler.nowMs;
   return {

@@ -94,6 +94,7 @@ export class SimConnection implements ChannelConnection {
       { path, peer: this.#link.peer, metadata, timeoutMs },
       {
         windowBytes: this.#windowBytes,
+        splitsEvents: this.#link.random.below(2) === 0,
         message: (bytes) =>
           respond(() => {
             if (served.consumed(bytes.length)) up.send(() => served.drain());

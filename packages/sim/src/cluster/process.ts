@@ -7,15 +7,24 @@ import { Gate } from './gate.ts';
 
 export class SimProcess {
   readonly #scheduler: Scheduler;
+  readonly #enter: (run: () => void) => void;
   readonly #frozen: Gate;
   readonly #onUncaught: ((error: unknown) => void) | undefined;
   readonly #deathListeners: (() => void)[] = [];
   #alive = true;
   #pausedUntilMs = 0;
 
-  /** `onUncaught` receives the errors that callbacks throw. By default they fail the run. */
-  constructor(scheduler: Scheduler, onUncaught?: (error: unknown) => void) {
+  /**
+   * `onUncaught` receives the errors that callbacks throw. By default they fail the run. `enter`
+   * wraps each callback.
+   */
+  constructor(
+    scheduler: Scheduler,
+    onUncaught?: (error: unknown) => void,
+    enter: (run: () => void) => void = (run) => run(),
+  ) {
     this.#onUncaught = onUncaught;
+    this.#enter = enter;
     this.#scheduler = scheduler;
     this.#frozen = new Gate(scheduler);
   }
@@ -40,7 +49,7 @@ export class SimProcess {
 
   #run(run: () => void): void {
     try {
-      run();
+      this.#enter(run);
     } catch (error) {
       if (this.#onUncaught === undefined) throw error;
       this.#onUncaught(error);

@@ -20,6 +20,9 @@ export interface SeedSettings {
   readonly plan: readonly PlannedFault[];
 }
 
+/** Share of the seeds that test the client library. */
+const clientSeedPercent = 35;
+
 /** `required` names a workload that must run. */
 export function drawSettings(seed: number, required?: string): SeedSettings {
   const workloads = drawWorkloads(seed, required);
@@ -53,7 +56,11 @@ function drawWorkloads(seed: number, required: string | undefined): WorkloadType
   if (required !== undefined && chosen.length === 0) {
     throw new Error(`unknown workload ${required}; use one of ${workloadTypes.map(({ name }) => name).join(', ')}`);
   }
-  const drawn = workloadTypes.filter(({ name, percent }) => chance(forkRandom(seed, `runs ${name}`), percent));
+  const isClientSeed =
+    required === undefined ? chance(forkRandom(seed, 'kind'), clientSeedPercent) : chosen[0]!.testsClient === true;
+  const drawn = workloadTypes
+    .filter(({ testsClient = false }) => testsClient === isClientSeed)
+    .filter(({ name, percent }) => chance(forkRandom(seed, `runs ${name}`), percent));
   for (const type of shuffled(forkRandom(seed, 'workloads'), drawn)) {
     if (chosen.every((other) => areCompatible(type, other))) chosen.push(type);
   }

@@ -1,5 +1,14 @@
 /** The table of all workloads, from which each seed draws a subset. */
 import { authWorkload } from './auth.ts';
+import { backupWorkload } from './client/backup.ts';
+import { callWorkload } from './client/calls.ts';
+import { electionWorkload } from './client/elections.ts';
+import { lockWorkload } from './client/locks.ts';
+import { queueWorkload } from './client/queue.ts';
+import { schedulerWorkload } from './client/scheduler.ts';
+import { sessionWorkload } from './client/sessions.ts';
+import { updateWorkload } from './client/updates.ts';
+import { clientWatchWorkload } from './client/watches.ts';
 import { corruptionWorkload } from './corruption.ts';
 import { discoveryWorkload } from './discovery.ts';
 import { kvWorkload } from './kv.ts';
@@ -22,4 +31,13 @@ export const workloadTypes: readonly WorkloadType[] = [
   corruptionWorkload,
   membershipWorkload,
   discoveryWorkload,
+  backupWorkload,
+  callWorkload,
+  electionWorkload,
+  lockWorkload,
+  queueWorkload,
+  schedulerWorkload,
+  sessionWorkload,
+  updateWorkload,
+  clientWatchWorkload,
 ];

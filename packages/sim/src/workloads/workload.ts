@@ -8,7 +8,9 @@ import type { Scheduler } from '../scheduler.ts';
 
 export interface WorkloadType {
   readonly name: string;
-  /** Share of the seeds that run it. */
+  /** Whether it tests the client library. A seed runs either such workloads or the others. */
+  readonly testsClient?: boolean;
+  /** Share of the seeds of its kind that run it. */
   readonly percent: number;
   /** Names of the workloads and fault types that cannot run in the same seed. */
   readonly excludes?: readonly string[];

@@ -1,0 +1,166 @@
+/**
+ * Single calls with every retry mode and limit. A write is applied at most once unless it asks for
+ * `retry: 'always'`, its result tells the truth, reads are linearizable, calls keep their deadlines,
+ * and a key with a TTL never expires early.
+ */
+import { type CallOptions, op, RpcError, StatusCode } from '@quorate/client';
+import { chance, pick } from '../../cluster/random.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
+import { type Actor, ClientWorkload, clientWorkload, isDefinite } from './client-workload.ts';
+import type { KeyChange } from './key-history.ts';
+
+interface Write {
+  readonly options: CallOptions;
+  readonly startedMs: number;
+  readonly ttl: number | undefined;
+  readonly revisions: number[];
+  /** What the client reported, if that rules out any effect. */
+  denial?: string;
+}
+
+/** The time that a timeout may spend on its diagnosis, with a margin for timers. */
+const diagnosisMs = 300;
+
+class Calls extends ClientWorkload {
+  /** Writes by their unique values. */
+  readonly #writes = new Map<string, Write>();
+  /** When each lease was first used, which is after it was granted. */
+  readonly #leasesSeenMs = new Map<bigint, number>();
+  #acknowledged = 0;
+
+  constructor(context: WorkloadContext, name: string) {
+    super(context, name);
+    this.history.onRevision((changes) => {
+      for (const change of changes) this.#applied(change);
+    });
+    const longTtl = chance(this.random, 30) ? 20 : undefined;
+    this.spawn('caller', 2, (actor) => {
+      for (let i = 0; i < 2; i++) this.repeat(actor, 'a write', () => this.#write(actor));
+      this.repeat(actor, 'a write with a TTL', () => this.#writeWithTtl(actor, longTtl ?? 2), longTtl ? 400 : 1_500);
+      this.repeat(actor, 'a read', () => this.#read(actor));
+    });
+  }
+
+  #write(actor: Actor): Promise<boolean> {
+    const { kv, text } = actor.space;
+    const key = `key/${this.random.below(3)}`;
+    return this.#track(actor, undefined, async (value, call) => {
+      const kind = this.random.below(3);
+      if (kind === 0) return (await kv.put(key, value, {}, call)).header.revision;
+      if (kind === 1) {
+        const put = chance(this.random, 50) ? op.put(key, value) : op.txn({ success: [op.put(key, value)] });
+        const branch = chance(this.random, 50) ? [op.get(key), put] : [put];
+        return (await kv.txn({ success: branch }, call)).header.revision;
+      }
+      return text.save(key, value, { ...call, ifRevision: this.history.live.get(key)?.revision ?? 0 });
+    });
+  }
+
+  #writeWithTtl(actor: Actor, ttl: number): Promise<boolean> {
+    const { text, lease } = actor.space;
+    const startedMs = this.nowMs;
+    return this.#track(actor, ttl, async (value, call) => {
+      const key = `ttl/${value}`;
+      const revision = await text.save(key, value, { ...call, ttl, ...(chance(this.random, 50) && { ifRevision: 0 }) });
+      const id = this.history.live.get(key)?.lease;
+      if (id === undefined) return revision;
+      this.expect(id !== 0n, () => `${key} has no lease`);
+      // A long TTL outlasts the simulation, so check when its lease is due.
+      if (ttl > 2) {
+        lease.timeToLive(id).then(
+          ({ grantedTTL: grantedTtl }) => {
+            const isEarly =
+              grantedTtl > 0 && this.#leasesSeenMs.get(id)! + grantedTtl * 1_000 < startedMs + ttl * 1_000;
+            this.expect(!isEarly, () => `the lease of ${key} ends before its TTL`);
+          },
+          () => {},
+        );
+      }
+      return revision;
+    });
+  }
+
+  /** Runs `send`, which returns the revision of its write or undefined for a failed condition. */
+  async #track(
+    actor: Actor,
+    ttl: number | undefined,
+    send: (value: string, call: CallOptions) => Promise<number | undefined>,
+  ): Promise<boolean> {
+    const value = this.newId(actor);
+    const options = this.#callOptions(actor);
+    const write: Write = { options, startedMs: this.nowMs, ttl, revisions: [] };
+    this.#writes.set(value, write);
+    try {
+      const revision = await send(value, options);
+      if (revision === undefined && options.retry !== 'always') write.denial = 'a failed condition';
+      if (revision === undefined) return true;
+      this.expect(write.revisions.includes(revision), () => `${value} was not written at revision ${revision}`);
+      this.#acknowledged = Math.max(this.#acknowledged, revision);
+      return true;
+    } catch (error) {
+      this.log(actor, `fails to write ${value} (retry: ${options.retry}): ${error}`);
+      // After a retry, a rejection describes only the last attempt.
+      if (isDefinite(error) && (options.retry !== 'always' || error instanceof RpcError)) write.denial = String(error);
+      if (options.retry === 'always') this.#checkRetried(error, write.startedMs);
+      throw error;
+    } finally {
+      this.#checkWrite(value, write);
+      if (ttl === undefined) this.#checkDeadline(actor, options, write.startedMs);
+    }
+  }
+
+  async #read(actor: Actor): Promise<boolean> {
+    const key = `key/${this.random.below(3)}`;
+    const options = this.#callOptions(actor);
+    const [startedMs, floor] = [this.nowMs, this.#acknowledged];
+    try {
+      const value = await actor.space.text.get(key, options);
+      const isCurrent = this.history.valuesSince(key, floor).includes(value);
+      this.expect(isCurrent, () => `${actor.id} read ${value} from ${key} after revision ${floor} was acknowledged`);
+      return true;
+    } catch (error) {
+      if (options.retry !== 'never') this.#checkRetried(error, startedMs);
+      throw error;
+    } finally {
+      this.#checkDeadline(actor, options, startedMs);
+    }
+  }
+
+  #callOptions(actor: Actor): CallOptions {
+    const retry = pick(this.random, ['safe', 'safe', 'safe', 'always', 'never'] as const);
+    return { ...this.limits(actor), retry, requireLeader: chance(this.random, 20) };
+  }
+
+  #applied({ key, value, revision, lease, previous }: KeyChange): void {
+    const write = this.#writes.get(value ?? previous!.value!)!;
+    if (value === undefined) {
+      const livedMs = this.nowMs - write.startedMs;
+      const isEarly = this.hasAccurateClocks && livedMs < write.ttl! * 1_000;
+      this.expect(!isEarly, () => `${key} expired after ${Math.round(livedMs)} ms, with a TTL of ${write.ttl} s`);
+      return;
+    }
+    if (!this.#leasesSeenMs.has(lease)) this.#leasesSeenMs.set(lease, this.nowMs);
+    write.revisions.push(revision);
+    this.#checkWrite(value, write);
+  }
+
+  #checkWrite(value: string, { options, revisions, denial }: Write): void {
+    const isRepeated = revisions.length > 1 && options.retry !== 'always';
+    this.expect(!isRepeated, () => `${value} was written twice, at revisions ${revisions.join(' and ')}`);
+    this.expect(denial === undefined || revisions.length === 0, () => `${value} was written despite ${denial}`);
+  }
+
+  /** All retries of a call take much longer than a second. */
+  #checkRetried(error: unknown, startedMs: number): void {
+    const isRetryable = error instanceof RpcError && error.status === StatusCode.UNAVAILABLE;
+    this.expect(!isRetryable || this.nowMs - startedMs > 1_000, () => `a call was not retried after ${error}`);
+  }
+
+  #checkDeadline(actor: Actor, { timeoutMs }: CallOptions, startedMs: number): void {
+    const tookMs = Math.round(this.nowMs - startedMs);
+    const isLate = timeoutMs !== undefined && tookMs > timeoutMs + diagnosisMs && this.hasRunSince(actor, startedMs);
+    this.expect(!isLate, () => `a call of ${actor.id} took ${tookMs} ms, with a timeout of ${timeoutMs} ms`);
+  }
+}
+
+export const callWorkload: WorkloadType = clientWorkload('client-calls', 25, Calls);

@@ -1,0 +1,232 @@
+/**
+ * The base of workloads that run the real client in application processes. It starts the
+ * applications, runs their loops, and requires progress from every loop once a quorum is healthy.
+ */
+import { type Random, sleep } from '@quorate/base';
+import { KvError, LeaseLostError, type Limits, type Namespace, RpcError, StatusCode } from '@quorate/client';
+import { memberDefaults } from '@quorate/server';
+import { appFaults } from '../../apps/app-faults.ts';
+import type { AppContext, SimApp } from '../../apps/sim-app.ts';
+import { appsOf } from '../../apps/sim-apps.ts';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
+import type { SimMember } from '../../cluster/sim-member.ts';
+import { operatorActions } from '../../faults/operator-actions.ts';
+import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
+import { KeyHistory } from './key-history.ts';
+
+/** One process of an application. */
+export interface Actor extends AppContext {
+  readonly app: SimApp;
+  /** The workload's own keys. */
+  readonly space: Namespace;
+}
+
+/** Something that a process does repeatedly. */
+interface Loop {
+  readonly what: string;
+  readonly actor: Actor;
+  hasSucceeded: boolean;
+  hasEnded: boolean;
+}
+
+/** The reason with which workloads abort their calls. */
+export class Aborted extends Error {}
+
+/** Timers fire up to this late, because they take whole milliseconds. */
+export const timerSlackMs = 2;
+
+export function clientWorkload(
+  name: string,
+  percent: number,
+  Type: new (context: WorkloadContext, name: string) => Workload,
+): WorkloadType {
+  return {
+    name,
+    percent,
+    testsClient: true,
+    sizes: [1, 1, 2, 3, 3, 3],
+    settings: (random) => ({
+      exactlyOnce: chance(random, 50) ? 'off' : memberDefaults.exactlyOnce,
+      // The members' rare paths cost CPU time, and other workloads cover them.
+      ...(chance(random, 85) && {
+        snapshotCount: 10_000,
+        indexFileVersionsMin: 10_000,
+        walSegmentBytes: 65_536,
+        backendBatchLimit: 1_000,
+        backendBatchIntervalMs: 1_000,
+      }),
+    }),
+    faults: [...appFaults, ...operatorActions.filter((type) => type.name === 'compact')],
+    start: (context) => new Type(context, name),
+  };
+}
+
+export abstract class ClientWorkload implements Workload {
+  protected readonly context: WorkloadContext;
+  protected readonly random: Random;
+  /** What the cluster applied to the workload's keys. */
+  protected readonly history: KeyHistory;
+  protected phase: 'faults' | 'healed' | 'stopped' = 'faults';
+  /** The last revision before the quorum was healed. */
+  protected healedRevision = 0;
+  readonly #name: string;
+  readonly #apps: SimApp[] = [];
+  readonly #loops: Loop[] = [];
+  /** Share of the messages that reset their connection throughout the fault phase. */
+  readonly #resetPerMille: number;
+  #idCount = 0;
+
+  constructor(context: WorkloadContext, name: string) {
+    this.context = context;
+    this.random = context.random;
+    this.history = new KeyHistory(context.cluster.truth, `app/${name}/`);
+    this.#name = name;
+    this.#resetPerMille = pick(this.random, [0, 10, 30, 80]);
+    if (this.#resetPerMille > 0)
+      context.trace.addFault(`${this.#resetPerMille / 10}% of the messages of ${name} reset their connection`);
+  }
+
+  /**
+   * Also makes the members outside the quorum unreachable, so that clients must fail over. A watch
+   * on a reachable member without a leader waits, as documented.
+   */
+  healed(members: readonly SimMember[]): void {
+    this.phase = 'healed';
+    this.healedRevision = this.context.cluster.truth.lastRevision;
+    const others = this.context.cluster.members.filter((member) => !members.includes(member)).map(({ name }) => name);
+    for (const app of this.#apps) {
+      app.heal();
+      app.cut(Number.POSITIVE_INFINITY, others);
+      if (others.length > 0 && chance(this.random, 85)) app.resetConnections();
+    }
+  }
+
+  stop(): void {
+    this.phase = 'stopped';
+    for (const app of this.#apps) app.heal();
+  }
+
+  waitingFor(): string | undefined {
+    const missing = this.#unfinishedLoop() ?? this.missing();
+    return missing === undefined ? undefined : `${this.#name}: ${missing}`;
+  }
+
+  /** Names further progress that the current phase requires. */
+  protected missing(): string | undefined {
+    return undefined;
+  }
+
+  protected get nowMs(): number {
+    return this.context.scheduler.nowMs;
+  }
+
+  /** Whether guarantees that depend on the rate of the members' clocks apply. */
+  protected get hasAccurateClocks(): boolean {
+    return this.context.cluster.clockDrift === 0;
+  }
+
+  /** Starts `count` applications. `main` runs in each of their processes. */
+  protected spawn(role: string, count: number, main: (actor: Actor) => unknown, isReliable = false): void {
+    for (let i = 1; i <= count; i++) {
+      const app: SimApp = appsOf(this.context.cluster).add({
+        name: `${role}${i}`,
+        isReliable,
+        client: { dialTimeoutMs: pick(this.random, [500, 2_000]) },
+        main: async (context) => {
+          await main({ ...context, app, space: context.db.namespace(this.history.prefix) });
+          // The process lives on, so that whatever its client leaks stays visible.
+          await new Promise(() => {});
+        },
+      });
+      if (!isReliable) app.makeFlaky(this.#resetPerMille, Number.POSITIVE_INFINITY);
+      this.#apps.push(app);
+    }
+  }
+
+  /**
+   * Runs `step` until the workload stops. It may fail like any call, but must resolve to true at
+   * least once after the quorum was healed.
+   */
+  protected repeat(actor: Actor, what: string, step: () => Promise<boolean>, restMsMax = 1_500): void {
+    const loop = { what, actor, hasSucceeded: false, hasEnded: false };
+    this.#loops.push(loop);
+    this.background(async () => {
+      for (;;) {
+        await this.rest(actor, loop.hasSucceeded ? 4 * restMsMax : restMsMax, () => this.phase === 'stopped');
+        if (this.phase === 'stopped') break;
+        const isHealed = this.phase === 'healed';
+        const isSuccess = await step().catch((error: unknown) => this.tolerate(error));
+        if (isSuccess) this.context.tally(`${this.#name} steps`);
+        loop.hasSucceeded ||= isHealed && isSuccess === true;
+      }
+      loop.hasEnded = true;
+    });
+  }
+
+  /** Runs `task` without waiting for it. A rejection fails the simulation. */
+  protected background(task: () => Promise<unknown>): void {
+    task().catch((error: unknown) => this.context.scheduler.fail(error));
+  }
+
+  /** Sleeps for up to `maxMs`, usually for much less, or until `isOver` returns true. */
+  protected async rest({ clock }: Actor, maxMs: number, isOver?: () => boolean): Promise<void> {
+    for (let leftMs = logUniform(this.random, 1, maxMs); leftMs > 0 && isOver?.() !== true; leftMs -= 250) {
+      await sleep(clock, Math.min(leftMs, 250));
+    }
+  }
+
+  /** Draws a timeout, an abort signal or neither. */
+  protected limits({ clock }: Actor): Limits {
+    if (chance(this.random, this.phase === 'faults' ? 50 : 85)) return {};
+    const afterMs = logUniform(this.random, 1, 4_000);
+    if (chance(this.random, 60)) return { timeoutMs: afterMs };
+    const abort = new AbortController();
+    clock.after(afterMs, () => abort.abort(new Aborted()));
+    return { signal: abort.signal };
+  }
+
+  /** Returns a string that is unique in this workload. */
+  protected newId({ id }: Actor): string {
+    return `${id}.${++this.#idCount}`;
+  }
+
+  /** Rethrows an error that faults cannot explain. */
+  protected tolerate(error: unknown): undefined {
+    if (![RpcError, KvError, LeaseLostError, Aborted].some((Type) => error instanceof Type)) throw error;
+  }
+
+  /** Reports a violation unless `condition` holds. */
+  protected expect(condition: boolean, violation: () => string): void {
+    if (!condition) this.context.scheduler.fail(new Error(`${this.#name}: ${violation()}`));
+  }
+
+  /** Reports a violation if `isWrong` holds now and still does after due timers have fired. */
+  protected expectSoonNot(isWrong: () => boolean, violation: string): void {
+    if (!this.hasAccurateClocks || !isWrong()) return;
+    this.context.scheduler.after(timerSlackMs, () => this.expect(!isWrong(), () => violation));
+  }
+
+  /** Whether the process has been running without a pause since `sinceMs`. */
+  protected hasRunSince({ app, process }: Actor, sinceMs: number): boolean {
+    return process.alive && app.pausedUntilMs + timerSlackMs < sinceMs;
+  }
+
+  protected log({ id }: Actor, text: string): void {
+    this.context.trace.add(`${id} ${text}`);
+  }
+
+  #unfinishedLoop(): string | undefined {
+    const isStopped = this.phase === 'stopped';
+    const loop = this.#loops.find(
+      ({ actor, hasEnded, hasSucceeded }) => actor.process.alive && !(isStopped ? hasEnded : hasSucceeded),
+    );
+    return loop && `${loop.actor.id} to ${isStopped ? 'finish' : 'succeed at'} ${loop.what}`;
+  }
+}
+
+/** Whether the error promises that a write had no effect. */
+export function isDefinite(error: unknown): boolean {
+  if (error instanceof RpcError) return !error.sent;
+  const unknown: readonly number[] = [StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED, StatusCode.CANCELLED];
+  return error instanceof KvError && !unknown.includes(error.status);
+}

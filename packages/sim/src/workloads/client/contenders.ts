@@ -1,0 +1,146 @@
+/**
+ * The checks that locks and elections share: one holder at a time, in the order of the queue, with
+ * increasing fencing tokens, and no key left behind. They rely only on the layout that etcd's clients
+ * use too: one key per contender under the name, and the oldest key wins.
+ */
+import { type Compare, type Limits, op, Session } from '@quorate/client';
+import { chance } from '../../cluster/random.ts';
+import type { WorkloadContext } from '../workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
+
+/** One period in which a process holds a lock or leads an election. */
+export interface Hold {
+  readonly actor: Actor;
+  readonly name: string;
+  readonly token: number;
+  readonly isOwner: Compare;
+  /** Whether the client still tells the application that it is the holder. */
+  isBelieved(): boolean;
+}
+
+/** A contender that cannot withdraw within this time leaves its key to expire with its session. */
+const withdrawMs = 4_000;
+
+export abstract class Contenders extends ClientWorkload {
+  readonly #holds = new Set<Hold>();
+  readonly #leaving = new Set<Hold>();
+  readonly #latest = new Map<string, Hold>();
+
+  constructor(context: WorkloadContext, name: string) {
+    super(context, name);
+    this.history.onRevision((changes) => {
+      for (const hold of [...this.#holds, ...this.#leaving]) this.#checkHeld(hold);
+      for (const { key, value, previous } of changes) {
+        const isStale = key.startsWith('fenced/') && Number(value) < Number(previous?.value);
+        this.expect(!isStale, () => `${key} was written with token ${value} after token ${previous?.value}`);
+      }
+    });
+  }
+
+  protected override missing(): string | undefined {
+    const [leaked] = this.phase === 'stopped' ? this.history.under('queue/') : [];
+    return leaked && `the key ${leaked.key} of ${leaked.value} to be deleted`;
+  }
+
+  /** Checks a new holder, and makes fenced writes as that holder for a while. */
+  protected async hold(hold: Hold): Promise<void> {
+    const { actor, name, token } = hold;
+    this.log(actor, `holds ${name} with token ${token}`);
+    this.#checkAcquired(hold);
+    this.#holds.add(hold);
+    try {
+      do {
+        await this.rest(actor, this.phase === 'faults' && chance(this.random, 25) ? 5_000 : 200);
+        const write = { compare: [hold.isOwner], success: [op.put(`fenced/${name}`, String(token))] };
+        const response = await actor.space.kv.txn(write, { timeoutMs: 1_000 }).catch((error) => this.tolerate(error));
+        if (response?.succeeded === false)
+          this.expectSoonNot(() => hold.isBelieved(), `${actor.id} holds ${name}, but is not its owner`);
+      } while (chance(this.random, 25));
+    } finally {
+      this.#holds.delete(hold);
+      this.log(actor, `is done with ${name}`);
+    }
+  }
+
+  /** Runs `use` with a new session, and checks that closing the session releases its keys. */
+  protected async withSession(actor: Actor, use: (session: Session) => Promise<boolean>): Promise<boolean> {
+    const session = await Session.open(actor.space, { ...this.limits(actor), ttl: 2 + this.random.below(2) });
+    try {
+      return await use(session);
+    } finally {
+      await session.close();
+      const kept = this.history.under('queue/').find(({ lease }) => lease === session.lease);
+      this.expect(kept === undefined, () => `${kept?.key} outlived its closed session`);
+    }
+  }
+
+  /** Returns whether `acquire` succeeded. A contender that gives up must leave the queue. */
+  protected async contend(
+    actor: Actor,
+    session: Session,
+    acquire: (limits: Limits) => Promise<unknown>,
+  ): Promise<boolean> {
+    const limits = this.limits(actor);
+    let gaveUp: { atMs: number; revision: number } | undefined;
+    const giveUp = (): void => {
+      gaveUp = { atMs: this.nowMs, revision: this.context.cluster.truth.lastRevision };
+    };
+    limits.signal?.addEventListener('abort', giveUp);
+    if (limits.timeoutMs !== undefined) actor.clock.after(limits.timeoutMs, giveUp);
+    try {
+      return (await acquire(limits)) !== false;
+    } catch (error) {
+      this.tolerate(error);
+      this.log(actor, `gives up: ${error}`);
+      if (gaveUp === undefined || !session.isAlive || this.nowMs - gaveUp.atMs > withdrawMs) return false;
+      const { revision } = gaveUp;
+      const kept = this.history
+        .under('queue/')
+        .find((key) => key.lease === session.lease && key.createRevision <= revision);
+      this.expect(kept === undefined, () => `${actor.id} gave up, but left ${kept?.key} in the queue`);
+      return false;
+    }
+  }
+
+  /** Runs `release`, during which another contender may already become the holder. */
+  protected async release(hold: Hold, release: () => Promise<void>): Promise<void> {
+    this.#leaving.add(hold);
+    await release().finally(() => this.#leaving.delete(hold));
+    this.expect(!this.#isQueued(hold), () => `${hold.actor.id} released ${hold.name}, but is still in its queue`);
+  }
+
+  #checkAcquired(hold: Hold): void {
+    const { actor, name, token } = hold;
+    const own = this.history.changes.findLast(
+      (change) => change.key === keyOf(hold) && change.createRevision <= token && change.value !== undefined,
+    );
+    const [first] = this.history.under(`${name}/`);
+    this.expect(own !== undefined, () => `${actor.id} acquired ${name} without a key`);
+    const isOvertaken = first !== undefined && own !== undefined && first.createRevision < own.createRevision;
+    this.expect(!isOvertaken, () => `${actor.id} acquired ${name} ahead of ${first?.key}`);
+    this.#checkHeld(hold);
+    if (!this.#isQueued(hold)) return;
+    const latest = this.#latest.get(name);
+    const isSame = latest?.token === token && keyOf(latest) === keyOf(hold);
+    this.expect(
+      isSame || token > (latest?.token ?? 0),
+      () => `token ${token} of ${name} follows token ${latest?.token}`,
+    );
+    const other = [...this.#holds].find((one) => one.name === name && one.actor.process.alive && this.#isQueued(one));
+    this.expect(other === undefined, () => `${actor.id} acquired ${name} while ${other?.actor.id} holds it`);
+    this.#latest.set(name, hold);
+  }
+
+  #checkHeld(hold: Hold): void {
+    const isWrong = (): boolean => hold.actor.process.alive && !this.#isQueued(hold) && hold.isBelieved();
+    this.expectSoonNot(isWrong, `${hold.actor.id} has lost ${hold.name}, but was not told`);
+  }
+
+  #isQueued(hold: Hold): boolean {
+    return (this.history.live.get(keyOf(hold))?.createRevision ?? Number.POSITIVE_INFINITY) <= hold.token;
+  }
+}
+
+function keyOf({ isOwner }: Hold): string {
+  return String(isOwner.key);
+}

@@ -1,0 +1,74 @@
+/** Contends for locks with `withLock`, `tryWithLock` and `Mutex`, within and across processes. */
+import { type HeldLock, Mutex, type Session } from '@quorate/client';
+import { chance, pick } from '../../cluster/random.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
+import { type Actor, clientWorkload } from './client-workload.ts';
+import { Contenders, type Hold } from './contenders.ts';
+
+class Locks extends Contenders {
+  readonly #names: readonly string[];
+
+  constructor(context: WorkloadContext, name: string) {
+    super(context, name);
+    // One name is a prefix of the other.
+    this.#names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
+    this.spawn('locker', 2 + this.random.below(2), (actor) => {
+      for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLock(actor));
+      if (chance(this.random, 70))
+        this.repeat(actor, 'a mutex', () => this.withSession(actor, (session) => this.#useMutex(actor, session)));
+    });
+  }
+
+  async #withLock(actor: Actor): Promise<boolean> {
+    const name = pick(this.random, this.#names);
+    const limits = this.limits(actor);
+    const options = { ...limits, ttl: pick(this.random, [2, 2, 3]) };
+    const isTry = chance(this.random, 20);
+    let runs = 0;
+    let isOver = false;
+    let wasLost = false;
+    const body = async (lock: HeldLock): Promise<void> => {
+      this.expect(++runs === 1 && !isOver, () => `withLock of ${actor.id} ran its function again, or after returning`);
+      let isRunning = true;
+      // A paused process learns that the lock is lost only when its timers fire.
+      const isBelieved = (): boolean => isRunning && !lock.signal.aborted && this.hasRunSince(actor, this.nowMs);
+      await this.hold({ actor, name, token: lock.token, isOwner: lock.isOwner(), isBelieved });
+      isRunning = false;
+      wasLost = lock.signal.aborted;
+    };
+    try {
+      const isAcquired = isTry
+        ? (await actor.space.tryWithLock(name, body, options)).isAcquired
+        : await actor.space.withLock(name, body, options).then(() => true);
+      this.expect(isAcquired === (runs === 1), () => `${actor.id} got a wrong result for ${name}`);
+      this.expect(!wasLost, () => `withLock of ${actor.id} resolved although ${name} was lost`);
+      return isAcquired;
+    } catch (error) {
+      const mayGiveUp = isTry || runs > 0 || Object.keys(limits).length > 0;
+      this.expect(mayGiveUp, () => `withLock of ${actor.id} has no limit, but stopped waiting: ${error}`);
+      throw error;
+    } finally {
+      isOver = true;
+    }
+  }
+
+  async #useMutex(actor: Actor, session: Session): Promise<boolean> {
+    const name = pick(this.random, this.#names);
+    const mutex = new Mutex(session, name);
+    let wasHeld = false;
+    do {
+      const isTry = chance(this.random, 20);
+      if (!(await this.contend(actor, session, (limits) => (isTry ? mutex.tryLock(limits) : mutex.lock(limits)))))
+        continue;
+      const token = mutex.token!;
+      const isBelieved = (): boolean => mutex.isHeld && mutex.token === token;
+      const hold: Hold = { actor, name, token, isOwner: mutex.isOwner(), isBelieved };
+      await this.hold(hold);
+      wasHeld = true;
+      await this.release(hold, () => mutex.unlock(this.limits(actor)));
+    } while (this.phase === 'faults' && session.isAlive && chance(this.random, 70));
+    return wasHeld;
+  }
+}
+
+export const lockWorkload: WorkloadType = clientWorkload('client-locks', 30, Locks);

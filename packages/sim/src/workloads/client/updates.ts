@@ -1,0 +1,155 @@
+/**
+ * Read-modify-write with `update` and `atomically`. No update is lost or applied twice, each one
+ * builds on the latest state, and a transaction's reads are current when it commits.
+ */
+import { type Atomic, atomically } from '@quorate/client';
+import { chance, pick, shuffled } from '../../cluster/random.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
+import { Aborted, type Actor, ClientWorkload, clientWorkload, isDefinite } from './client-workload.ts';
+import type { KeyChange } from './key-history.ts';
+
+/** The values that a transaction read, by key. Null stands for a missing key. */
+type Reads = Record<string, string | null>;
+
+const cells = ['cell/0', 'cell/1', 'cell/2'];
+
+class Updates extends ClientWorkload {
+  /** IDs of the updates and transactions that were applied. */
+  readonly #applied = new Set<string>();
+  /** The errors of those that must have no effect. */
+  readonly #denied = new Map<string, unknown>();
+  /** The longest acknowledged list of each key. */
+  readonly #lengths = new Map<string, number>();
+
+  constructor(context: WorkloadContext, name: string) {
+    super(context, name);
+    this.history.onRevision((changes) => {
+      for (const change of changes) {
+        if (change.key.startsWith('list/')) this.#checkAppend(change);
+        if (change.key === 'commit') this.#checkCommit(change, changes);
+      }
+    });
+    this.spawn('updater', 2, (actor) => {
+      this.repeat(actor, 'updates', () => this.#updateConcurrently(actor));
+      for (let i = 0; i < 2; i++) this.repeat(actor, 'a transaction', () => this.#transact(actor), 2_500);
+    });
+  }
+
+  /** Starts updates close together, so that they share batches. */
+  async #updateConcurrently(actor: Actor): Promise<boolean> {
+    const key = `list/${this.random.below(4) === 0 ? 1 : 0}`;
+    const updates = Array.from({ length: 1 + this.random.below(4) }, async () => {
+      await this.rest(actor, 30);
+      return this.#update(actor, key).catch((error: unknown) => this.tolerate(error));
+    });
+    return (await Promise.all(updates)).includes(true);
+  }
+
+  async #update(actor: Actor, key: string): Promise<boolean> {
+    const id = this.newId(actor);
+    const floor = this.#lengths.get(key) ?? 0;
+    const rejection = chance(this.random, 15) ? new Aborted() : undefined;
+    let seen = 0;
+    const append = (list: string[] = []): string[] => {
+      seen = list.length;
+      if (rejection !== undefined) throw rejection;
+      return [...list, id];
+    };
+    try {
+      const list = await actor.space.json.update<string[]>(key, append, this.limits(actor));
+      const stored = listOf(this.history.live.get(key));
+      const isStored = list.at(-1) === id && list.every((item, i) => item === stored[i]);
+      this.expect(isStored, () => `the result of update ${id} was never stored`);
+      this.#lengths.set(key, Math.max(list.length, this.#lengths.get(key) ?? 0));
+      return true;
+    } catch (error) {
+      this.expect(error !== rejection || seen >= floor, () => `update ${id} threw because of a stale value`);
+      this.#failed(actor, id, error);
+      throw error;
+    }
+  }
+
+  async #transact(actor: Actor): Promise<boolean> {
+    const id = this.newId(actor);
+    const isolation = pick(this.random, ['serializableSnapshot', 'serializable', 'repeatableReads'] as const);
+    const keys = shuffled(this.random, cells).slice(this.random.below(2));
+    const prefetch = cells.filter(() => chance(this.random, 20));
+    const body = async (atomic: Atomic): Promise<string> => {
+      const reads: Reads = {};
+      const read = async (key: string): Promise<void> => {
+        reads[key] = (await atomic.text.get(key)) ?? null;
+      };
+      if (chance(this.random, 50)) await Promise.all(keys.map(read));
+      else for (const key of keys) await read(key).then(() => this.rest(actor, 100));
+      if (isolation !== 'repeatableReads') this.#checkSnapshot(id, reads);
+      for (const key of keys.slice(this.random.below(2))) {
+        if (chance(this.random, 15)) atomic.delete(key);
+        else atomic.text.put(key, id);
+      }
+      const commit = JSON.stringify({ id, reads });
+      atomic.text.put('commit', commit);
+      return commit;
+    };
+    try {
+      const commit = await atomically(actor.space, body, { ...this.limits(actor), isolation, prefetch });
+      const isStored = this.history.changes.some(({ value }) => value === commit);
+      this.expect(isStored, () => `transaction ${id} returned the result of an attempt that did not commit`);
+      return true;
+    } catch (error) {
+      this.#failed(actor, id, error);
+      throw error;
+    }
+  }
+
+  #failed(actor: Actor, id: string, error: unknown): void {
+    if (!(error instanceof Aborted)) this.log(actor, `fails at ${id}: ${error}`);
+    if (!isDefinite(error)) return;
+    this.#denied.set(id, error);
+    this.expect(!this.#applied.has(id), () => `${id} was applied despite ${error}`);
+  }
+
+  #checkAppend(change: KeyChange): void {
+    const [before, after] = [listOf(change.previous), listOf(change)];
+    const isExtended = before.every((id, i) => id === after[i]);
+    this.expect(isExtended, () => `revision ${change.revision} lost updates of ${change.key}`);
+    for (const id of after.slice(before.length)) this.#apply(id);
+  }
+
+  #checkCommit({ value, revision }: KeyChange, changes: readonly KeyChange[]): void {
+    const { id, reads } = JSON.parse(value!) as { id: string; reads: Reads };
+    this.#apply(id);
+    for (const [key, read] of Object.entries(reads)) {
+      const written = changes.find((change) => change.key === key);
+      const actual = (written === undefined ? this.history.live.get(key) : written.previous)?.value ?? null;
+      this.expect(
+        actual === read,
+        () => `${id} committed at ${revision} after reading ${key} = ${read}, not ${actual}`,
+      );
+    }
+  }
+
+  /** Checks that all values existed together at one revision. */
+  #checkSnapshot(id: string, reads: Reads): void {
+    const state = new Map<string, string | undefined>();
+    const matches = (): boolean => Object.entries(reads).every(([key, value]) => (state.get(key) ?? null) === value);
+    let revision = 0;
+    for (const change of this.history.changes) {
+      if (change.revision > revision && matches()) return;
+      revision = change.revision;
+      state.set(change.key, change.value);
+    }
+    this.expect(matches(), () => `${id} read ${JSON.stringify(reads)}, which is not a snapshot`);
+  }
+
+  #apply(id: string): void {
+    this.expect(!this.#applied.has(id), () => `${id} was applied twice`);
+    this.expect(!this.#denied.has(id), () => `${id} was applied despite ${this.#denied.get(id)}`);
+    this.#applied.add(id);
+  }
+}
+
+function listOf(change: KeyChange | undefined): string[] {
+  return JSON.parse(change?.value ?? '[]');
+}
+
+export const updateWorkload: WorkloadType = clientWorkload('client-updates', 20, Updates);
