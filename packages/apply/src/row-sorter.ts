@@ -1,5 +1,5 @@
 /**
- * Sorts the rows of a range by one field, such as the value. Rows are copied into large chunks and
+ * Sorts the rows of a range by one field, such as the value. Rows are copied into chunks and
  * sorted by index, because garbage collecting a million Buffers would take longer than the sort.
  */
 import {
@@ -11,8 +11,10 @@ import {
 } from '@quorate/proto';
 import { SlicedSort } from './sliced-sort.ts';
 
-const chunkBytes = 1024 * 1024;
-const initialCapacity = 1_024;
+/** Chunks and arrays start small, because most sorted ranges are the queues of locks. */
+const chunkBytesMin = 1_024;
+const chunkBytesMax = 1024 * 1024;
+const initialCapacity = 8;
 
 export class RowSorter {
   readonly #target: number;
@@ -113,7 +115,8 @@ export class RowSorter {
   }
 
   #addChunk(rowBytes: number): void {
-    const chunk = Buffer.allocUnsafeSlow(Math.max(chunkBytes, rowBytes));
+    const chunkBytes = Math.min(chunkBytesMin * 2 ** this.#chunks.length, chunkBytesMax);
+    const chunk = Buffer.allocUnsafe(Math.max(chunkBytes, rowBytes));
     this.#chunks.push(chunk);
     this.#free = chunk.length;
   }
