@@ -10,6 +10,7 @@ export type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './check-options.ts';
 export { Turns } from './conflict-turns.ts';
 export { type Endpoint, parseEndpoint, type Security } from './endpoint.ts';
+export { isNoSpace, isTooLarge, isTransient } from './error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './errors.ts';
 export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './http2-channel.ts';
 export { callListener, warn } from './listener.ts';
@@ -30,6 +31,9 @@ export { randomFraction, replaceSystem, type System, system, systemClock, system
 export { limitNames, within } from './time-limits.ts';
 export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './tracing.ts';
 export { ownerChannel } from './transport.ts';
-export { SharedLeases, withTtlLeases } from './ttl-leases.ts';
+export { checkTtl, SharedLeases, withTtlLeases } from './ttl-leases.ts';
+export { type BatchedTxnResult, TxnBatcher } from './txn-batcher.ts';
+export { jsonCodec } from './value-codec.ts';
+export { ValueUpdates } from './value-updates.ts';
 export { Watches } from './watch-streams.ts';
 export { WriteSession } from './write-session.ts';

@@ -22,7 +22,7 @@ import {
   putRequest,
   rangeRequest,
 } from './ranges.ts';
-import type { Transaction } from './txn.ts';
+import { BuiltTransaction, type Transaction } from './txn.ts';
 
 const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods;
 
@@ -109,7 +109,8 @@ export class Kv {
    */
   async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
-    return invoke(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
+    const given = request as Partial<TxnRequest>;
+    return invoke(this.#caller, txn, request instanceof BuiltTransaction ? given : requestOf(txn.request, given), call);
   }
 
   /**

@@ -48,7 +48,7 @@ export class LockNameConflictError extends Error {
 }
 
 // Not `keysOnly`: etcd may leave the lease out of such a response.
-const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
+export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
 
 /** Timeout for deleting the key of a contender that has given up. */
 const withdrawTimeoutMs = 5_000;
@@ -74,7 +74,7 @@ export class Queue {
 
   /** The name of the lock or election, for error messages. */
   get name(): string {
-    return this.#prefix.subarray(0, -1).toString();
+    return nameOf(this.#prefix);
   }
 
   get prefix(): Buffer {
@@ -186,18 +186,26 @@ export class Queue {
     return mine === undefined ? undefined : { key, revision: mine.createRevision };
   }
 
-  /** etcd's clients name a contender's key after its lease, in hexadecimal or decimal. */
-  #isContender({ key, lease }: KeyValue): boolean {
-    if (this.#session.waitsForAnyKey === true) return true;
-    if (lease === 0n) return false;
-    const name = key.toString('latin1').toLowerCase();
-    const ids = [BigInt.asIntN(64, lease), BigInt.asUintN(64, lease)];
-    return ids.some((id) => name.endsWith(id.toString(16)) || name.endsWith(id.toString()));
+  #isContender(kv: KeyValue): boolean {
+    return this.#session.waitsForAnyKey === true || isContender(kv);
   }
 
   #mustBeContender(kv: KeyValue): void {
     if (!this.#isContender(kv)) throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
   }
+}
+
+/** Returns the name of the lock or election whose queue has this prefix. */
+export function nameOf(prefix: Buffer): string {
+  return prefix.subarray(0, -1).toString();
+}
+
+/** etcd's clients name a contender's key after its lease, in hexadecimal or decimal. */
+export function isContender({ key, lease }: KeyValue): boolean {
+  if (lease === 0n) return false;
+  const name = key.toString('latin1').toLowerCase();
+  const ids = [BigInt.asIntN(64, lease), BigInt.asUintN(64, lease)];
+  return ids.some((id) => name.endsWith(id.toString(16)) || name.endsWith(id.toString()));
 }
 
 /**

@@ -146,7 +146,7 @@ export class Session implements Contender {
 }
 
 /** A lease and the time until which it is known to be alive. */
-interface KnownLease {
+export interface KnownLease {
   readonly id: bigint;
   readonly validUntilMs: number;
 }
@@ -155,7 +155,7 @@ interface KnownLease {
  * Grants exactly one lease despite retries, by choosing its id here: members reject a duplicate id.
  * A lease that may have expired before the response arrived is renewed or replaced.
  */
-async function grantLease(space: Space, ttl: number, call: Limits): Promise<KnownLease> {
+export async function grantLease(space: Space, ttl: number, call: Limits): Promise<KnownLease> {
   for (;;) {
     const id = newLeaseId();
     const sentMs = space.clock.nowMs();

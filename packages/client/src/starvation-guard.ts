@@ -37,6 +37,8 @@ const waitMaxMs = 1_000;
 const ignoreMs = 5_000;
 /** A writer checks for a claim, in the background, once per this many writes of a key. */
 const writesPerCheck = 8;
+/** A writer that takes longer than this for those writes without a conflict skips the check. */
+const hotRunMs = 1_000;
 /** After a writer has seen a claim, it checks on each of this many writes. */
 const contendedWrites = 32;
 /** When this many keys are tracked, all are forgotten. */
@@ -45,6 +47,8 @@ const keysMax = 10_000;
 /** A client's record of contention for one key. */
 interface Contention {
   writes: number;
+  /** When the current run of `writesPerCheck` writes began, or Infinity if it had a conflict. */
+  countedSinceMs: number;
   /** Value of `writes` up to which every write checks for a claim. */
   contendedUntil: number;
   /** Whether the last check found a claim. */
@@ -56,34 +60,39 @@ interface Contention {
 
 /** Tracks the keys that one client writes with compare-and-swap. */
 export class StarvationGuard {
-  readonly #byClaimId = new Map<bigint, Contention>();
+  readonly #byKey = new Map<Key, Contention>();
 
   /** Starts a write of `key`, which includes the prefix of any namespace. */
   begin(client: ClaimClient, key: Key): GuardedWrite {
-    const hash = createHash('sha256').update('quorate/update-priority/').update(keyToBytes(key)).digest();
-    const claimId = BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
-    let contention = this.#byClaimId.get(claimId);
+    let contention = this.#byKey.get(key);
     if (contention === undefined) {
-      if (this.#byClaimId.size >= keysMax) this.#byClaimId.clear();
-      contention = { writes: 0, contendedUntil: 0, isClaimed: false, ignoreUntilMs: Number.NEGATIVE_INFINITY };
-      this.#byClaimId.set(claimId, contention);
+      if (this.#byKey.size >= keysMax) this.#byKey.clear();
+      const countedSinceMs = client.clock.nowMs();
+      contention = {
+        writes: 0,
+        countedSinceMs,
+        contendedUntil: 0,
+        isClaimed: false,
+        ignoreUntilMs: Number.NEGATIVE_INFINITY,
+      };
+      this.#byKey.set(key, contention);
     }
-    return new GuardedWrite(client, claimId, contention);
+    return new GuardedWrite(client, key, contention);
   }
 }
 
 /** One write, from its first attempt to its last. */
 export class GuardedWrite {
   readonly #client: ClaimClient;
-  readonly #claimId: bigint;
+  readonly #key: Key;
   readonly #contention: Contention;
   #conflicts = 0;
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
 
-  constructor(client: ClaimClient, claimId: bigint, contention: Contention) {
+  constructor(client: ClaimClient, key: Key, contention: Contention) {
     this.#client = client;
-    this.#claimId = claimId;
+    this.#key = key;
     this.#contention = contention;
   }
 
@@ -96,13 +105,14 @@ export class GuardedWrite {
     const { isClaimed } = contention;
     if (isClaimed) await this.#waitForRelease();
     contention.writes += 1;
-    if (contention.writes <= contention.contendedUntil || contention.writes % writesPerCheck === 0) void this.#check();
+    if (contention.writes <= contention.contendedUntil || this.#endsHotRun()) void this.#check();
     return isClaimed;
   }
 
   /** Records a failed attempt. */
   conflict(): void {
     this.#conflicts += 1;
+    this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
     if (this.#conflicts < conflictsMax) return;
     // The claim is requested after every conflict: it may have expired, or been released by its
     // holder.
@@ -121,6 +131,19 @@ export class GuardedWrite {
     this.#holdsClaim
       .then((holds) => (holds ? this.#client.lease.revoke(this.#claimId) : undefined))
       .catch(() => undefined);
+  }
+
+  get #claimId(): bigint {
+    const hash = createHash('sha256').update('quorate/update-priority/').update(keyToBytes(this.#key)).digest();
+    return BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
+  }
+
+  #endsHotRun(): boolean {
+    const contention = this.#contention;
+    if (contention.writes % writesPerCheck !== 0) return false;
+    const { countedSinceMs } = contention;
+    contention.countedSinceMs = this.#client.clock.nowMs();
+    return contention.countedSinceMs - countedSinceMs < hotRunMs;
   }
 
   async #waitForRelease(): Promise<void> {

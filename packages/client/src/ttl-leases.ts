@@ -168,9 +168,10 @@ export async function withTtlLeases(
 /** Waits for a possibly shared grant, within the call's timeout. */
 async function idOf(
   { clock }: LeaseClient,
-  { granted }: SharedLease,
+  { granted, pendingOptions }: SharedLease,
   { timeoutMs, signal }: CallOptions,
 ): Promise<bigint> {
+  if (pendingOptions === undefined && !signal?.aborted) return granted;
   try {
     return await within({ clock }, { timeoutMs, signal }, (end) => unlessAborted(granted, end));
   } catch (error) {

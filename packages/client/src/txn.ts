@@ -23,6 +23,15 @@ export interface Transaction {
   readonly failure?: readonly RequestOp[];
 }
 
+/** A transaction that this library built with {@link op}, so it needs no validation. */
+export class BuiltTransaction implements Transaction {
+  readonly success: readonly RequestOp[];
+
+  constructor(success: readonly RequestOp[]) {
+    this.success = success;
+  }
+}
+
 const results: Readonly<Record<string, number>> = {
   '=': CompareCompareResult.EQUAL,
   // Not in the type, but accepted because JavaScript callers use them.

@@ -4,13 +4,14 @@
  * between processes.
  */
 import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
-import type { KeyValue, TxnResponse } from '@quorate/proto';
+import type { KeyValue } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import type { CallOptions } from './call-options.ts';
 import type { Space } from './space.ts';
 import { type Limits, within } from './time-limits.ts';
 import { withTtlLeases } from './ttl-leases.ts';
-import { compare, op } from './txn.ts';
+import { compare, op, type Transaction } from './txn.ts';
+import { type BatchedTxnResult, longestTimeout, TxnBatcher } from './txn-batcher.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 
 /**
@@ -62,8 +63,6 @@ interface Batch<Base> {
 
 /** A retry adds newer updates to its batch only below this size, because it reruns all of them. */
 const refillBelow = 1_000;
-/** Timeout of an update that has none, in a batch whose other updates do. */
-const defaultTimeoutMs = 10_000;
 
 type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
 
@@ -73,8 +72,14 @@ export class ValueUpdates<Base> {
   readonly #codec: ValueCodec<Base>;
   /** Queued updates by key. An entry exists only while the key is being updated. */
   readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
+  readonly #batchers: { readonly reads: TxnBatcher; readonly writes: TxnBatcher } | undefined;
 
-  constructor(space: Space, codec: ValueCodec<Base>) {
+  /**
+   * With `batchesKeys`, concurrent updates of different keys share requests and revisions too. That
+   * suits only small values, because etcd does not apply its quota to nested transactions.
+   */
+  constructor(space: Space, codec: ValueCodec<Base>, { batchesKeys = false }: { batchesKeys?: boolean } = {}) {
+    this.#batchers = batchesKeys ? { reads: new TxnBatcher(space), writes: new TxnBatcher(space) } : undefined;
     this.#space = space;
     this.#codec = codec;
   }
@@ -137,7 +142,7 @@ export class ValueUpdates<Base> {
       const hasWaited = await guard.yieldToStarving();
       if (hasWaited) refill(batch);
       for (let current = hasWaited ? undefined : known; ; ) {
-        const call = limitsOf(batch.changes);
+        const call = longestTimeout(batch.changes);
         current ??= await this.#read(key, call);
         batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
         const { changes, ttl } = batch;
@@ -155,7 +160,7 @@ export class ValueUpdates<Base> {
         const response = await this.#store({ key, value, ttl }, current, call);
         if (response.succeeded) {
           settle(changes, outcomes);
-          return { value, revision: response.header!.revision, isFresh: false };
+          return { value, revision: response.revision, isFresh: false };
         }
         guard.conflict();
         // The response may be older than the updates that join now.
@@ -193,21 +198,22 @@ export class ValueUpdates<Base> {
   }
 
   async #read(key: Buffer, call: CallOptions): Promise<KeyState> {
-    return stateOf((await this.#space.kv.get(key, {}, call)).kvs);
+    const { kvs } = await (this.#batchers?.reads.get(key, call) ?? this.#space.kv.get(key, {}, call));
+    return stateOf(kvs);
   }
 
-  async #store({ key, value, ttl }: Write, current: KeyState, call: CallOptions): Promise<TxnResponse> {
-    const send = (options: { lease?: bigint; ignoreLease?: boolean }): Promise<TxnResponse> =>
-      this.#space.kv.txn(
-        {
-          compare: [compare.modRevision(key, '=', current.revision)],
-          success: [op.put(key, value, options)],
-          failure: [op.get(key)],
-        },
-        call,
-      );
+  async #txn(key: Buffer, txn: Transaction, call: CallOptions): Promise<BatchedTxnResult> {
+    if (this.#batchers !== undefined) return this.#batchers.writes.run(keyFromBytes(key), txn, call);
+    const { succeeded, responses, header } = await this.#space.kv.txn(txn, call);
+    return { succeeded, responses, revision: header.revision };
+  }
+
+  async #store({ key, value, ttl }: Write, current: KeyState, call: CallOptions): Promise<BatchedTxnResult> {
+    const isUnchanged = [compare.modRevision(key, '=', current.revision)];
+    const send = (options: { lease?: bigint; ignoreLease?: boolean }): Promise<BatchedTxnResult> =>
+      this.#txn(key, { compare: isUnchanged, success: [op.put(key, value, options)], failure: [op.get(key)] }, call);
     if (ttl === undefined) return send(current.value === undefined ? {} : { ignoreLease: true });
-    let response: TxnResponse;
+    let response: BatchedTxnResult;
     await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
       response = await send({ lease: leases.get(ttl)! });
       return response.succeeded;
@@ -223,12 +229,6 @@ function refill<Base>(batch: Batch<Base>): boolean {
   const added = queue.splice(0, end < 0 ? queue.length : end);
   batch.changes = changes.concat(added);
   return added.length > 0;
-}
-
-/** Gives a batch the longest timeout of its updates; each caller enforces its own. */
-function limitsOf(changes: readonly Pick<PendingUpdate<never>, 'timeoutMs'>[]): CallOptions {
-  if (changes.every(({ timeoutMs }) => timeoutMs === undefined)) return {};
-  return { timeoutMs: changes.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs ?? defaultTimeoutMs), 0) };
 }
 
 function stateOf([kv]: readonly KeyValue[]): KeyState {

@@ -105,7 +105,8 @@ test('tryWithLock and a timeout of 0 acquire a free lock and do not wait for a h
   await mutex.unlock();
   expect(await client.tryWithLock('lock', () => 'held')).toEqual({ isAcquired: true, value: 'held' });
   expect(await client.withLock('lock', () => 'held', { timeoutMs: 0 })).toBe('held');
-  expect([cluster.state, cluster.leases.size]).toEqual([{}, 1]);
+  // The session's lease, and the idle one that the calls shared.
+  expect([cluster.state, cluster.leases.size]).toEqual([{}, 2]);
 });
 
 test('each holder gets a higher fencing token than the one before', async () => {

@@ -1,26 +1,24 @@
 /** Runs a function while holding a lock (`withLock`), and aborts it when the lock is lost. */
 import { unlessAborted } from '@quorate/base';
-import { type Compare, KvError } from '@quorate/proto';
+import type { Compare } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import { checkArgumentCount, checkNames, type OptionTable } from './check-options.ts';
-import { deadlineError, LeaseLostError } from './errors.ts';
-import { Mutex, notAcquired } from './mutex.ts';
-import { Session } from './session.ts';
+import { deadlineError } from './errors.ts';
+import { isHeld } from './lock-queue.ts';
+import { Locks, type Ticket } from './lock-ticket.ts';
+import { notAcquired } from './mutex.ts';
 import type { Space } from './space.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from './time-limits.ts';
 import { traceLock } from './tracing.ts';
 
 /**
- * Options of {@link withLock}. The timeout and signal apply to opening the session and acquiring
- * the lock, not to the callback.
+ * Options of {@link withLock}. The timeout and signal apply to acquiring the lock, not to the
+ * callback.
  */
 export interface LockOptions extends Limits {
   /** TTL in seconds: how long the lock outlives a crash of this process. Default: 10. */
   readonly ttl?: number;
 }
-
-/** Timeout for releasing a lock. If it passes, the lock expires with its lease. */
-const closeMaxMs = 5_000;
 
 /**
  * How long a caller that has given up waits for the cleanup, which then continues in the
@@ -52,11 +50,6 @@ export interface HeldLock {
 export type TryLockResult<Result> =
   | { readonly isAcquired: true; readonly value: Result }
   | { readonly isAcquired: false; readonly value?: undefined };
-
-interface Acquired {
-  readonly session: Session;
-  readonly mutex: Mutex;
-}
 
 /**
  * Acquires the lock `name`, runs `body`, and releases the lock. By default it waits indefinitely,
@@ -115,18 +108,22 @@ function checkArguments(what: string, body: unknown, options: LockOptions, extra
 }
 
 /** Acquires the lock within the limits of `options`. Returns undefined when a try finds it held. */
-function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' | 'try'): Promise<Acquired | undefined> {
+function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' | 'try'): Promise<Ticket | undefined> {
   const { clock } = space;
-  const { ttl = 10, ...given } = options;
-  const limits = mode === 'wait' ? given : withDefaultTimeout({ ...given, timeoutMs: given.timeoutMs || undefined });
+  const locks = Locks.of(space);
+  const { ttl = 10, timeoutMs, signal } = options;
   const text = toBuffer(name).toString();
-  const attempt = async (signal: AbortSignal): Promise<Acquired | undefined> => {
-    const acquiring = contend(space, name, { ttl, ...given, timeoutMs: Number.POSITIVE_INFINITY, signal }, mode);
+  if (mode === 'wait' && timeoutMs === undefined && signal === undefined)
+    return traceLock(text, () => locks.acquire(name, { ttl, mode }));
+  const limits =
+    mode === 'wait' ? { timeoutMs, signal } : withDefaultTimeout({ timeoutMs: timeoutMs || undefined, signal });
+  const attempt = async (limit: AbortSignal): Promise<Ticket | undefined> => {
+    const acquiring = locks.acquire(name, { ttl, mode, signal: limit });
     try {
-      return await unlessAborted(acquiring, signal);
+      return await unlessAborted(acquiring, limit);
     } catch (error) {
       // The lock may have been acquired just as the caller gave up.
-      const cleanup = acquiring.then((late) => late && end(late.session));
+      const cleanup = acquiring.then((late) => late?.release());
       await within({ clock }, { timeoutMs: cleanupWaitMs }, (over) => unlessAborted(cleanup, over)).catch(() => {});
       throw error;
     }
@@ -134,55 +131,23 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
   return traceLock(text, () => within({ clock, explanation: notAcquired(text) }, limits, attempt));
 }
 
-/** Opens a session and contends for the lock. A lease that expires while waiting is replaced. */
-async function contend(
-  space: Space,
-  name: Bytes,
-  options: LockOptions & { readonly signal: AbortSignal },
-  mode: 'wait' | 'try',
-): Promise<Acquired | undefined> {
-  const { signal, timeoutMs } = options;
-  for (;;) {
-    const session = await Session.open(space, options);
-    const mutex = new Mutex(session, name);
-    try {
-      await (mode === 'wait' ? mutex.acquire({ signal }) : mutex.tryAcquire({ signal, timeoutMs }));
-    } catch (error) {
-      await end(session);
-      if (signal.aborted || !isLeaseLost(error)) throw error;
-      continue;
-    }
-    if (mutex.token !== undefined) return { session, mutex };
-    await end(session);
-    return undefined;
-  }
-}
-
-async function run<Result>(
-  { session, mutex }: Acquired,
-  body: (lock: HeldLock) => Result | Promise<Result>,
-): Promise<Result> {
-  const { done } = session;
+async function run<Result>(ticket: Ticket, body: (lock: HeldLock) => Result | Promise<Result>): Promise<Result> {
+  const position = ticket.position!;
   try {
-    const result = await body({ signal: done, token: mutex.token!, isOwner: () => mutex.isOwner() });
-    done.throwIfAborted();
+    const result = await body({
+      get signal() {
+        return ticket.signal;
+      },
+      token: position.revision,
+      isOwner: () => isHeld(position),
+    });
+    ticket.throwIfAborted();
     return result;
   } catch (error) {
-    throw isAbortBy(done, error) ? done.reason : error;
+    throw isAbortBy(ticket.signal, error) ? ticket.signal.reason : error;
   } finally {
-    await end(session);
+    await ticket.release();
   }
-}
-
-/** Revokes the lease, which releases the lock. Does not wait if the lease was already lost. */
-async function end(session: Session): Promise<void> {
-  const isLost = session.done.aborted;
-  const closing = session.close({ timeoutMs: closeMaxMs }).catch(() => undefined);
-  if (!isLost) await closing;
-}
-
-function isLeaseLost(error: unknown): boolean {
-  return error instanceof LeaseLostError || (error instanceof KvError && error.code === 'leaseNotFound');
 }
 
 /**

@@ -11,7 +11,9 @@ import {
   callListener,
   checkArgumentCount,
   checkOnly,
+  checkTtl,
   errorText,
+  limitNames,
   type OptionTable,
   warn,
   within,
@@ -66,7 +68,6 @@ const optionNames: OptionTable<CacheOptions> = {
   loaderTimeoutMs: 'number',
   onStoreError: true,
 };
-const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
 const setNames: OptionTable<CacheSetOptions> = { ...limitNames, ttl: 'number' };
 const loadNames: OptionTable<CacheLoadOptions> = { ...setNames, loaderTimeoutMs: 'number' };
 const localBytesDefault = 16 * 1024 * 1024;
@@ -261,11 +262,6 @@ function keyText(key: unknown): string {
   const text = key === undefined || key === null || typeof key === 'function' ? undefined : String(key);
   if (text !== undefined && !text.startsWith('[object ')) return text;
   throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
-}
-
-function checkTtl(ttl: number): void {
-  if (!(Number.isFinite(ttl) && ttl > 0))
-    throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
 }
 
 function checkLoaderTimeout(timeoutMs: number | undefined): void {

@@ -11,6 +11,7 @@ import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
 import {
   checkArgumentCount,
   checkOnly,
+  limitNames,
   type OptionTable,
   putMany,
   system,
@@ -22,7 +23,7 @@ import { DuplicateJobError } from './queue/errors.ts';
 import type { JobHandler, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
 import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
-import { checkFunction, checkJobOptions, checkState, jobNames, limitNames, toJobId } from './queue/options.ts';
+import { checkFunction, checkJobOptions, checkState, jobNames, toJobId } from './queue/options.ts';
 import { type NewJob, Producer } from './queue/producer.ts';
 import { countKeys } from './queue/scans.ts';
 import type { JobError, JobOptions } from './queue/stored-job.ts';

@@ -33,6 +33,17 @@ describe('a rate limiter', () => {
     expect(cluster.network.seen).toHaveLength(callCount);
   });
 
+  test('batches concurrent calls for different keys and limiters into one read and one write', async () => {
+    const cluster = new MiniCluster();
+    const client = cluster.client();
+    const limiters = ['a', 'b'].map((name) => new RateLimiter(client, name, { points: 5, duration: 60 }));
+    const consumeAll = () => Promise.all(Array.from({ length: 50 }, (_, i) => limiters[i % 2]!.consume(`user-${i}`)));
+    await cluster.clock.settle(consumeAll());
+    cluster.network.seen.length = 0;
+    expect(await cluster.clock.settle(consumeAll())).toMatchObject(Array(50).fill({ isAllowed: true, remaining: 3 }));
+    expect(cluster.network.seen).toHaveLength(2);
+  });
+
   test('refills a bucket on reset', async () => {
     const { limiter } = setUp();
     const one = limiter();

@@ -6,7 +6,14 @@
 
 import { inspect } from 'node:util';
 import type { Limits, ValueSpace } from '@quorate/client';
-import { checkArgumentCount, checkOnly, limitNames, type OptionTable } from '@quorate/client/internal';
+import {
+  checkArgumentCount,
+  checkOnly,
+  jsonCodec,
+  limitNames,
+  type OptionTable,
+  ValueUpdates,
+} from '@quorate/client/internal';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 
@@ -38,6 +45,9 @@ const refusalsMax = 10_000;
 /** Absorbs the rounding error of Unix times in milliseconds, stored as doubles. */
 const roundingMs = 1e-3;
 
+/** All limiters of a client batch their writes together. */
+const updatesByDb = new WeakMap<ValueSpace, ValueUpdates<unknown>>();
+
 /** Aborts an update, so that a rejected call writes nothing. */
 class Refusal extends Error {
   readonly fullAtMs: number;
@@ -51,7 +61,7 @@ class Refusal extends Error {
 /**
  * Gives each key a token bucket that all processes share. A key can consume all its points in a
  * burst, and regains one every `duration / points` seconds. Each process batches concurrent calls
- * for a key into one write, and caches a rejection for up to a second.
+ * into one read and one write, and caches a rejection for up to a second.
  *
  * @example
  * ```ts
@@ -61,6 +71,7 @@ class Refusal extends Error {
  */
 export class RateLimiter {
   readonly #db: ValueSpace;
+  readonly #updates: ValueUpdates<unknown>;
   readonly #prefix: string;
   readonly #points: number;
   readonly #durationMs: number;
@@ -72,6 +83,8 @@ export class RateLimiter {
     checkSpace('a rate limiter', db);
     checkOnly('a rate limiter', options, optionNames);
     this.#db = db;
+    this.#updates = updatesByDb.get(db) ?? new ValueUpdates(db, jsonCodec, { batchesKeys: true });
+    updatesByDb.set(db, this.#updates);
     this.#prefix = `rate-limiter/${checkName('a rate limiter', name)}/`;
     this.#points = aboveZero('points', options.points);
     this.#durationMs = aboveZero('duration', options.duration) * 1_000;
@@ -91,13 +104,14 @@ export class RateLimiter {
       if (!limit.isAllowed) return limit;
     }
     let limit: RateLimit | undefined;
-    const take = (before = 0): number => {
+    const take = (value: unknown): number => {
+      const before = (value ?? 0) as number;
       limit = this.#limitOf(before, points);
       if (!limit.isAllowed) throw new Refusal(before);
       return this.#within(before) + this.#timeOf(points);
     };
     try {
-      await this.#db.json.update<number>(stored, take, { ...options, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
+      await this.#updates.update(stored, take, { ...options, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
       this.#refused.delete(stored);
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;

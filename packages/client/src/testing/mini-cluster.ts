@@ -266,8 +266,13 @@ export class MiniCluster {
   }
 
   #holds(one: Compare): boolean {
-    const { key, target, result } = one;
-    const kv = this.#draft.get(text(key)) ?? KeyValue.create();
+    if (one.rangeEnd.length === 0) return this.#holdsFor(one, this.#draft.get(text(one.key)));
+    const kvs = inRange(this.#draft, one);
+    return kvs.length === 0 ? this.#holdsFor(one) : kvs.every((kv) => this.#holdsFor(one, kv));
+  }
+
+  #holdsFor(one: Compare, kv: KeyValue = KeyValue.create()): boolean {
+    const { target, result } = one;
     if (target === CompareCompareTarget.LEASE) return kv.lease === one.lease;
     if (target === CompareCompareTarget.VALUE) {
       // As in etcd, a value comparison on a missing key is always false.

@@ -62,6 +62,7 @@ test('ends the list at a folder at the end of the keyspace', async () => {
 test('recognizes a contender key by its lease ID suffix, including negative IDs', () => {
   expect(contendedName('locks/job/1f', '31')).toBe('locks/job');
   expect(contendedName('locks/job/-1f', '-31')).toBe('locks/job');
+  expect(contendedName('locks/job/12.1f', '31')).toBe('locks/job');
   expect(contendedName('locks/job/1e', '31')).toBeUndefined();
   expect(contendedName('/1f', '31')).toBeUndefined();
 });

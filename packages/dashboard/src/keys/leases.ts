@@ -100,9 +100,9 @@ export async function waitQueuesOf(leases: readonly Lease[], signal: AbortSignal
 
 /** Returns the lock or election that `key` contends for, or undefined for any other key. */
 export function contendedName(key: ByteString, lease: string): ByteString | undefined {
-  // The lease ID is formatted as a signed int64, as in Go.
-  const ending = `/${BigInt.asIntN(64, BigInt(lease)).toString(16)}`;
-  return lease !== '0' && key.length > ending.length && key.endsWith(ending) ? key.slice(0, -ending.length) : undefined;
+  // The lease ID is formatted as a signed int64, as in Go. Callers that share it prepend a number.
+  const ending = new RegExp(`/(?:\\d+\\.)?${BigInt.asIntN(64, BigInt(lease)).toString(16)}$`).exec(key);
+  return lease !== '0' && ending !== null && ending.index > 0 ? key.slice(0, ending.index) : undefined;
 }
 
 function contenderOf(version: Version, lease: Lease | undefined): Contender {

@@ -3,8 +3,7 @@
  * process, so it disappears when the process crashes.
  */
 import { CompactedError, compare, KvError, op, Session, type ValueSpace } from '@quorate/client';
-import { system } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import { isTransient, system } from '@quorate/client/internal';
 
 type Condition = ReturnType<typeof compare.version>;
 

@@ -4,8 +4,7 @@
  * overwrite them with a stale value.
  */
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
-import { withTtlLeases } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import { isTransient, withTtlLeases } from '@quorate/client/internal';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
 import { type Entry, type Found, offlineRevision, unstoredRevision } from './entry.ts';
 

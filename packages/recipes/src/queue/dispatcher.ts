@@ -1,7 +1,6 @@
 /** Watches the waiting jobs, and claims as many as the executor has free slots for. */
 import { unlessAborted } from '@quorate/base';
-import { pause } from '@quorate/client/internal';
-import { isNoSpace } from './errors.ts';
+import { isNoSpace, pause } from '@quorate/client/internal';
 import type { Executor } from './executor.ts';
 import { IndexWindow, type WaitingJob } from './index-window.ts';
 import { type Selection, selectJobs } from './job-selection.ts';

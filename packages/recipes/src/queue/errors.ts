@@ -1,5 +1,4 @@
-/** The errors of queues, and the classification of store errors that queues handle specially. */
-import { KvError, RpcError, StatusCode } from '@quorate/client';
+/** The errors of queues. */
 import type { JobError } from './stored-job.ts';
 
 /** Rejects `Queue.add` with `ifExists: 'reject'` when a job with that id exists. */
@@ -33,14 +32,4 @@ export class NoResultError extends Error {
     this.name = 'NoResultError';
     this.id = id;
   }
-}
-
-export function isNoSpace(error: unknown): boolean {
-  return error instanceof KvError && error.code === 'noSpace';
-}
-
-/** Matches the request size limits of the server, of its gRPC layer and of the client. */
-export function isTooLarge(error: unknown): boolean {
-  if (error instanceof KvError) return error.code === 'requestTooLarge';
-  return error instanceof RpcError && error.status === StatusCode.RESOURCE_EXHAUSTED;
 }

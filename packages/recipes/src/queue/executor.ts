@@ -1,10 +1,9 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, errorText, randomFraction, trace, warn } from '@quorate/client/internal';
+import { callListener, errorText, isNoSpace, isTooLarge, randomFraction, trace, warn } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
-import { isNoSpace, isTooLarge } from './errors.ts';
 import type { Job, JobHandler, WorkOptions } from './job.ts';
 import type { Claim, ClaimResult } from './job-store.ts';
 import { checkDuration } from './options.ts';

@@ -1,13 +1,12 @@
 /** Inspects, retries and removes the jobs of a queue, and waits for their results. */
 import { type CallOptions, ClosedError, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { isCompacted, pause, within } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import { isCompacted, isTransient, pause, TxnBatcher, within } from '@quorate/client/internal';
 import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
 import { JobFailedError, NoResultError } from './errors.ts';
+import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
 import { decodeJob, type JobError, type StoredJob } from './stored-job.ts';
-import { type JobTxn, TxnBatcher } from './txn-batcher.ts';
 
 /** A stored job and its current state. */
 export interface JobInfo<Data> {
@@ -95,7 +94,7 @@ export class JobAdmin<Data> {
   /** Only deletes keys, so it also works in a full store. Returns the number of jobs removed. */
   async clear(state: JobState, call: CallOptions & { readonly signal: AbortSignal }): Promise<number> {
     if (state === 'dead') return (await this.#db.kv.delete(this.#keys.list('dead'), { prefix: true }, call)).deleted;
-    const batcher = new TxnBatcher(this.#db, { signal: call.signal });
+    const batcher = new TxnBatcher(this.#db, { signal: call.signal, inFlightMax });
     let removed = 0;
     for await (const entries of this.#entries(state, call)) {
       const results = await Promise.all(

@@ -7,14 +7,26 @@
  * and lasts until the job's record changes.
  */
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
-import { pause, randomFraction } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import {
+  type BatchedTxnResult,
+  isNoSpace,
+  isTooLarge,
+  isTransient,
+  pause,
+  randomFraction,
+  TxnBatcher,
+} from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
-import { isNoSpace, isTooLarge } from './errors.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { QueueKeys } from './keys.ts';
 import { type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
-import { type JobTxn, type JobTxnResult, TxnBatcher } from './txn-batcher.ts';
+
+/** A transaction that writes the keys of one job. */
+export interface JobTxn {
+  readonly compare: Compare[];
+  readonly success: RequestOp[];
+  readonly failure?: RequestOp[];
+}
 
 /** The exclusive right to run a job and record its outcome. */
 export interface Claim<Data> extends DecodedJob<Data> {
@@ -33,6 +45,8 @@ export type ClaimResult<Data> = Claim<Data> | 'taken' | 'blocked';
 /** `stale`: the claim was no longer valid. */
 export type FailureResult = 'requeued' | 'dead' | 'stale';
 
+/** Limits the load that a burst of jobs puts on the cluster. */
+export const inFlightMax = 2;
 /** Starts the value of a key under `expiry/` that belongs to a result. */
 const resultTag = 'result/';
 const retryPauseMs = 250;
@@ -50,7 +64,7 @@ export class JobStore<Data> {
     this.#db = db;
     this.#keys = keys;
     this.#signal = signal;
-    this.#batcher = new TxnBatcher(db, { signal });
+    this.#batcher = new TxnBatcher(db, { signal, inFlightMax });
   }
 
   async claim({ id, key }: WaitingJob, worker: string): Promise<ClaimResult<Data>> {
@@ -208,7 +222,7 @@ export class JobStore<Data> {
     const success = [op.delete(claim.key), op.put(recordKey, record), moved];
     // After a lost response, the record shows whether an earlier write committed.
     const readBack = [op.get(recordKey)];
-    const isStored = (result: JobTxnResult): boolean => kvsOf(result)[0]?.value.toString() === record;
+    const isStored = (result: BatchedTxnResult): boolean => kvsOf(result)[0]?.value.toString() === record;
     try {
       const result = await this.#write(id, { compare: guards, success, failure: readBack });
       if (!result.succeeded && !isStored(result)) return 'stale';
@@ -218,7 +232,7 @@ export class JobStore<Data> {
     return isDead ? 'dead' : 'requeued';
   }
 
-  async #write(id: string, txn: JobTxn): Promise<JobTxnResult> {
+  async #write(id: string, txn: JobTxn): Promise<BatchedTxnResult> {
     for (;;) {
       this.#signal.throwIfAborted();
       try {
@@ -232,6 +246,6 @@ export class JobStore<Data> {
 }
 
 /** Returns the first key-value pair of each read in a transaction. */
-function kvsOf({ responses }: JobTxnResult): (KeyValue | undefined)[] {
+function kvsOf({ responses }: BatchedTxnResult): (KeyValue | undefined)[] {
   return responses.flatMap(({ responseRange }) => (responseRange === undefined ? [] : [responseRange.kvs[0]]));
 }

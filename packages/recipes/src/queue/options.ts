@@ -1,12 +1,9 @@
 /** Validates the arguments of queues and workers. */
 import { inspect } from 'node:util';
-import type { Limits } from '@quorate/client';
 import { checkOnly, type OptionTable } from '@quorate/client/internal';
 import type { WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
-
-export const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
 
 export const jobNames: OptionTable<JobOptions & { readonly id: string }> = {
   id: true,

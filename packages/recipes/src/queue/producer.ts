@@ -8,12 +8,11 @@
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isTimeout, pause, system, within } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import { isTimeout, isTransient, pause, system, TxnBatcher, within } from '@quorate/client/internal';
+import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { SpaceGuard } from './space-guard.ts';
 import type { JobOptions, StoredJob } from './stored-job.ts';
-import { type JobTxn, TxnBatcher } from './txn-batcher.ts';
 
 /** A job that is not stored yet. */
 export interface NewJob {
@@ -56,7 +55,7 @@ export class Producer {
     this.#db = db;
     this.#keys = keys;
     const space = new SpaceGuard(db, keys);
-    this.#batcher = new TxnBatcher(db, { admit: (count, putBytes) => space.admit(count, putBytes) });
+    this.#batcher = new TxnBatcher(db, { inFlightMax, admit: (count, putBytes) => space.admit(count, putBytes) });
   }
 
   /** Builds the transaction that stores a job unless its id is in use. */
@@ -145,7 +144,7 @@ export class Producer {
     fence.inFlight.add(place);
     try {
       const guarded = { compare: [compare.version(fence.key, '=', 0), ...txn.compare], success: txn.success };
-      const { succeeded } = await this.#batcher.run(id, guarded, signal);
+      const { succeeded } = await this.#batcher.run(id, guarded, { signal });
       fence.inFlight.delete(place);
       if (succeeded || !fence.isClosed) return succeeded;
     } catch (error) {

@@ -1,8 +1,7 @@
 /** Requeues jobs that no worker is processing, and deletes expired results and receipts. */
 import { unlessAborted } from '@quorate/base';
 import { type Compare, compare, type KeyValue, op } from '@quorate/client';
-import { pause } from '@quorate/client/internal';
-import { isNoSpace } from './errors.ts';
+import { isNoSpace, pause } from '@quorate/client/internal';
 import type { Executor } from './executor.ts';
 import type { Claim } from './job-store.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';

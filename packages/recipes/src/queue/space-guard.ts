@@ -6,8 +6,7 @@
  * uncompacted history could block an empty queue, and no write would trigger a compaction.
  */
 import { ClosedError, KvError, type ValueSpace } from '@quorate/client';
-import { KeyServices, pause } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import { isTransient, KeyServices, pause } from '@quorate/client/internal';
 import type { QueueKeys } from './keys.ts';
 
 /** One measurement of the store's size. */

@@ -4,8 +4,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
-import { pause, system } from '@quorate/client/internal';
-import { isNoSpace } from './errors.ts';
+import { isNoSpace, pause, system } from '@quorate/client/internal';
 import type { WaitingJob } from './index-window.ts';
 import type { Claim, ClaimResult, JobStore } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';

@@ -2,14 +2,21 @@
 import { setMaxListeners } from 'node:events';
 import { unlessAborted } from '@quorate/base';
 import { ClosedError, KvError, type Limits, type ValueSpace } from '@quorate/client';
-import { checkArgumentCount, checkNames, pause, retryDelayMs, within } from '@quorate/client/internal';
-import { isTransient } from '../shared/errors.ts';
+import {
+  checkArgumentCount,
+  checkNames,
+  isTransient,
+  limitNames,
+  pause,
+  retryDelayMs,
+  within,
+} from '@quorate/client/internal';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
 import type { JobHandler, WorkOptions } from './job.ts';
 import { JobStore } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
-import { checkWorkOptions, limitNames } from './options.ts';
+import { checkWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
 import { WorkerRegistry } from './worker-registry.ts';

@@ -11,7 +11,15 @@
  */
 import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
-import { callNames, checkOnly, type OptionTable, putMany, within, withTtlLeases } from '@quorate/client/internal';
+import {
+  callNames,
+  checkOnly,
+  checkTtl,
+  type OptionTable,
+  putMany,
+  within,
+  withTtlLeases,
+} from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
@@ -74,8 +82,7 @@ export class SessionRecords {
     checkSpace('a session store', db);
     checkOnly('a session store', options, optionNames);
     const { ttl = ttlDefault, userOf, ...call } = options;
-    if (!(Number.isFinite(ttl) && ttl > 0))
-      throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
+    checkTtl(ttl);
     if (userOf !== undefined && typeof userOf !== 'function')
       throw new TypeError(`userOf must be a function that returns the user of a session, not ${inspect(userOf)}`);
     this.#db = db;
