@@ -22,6 +22,7 @@ import {
 } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { PeerTransport } from '../peers/peer-transport.ts';
+import { CommitUpdates } from './commit-updates.ts';
 import { GroupCommit } from './group-commit.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
 import type { Leadership } from './leadership.ts';
@@ -52,7 +53,7 @@ export interface RaftNodeOptions {
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
-  readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex'>;
+  readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex' | 'hasWatchers'>;
   /** Heartbeats carry the first log index that a lagging member needs. */
   readonly retention: Pick<LogRetention, 'firstNeeded' | 'neededFrom'>;
   readonly historyReaders: RevisionReports;
@@ -95,6 +96,7 @@ export class RaftNode {
   readonly #heartbeats: LateHeartbeats;
   readonly #queue: ProposalQueue;
   readonly #groups: GroupCommit;
+  readonly #commitUpdates: CommitUpdates;
   #inbox: Message[] = [];
   #calls: (() => void)[] = [];
   /**
@@ -107,16 +109,13 @@ export class RaftNode {
   #nextTick: Timer | undefined;
   #turnScheduled = false;
   #inTurn = false;
-  /** Whether a group commit has completed in the current event loop turn. */
+  /** Whether a group commit has completed since the last scheduled turn. */
   #hasSaved = false;
   #stopped = false;
   /**
    * Allocated once: a closure in {@link wake} would cost every call, even those that return early.
    */
   readonly #onTurn = (): void => this.#guardedTurn();
-  readonly #onLoop = (): void => {
-    this.#hasSaved = false;
-  };
 
   constructor(options: RaftNodeOptions) {
     this.#options = options;
@@ -125,6 +124,12 @@ export class RaftNode {
     this.reads = new ReadIndex({ ...options, node: this });
     this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers, proposals: this.proposals });
     this.#heartbeats = new LateHeartbeats({ clock, meter, heartbeatMs: tickMs });
+    this.#commitUpdates = new CommitUpdates({
+      clock,
+      rawNode,
+      hasWaiters: () => this.proposals.pendingCount > 0 || options.state.hasWatchers,
+      send: (messages) => peers.send(messages),
+    });
     this.#groups = new GroupCommit({
       storage,
       wal,
@@ -159,6 +164,7 @@ export class RaftNode {
   #endTurns(): void {
     this.#stopped = true;
     this.#nextTick?.cancel();
+    this.#commitUpdates.stop();
     for (const { resolve } of this.#offers) resolve(false);
   }
 
@@ -202,6 +208,7 @@ export class RaftNode {
 
   #guardedTurn(): void {
     this.#turnScheduled = false;
+    this.#hasSaved = false;
     if (this.#stopped) return;
     try {
       this.#turn();
@@ -216,7 +223,7 @@ export class RaftNode {
   }
 
   /**
-   * Runs a turn as soon as a write is durable, but only once per event loop turn. With synchronous
+   * Runs a turn as soon as a write is durable, but only once per scheduled turn. With synchronous
    * writes, clients that send their next request immediately would otherwise trigger write after
    * write and starve the rest of the process.
    */
@@ -226,7 +233,6 @@ export class RaftNode {
       return;
     }
     this.#hasSaved = true;
-    this.#options.clock.soon(this.#onLoop);
     this.#turn();
   }
 
@@ -275,6 +281,7 @@ export class RaftNode {
     const messages = newestHeartbeats(this.#inbox);
     this.#inbox = [];
     for (const message of messages) {
+      this.#commitUpdates.received(message);
       if (this.#queue.takeForwarded(message)) continue;
       rawNode.step(message);
       // Members on 0.6.0 and earlier leave a heartbeat's index at 0.
@@ -350,7 +357,7 @@ export class RaftNode {
   }
 
   #send(messages: readonly Message[]): void {
-    const { peers, retention, historyReaders, hooks } = this.#options;
+    const { retention, historyReaders, hooks } = this.#options;
     this.#heartbeats.sent(messages);
     for (const message of messages) {
       if (message.type === MessageType.MSG_HEARTBEAT) message.index = retention.firstNeeded;
@@ -361,7 +368,7 @@ export class RaftNode {
       for (const message of messages) if (message.snapshot !== undefined) hooks.sendSnapshot(message);
       bare = messages.filter((message) => message.snapshot === undefined);
     }
-    if (bare.length > 0) peers.send(bare);
+    this.#commitUpdates.send(bare);
   }
 
   #scheduleTick(): void {

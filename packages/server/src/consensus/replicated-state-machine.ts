@@ -4,6 +4,8 @@ import type { ConfState, Entry, Message } from '@quorate/proto';
 export interface ReplicatedStateMachine {
   /** Highest index whose effect is visible to reads. */
   readonly appliedIndex: number;
+  /** Whether any client is watching for applied changes. */
+  readonly hasWatchers: boolean;
   /**
    * Applies committed entries in order. Returns false if it has not finished: the next turn then
    * passes the same entries again. Throws FatalError.

@@ -105,6 +105,10 @@ export class LiveState implements ReplicatedStateMachine {
     return this.#current?.applyLoop.appliedIndex ?? 0;
   }
 
+  get hasWatchers(): boolean {
+    return this.watches.watcherCount > 0;
+  }
+
   /** Opens the state machine on `backend`. `knownIndex` covers all its rows or a prefix of them. */
   start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { consensus, authListener, membersChanged } = listeners;
