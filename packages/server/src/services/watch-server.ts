@@ -25,6 +25,7 @@ import type { BidiHandler, ClientStream, ServerCall, ServerStream } from '@quora
 import { type Access, OwnMetadata } from '../auth/access.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
+import { EventBatcher } from './event-batcher.ts';
 
 export interface WatchServerOptions {
   readonly clock: Clock;
@@ -165,7 +166,7 @@ interface WatchSettings {
 
 class WatchSession implements WatchSink {
   readonly #options: WatchServerOptions;
-  readonly #encoder: BatchEncoder;
+  readonly #batcher: EventBatcher;
   readonly #ends: Ends;
   readonly #watches: ReturnType<WatchHub['open']>;
   readonly #settings = new Map<Watcher, WatchSettings>();
@@ -176,7 +177,7 @@ class WatchSession implements WatchSink {
     const { requests, call, stream } = ends;
     const { clock, random, progressIntervalMs } = options;
     this.#options = options;
-    this.#encoder = encoder;
+    this.#batcher = new EventBatcher(clock, (watchId, batch) => this.#sent(encoder.encode(watchId, batch)));
     this.#ends = ends;
     this.#watches = options.hub.open(this);
     this.#ticker = new ProgressTicker({ clock, random, intervalMs: progressIntervalMs, tick: () => this.#tick() });
@@ -205,6 +206,7 @@ class WatchSession implements WatchSink {
   /** Ends the stream with an error. */
   fail(error: unknown): void {
     if (this.#isClosed) return;
+    this.#batcher.flush();
     this.#close();
     this.#ends.stream.fail(error);
   }
@@ -221,7 +223,7 @@ class WatchSession implements WatchSink {
 
   events(watcher: Watcher, batch: WatchBatch): boolean {
     const settings = this.#settings.get(watcher);
-    if (settings?.fragment !== true) return this.#sent(this.#encoder.encode(watcher.id, batch));
+    if (settings?.fragment !== true) return this.#batcher.add(watcher.id, batch);
     const pieces = splitEvents(batch.events, this.#options.maxRequestBytes + grpcOverheadBytes);
     let takesMore = true;
     pieces.forEach((events, i) => {
@@ -351,6 +353,7 @@ class WatchSession implements WatchSink {
   }
 
   #send(parts: Parts): boolean {
+    this.#batcher.flush();
     return this.#sent(encodeWatchResponse({ ...plain, headerPrefix: this.#options.headers.prefix(), ...parts }));
   }
 
@@ -369,6 +372,7 @@ class WatchSession implements WatchSink {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#ticker.stop();
+    this.#batcher.discard();
     this.#watches.close();
     this.#settings.clear();
     this.#ends.onClose();
