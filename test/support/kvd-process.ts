@@ -51,6 +51,13 @@ export interface KvdOptions {
   readonly flags: readonly string[];
 }
 
+export interface StartOptions {
+  readonly env?: Readonly<Record<string, string>>;
+  readonly flags?: readonly string[];
+  /** A command that executes its remaining arguments in the same process. */
+  readonly prefix?: readonly string[];
+}
+
 export class KvdProcess {
   readonly options: KvdOptions;
   readonly logPath: string;
@@ -86,7 +93,7 @@ export class KvdProcess {
     return this.#child?.pid;
   }
 
-  start(extra: { readonly env?: Readonly<Record<string, string>>; readonly flags?: readonly string[] } = {}): void {
+  start(extra: StartOptions = {}): void {
     if (this.#child !== undefined) throw new Error(`${this.options.name} is already running`);
     const { name, directory, clientPort, peerPort, initialCluster, flags } = this.options;
     const clientUrl = `http://127.0.0.1:${clientPort}`;
@@ -100,7 +107,8 @@ export class KvdProcess {
       ...flags,
       ...(extra.flags ?? []),
     ];
-    const child = spawn(process.execPath, args, {
+    const [command, ...rest] = [...(extra.prefix ?? []), process.execPath, ...args];
+    const child = spawn(command!, rest, {
       stdio: ['ignore', 'pipe', 'pipe'],
       env: { ...process.env, ...extra.env },
     });

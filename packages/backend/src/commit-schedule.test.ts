@@ -57,6 +57,19 @@ describe('the commit schedule', () => {
     expect([commitCount, backend.stagedCount, schedule.durableMark]).toEqual([1, 0, 9]);
   });
 
+  test('with a lower size limit, commits at that size and is behind at four times as much', async () => {
+    schedule = new CommitSchedule({ backend, clock, bytesMax: 1_000, onFatal: (error) => void fatal.push(error) });
+    holdFlushes = true;
+    const isBehind: boolean[] = [];
+    for (let mark = 1; mark <= 6; mark++) {
+      backend.put(buckets.key, String(mark), Buffer.alloc(1_000));
+      schedule.touched(mark);
+      isBehind.push(schedule.isBehind);
+      await clock.run(2);
+    }
+    expect([commitCount, isBehind[2], isBehind[5]]).toEqual([1, false, true]);
+  });
+
   test('commits immediately when the batch limit is reached', async () => {
     touch(8, 49);
     await clock.run(1);

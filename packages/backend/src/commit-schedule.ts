@@ -17,10 +17,11 @@ const stagedBytesMax = 32 * 1024 * 1024;
  */
 const cachedBytesMax = 2 * 1024 * 1024;
 /**
- * Staged size at which writers must wait. With fragmented free pages, lmdb's commit time is
- * quadratic in the batch size, so each batch would outgrow the last until one missed its deadline.
+ * Writers must wait when this many full batches are staged. With fragmented free pages, lmdb's
+ * commit time is quadratic in the batch size, so each batch would outgrow the last until one missed
+ * its deadline.
  */
-const behindBytes = 4 * stagedBytesMax;
+const behindBatches = 4;
 
 export interface CommitScheduleOptions {
   readonly backend: Backend;
@@ -34,6 +35,8 @@ export interface CommitScheduleOptions {
    * --backend-batch-limit.
    */
   readonly opsMax?: number;
+  /** Lowers the staged size that triggers a commit, which is 32 MiB at most. */
+  readonly bytesMax?: number;
   /** Time after which an unfinished commit is fatal. Defaults to 60,000. */
   readonly deadlineMs?: number;
   /** The durable mark at the time the backend was opened. Defaults to 0. */
@@ -46,6 +49,7 @@ export class CommitSchedule {
   readonly #options: CommitScheduleOptions;
   readonly #intervalMs: number;
   readonly #opsMax: number;
+  readonly #bytesMax: number;
   readonly #deadlineMs: number;
   /** The mark that covers everything staged so far. */
   #mark: number;
@@ -66,6 +70,7 @@ export class CommitSchedule {
     this.#options = options;
     this.#intervalMs = options.intervalMs ?? 100;
     this.#opsMax = options.opsMax ?? 10_000;
+    this.#bytesMax = Math.min(options.bytesMax ?? stagedBytesMax, stagedBytesMax);
     this.#deadlineMs = options.deadlineMs ?? 60_000;
     this.#durableMark = options.durableMark ?? 0;
     this.#mark = this.#durableMark;
@@ -78,7 +83,7 @@ export class CommitSchedule {
 
   /** Whether the store is falling behind, so that writers must wait for a commit to finish. */
   get isBehind(): boolean {
-    return this.#options.backend.stagedBytes >= behindBytes;
+    return this.#options.backend.stagedBytes >= behindBatches * this.#bytesMax;
   }
 
   /**
@@ -89,7 +94,7 @@ export class CommitSchedule {
     this.#mark = Math.max(this.#mark, mark);
     if (this.#stopped) return;
     const { stagedCount, stagedBytes } = this.#options.backend;
-    const isOverLimit = stagedCount >= this.#opsMax || stagedBytes >= stagedBytesMax;
+    const isOverLimit = stagedCount >= this.#opsMax || stagedBytes >= this.#bytesMax;
     if (isOverLimit || (stagedBytes >= cachedBytesMax && this.#isDiskIdle())) this.#commitInBackground();
     else if (stagedCount > 0) this.#arm();
   }

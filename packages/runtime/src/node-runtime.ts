@@ -11,6 +11,7 @@ import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
+import { memoryLimitBytes } from './platform/memory-limit.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {
@@ -48,6 +49,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
     listThreads: new NodeListThreads(logger),
+    memoryLimitBytes: memoryLimitBytes(),
     onRejected,
     onFatal,
   };

@@ -100,6 +100,8 @@ export interface Runtime {
   readonly passwords: PasswordHasher;
   /** Workers for large ranges. Default: they are read on the member's own thread. */
   readonly listThreads?: ListThreads | undefined;
+  /** The memory limit of the process, to which write buffers are scaled. Default: none. */
+  readonly memoryLimitBytes?: number | undefined;
   /** The signer for `--auth-token=jwt,…`. If undefined, simple tokens are used. */
   readonly tokenSigner?: TokenSigner | undefined;
   /** Writes one newline-terminated audit log line. If undefined, audit logging is disabled. */

@@ -8,10 +8,14 @@
  * trimmed only beyond twice that size (mallopt(3), M_MMAP_THRESHOLD). The block is never written,
  * so it uses no physical memory. Other C libraries are unaffected.
  */
+import nodeProcess from 'node:process';
 
 const thresholdBytesMax = 32 * 1024 * 1024;
 /** An upper bound on malloc's header and rounding overhead. */
 const overheadBytes = 64 * 1024;
+
+/** Each thread's heap can retain 64 MiB, which a smaller container cannot afford. */
+const limitBytesMin = 1024 * 1024 * 1024;
 
 let isDone = false;
 
@@ -22,5 +26,7 @@ let isDone = false;
 export function keepFreedMemory(): void {
   if (isDone) return;
   isDone = true;
+  const limitBytes = nodeProcess.constrainedMemory?.();
+  if (limitBytes > 0 && limitBytes < limitBytesMin) return;
   Buffer.allocUnsafeSlow(thresholdBytesMax - overheadBytes);
 }

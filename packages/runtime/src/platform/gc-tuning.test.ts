@@ -1,32 +1,83 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { GcTuner, heapFlags } from './gc-tuning.ts';
+import { GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
+/** Returns a function that changes the heap, runs checks and returns what the tuner did. */
+function tuned(limitBytes?: number) {
+  const [usedBytes, externalBytes, committedBytes] = [20 * megabyte, 10 * megabyte, 30 * megabyte];
+  let sample: HeapSample = { usedBytes, externalBytes, committedBytes, semiSpaceBytes: megabyte, isIdle: false };
+  const actions: string[] = [];
+  const heap = {
+    sample: () => sample,
+    setFlags: (flags: readonly string[]) => void actions.push(...flags),
+    collect: (shrink: boolean) => void actions.push(shrink ? 'shrink' : 'collect'),
+  };
+  const flags = { small: ['small'], large: ['large'], growing: ['growing'], capped: ['capped'] };
+  const tuner = new GcTuner(heap, flags, limitBytes);
+  const check = (change: Partial<HeapSample>, count = 1): string[] => {
+    sample = { ...sample, ...change };
+    for (let i = 0; i < count; i++) tuner.check();
+    return actions.splice(0);
+  };
+  expect(check({})).toEqual(['small']);
+  return check;
+}
+
 test('raises the growth limit of a small heap and restores the default for a large one', () => {
-  let usedBytes = 20 * megabyte;
-  const set: string[] = [];
-  const flags = { small: ['grow'], large: ['as usual'] };
-  const tuner = new GcTuner({ usedBytes: () => usedBytes, setFlags: (given) => set.push(...given) }, flags);
-  tuner.check();
-  expect(set).toEqual(['grow']);
-  usedBytes = 255 * megabyte;
-  tuner.check();
-  expect(set).toEqual(['grow']);
-  usedBytes = 256 * megabyte;
-  tuner.check();
-  tuner.check();
-  expect(set).toEqual(['grow', 'as usual']);
-  usedBytes = 60 * megabyte;
-  tuner.check();
-  expect(set).toEqual(['grow', 'as usual', 'grow']);
+  const check = tuned();
+  expect(check({ usedBytes: 255 * megabyte })).toEqual([]);
+  expect(check({ usedBytes: 256 * megabyte }, 2)).toEqual(['large']);
+  expect(check({ usedBytes: 60 * megabyte })).toEqual(['small']);
 });
+
+test('caps the young generation, and lets it grow again after V8 has shrunk it', () => {
+  const check = tuned();
+  expect(check({ semiSpaceBytes: 8 * megabyte })).toEqual([]);
+  expect(check({ semiSpaceBytes: 15.9 * megabyte }, 2)).toEqual(['capped']);
+  expect(check({ semiSpaceBytes: megabyte })).toEqual(['growing']);
+});
+
+test('collects garbage at 1/16 of the memory limit, but not repeatedly for live data', () => {
+  expect(tuned()({ externalBytes: 1_000 * megabyte })).toEqual([]);
+  const check = tuned(256 * megabyte);
+  expect(check({ externalBytes: 26 * megabyte })).toEqual([]);
+  expect(check({ externalBytes: 27 * megabyte }, 3)).toEqual(['collect']);
+});
+
+test('returns memory once after a load has ended', () => {
+  const check = tuned();
+  expect(check({ isIdle: true }, 2 * idleChecks)).toEqual([]);
+  expect(check({ isIdle: false, committedBytes: 80 * megabyte }, 2 * idleChecks)).toEqual([]);
+  expect(check({ isIdle: true }, idleChecks - 1)).toEqual([]);
+  expect(check({}, 3 * idleChecks)).toEqual(['shrink']);
+});
+
+test('never forces a collection of a large heap', () => {
+  const check = tuned(256 * megabyte);
+  expect(check({ usedBytes: 200 * megabyte, committedBytes: 220 * megabyte, isIdle: true }, idleChecks)).toEqual([]);
+});
+
+test.each([false, true])(
+  'a forced collection frees old objects on this Node.js version (shrink: %s)',
+  async (shrink) => {
+    const heap = nodeHeap();
+    const holder: { object?: object } = { object: {} };
+    const weak = new WeakRef(holder.object!);
+    // Two collections promote the object to the old generation.
+    heap.collect(shrink);
+    heap.collect(shrink);
+    delete holder.object;
+    await new Promise((resolve) => setImmediate(resolve));
+    heap.collect(shrink);
+    expect(weak.deref()).toBeUndefined();
+  },
+);
 
 test('this Node.js version recognizes every V8 flag that kvd sets', () => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
-  const { small, large } = heapFlags(process.versions.v8);
-  for (const flag of [...small, ...large]) {
+  for (const flag of Object.values(heapFlags(process.versions.v8)).flat()) {
     expect(known).toContain(`\n  --${flag.replace(/^--(?:no-)?|=.*/g, '')} `);
   }
 });

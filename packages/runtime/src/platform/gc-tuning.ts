@@ -1,33 +1,58 @@
 /**
- * Tunes how much garbage V8 accumulates before a full collection. By default, it runs many per
- * second under load. Log entries and staged rows live just long enough to reach the old generation,
- * and every 64 MB of off-heap value buffers triggers one too. That costs 20% of a follower's CPU
- * time and 50% of a 16 KB read. A small heap is therefore allowed to grow by about 100 MB. A large
- * heap, with millions of keys, keeps V8's defaults because memory matters more there.
+ * Tunes V8's garbage collection for a process that only runs a member.
+ *
+ * - By default, V8 runs many full collections per second under load. Log entries and staged rows
+ *   live just long enough to reach the old generation, and every 64 MB of off-heap value buffers
+ *   triggers one too. That costs 20% of a follower's CPU time and 50% of a 16 KB read. A small heap
+ *   is therefore allowed to grow further. A large heap keeps V8's defaults.
+ * - The young generation of Node.js 24 grows to 128 MB under any sustained load, so it is capped.
+ * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
+ *   finished load indefinitely. Both cases trigger a collection.
  */
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { performance } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { memoryLimitBytes } from './memory-limit.ts';
 
-/** Access to heap statistics and V8 flags. Tests can override it. */
+export interface HeapSample {
+  /** Size of all objects, including garbage. */
+  readonly usedBytes: number;
+  /** Size of all buffers, including garbage. */
+  readonly externalBytes: number;
+  /** Memory that V8 has allocated for objects. */
+  readonly committedBytes: number;
+  /** Capacity of one of the young generation's two semi-spaces. */
+  readonly semiSpaceBytes: number;
+  /** Whether the event loop was mostly idle since the previous sample. */
+  readonly isIdle: boolean;
+}
+
+/** Access to the V8 heap. Tests can override it. */
 export interface Heap {
-  usedBytes(): number;
+  sample(): HeapSample;
   /** Sets V8 flags, which take effect after the next collection. */
   setFlags(flags: readonly string[]): void;
+  /** Runs a full collection. With `shrink`, V8 also returns its unused pages to the system. */
+  collect(shrink: boolean): void;
 }
 
-const nodeHeap: Heap = {
-  usedBytes: () => getHeapStatistics().used_heap_size,
-  setFlags: (flags) => flags.forEach(setFlagsFromString),
-};
+/** The V8 flags for a small and a large heap, and for a young generation below and at its cap. */
+export type HeapFlags = Readonly<Record<'small' | 'large' | 'growing' | 'capped', readonly string[]>>;
 
-const smallHeapBytes = 256 * 1024 * 1024;
-/** The heap can grow by 500,000 keys in ten seconds, so check often. */
-const checkMs = 1_000;
-
-/** The V8 flags for a small heap and for a large one. */
-export interface HeapFlags {
-  readonly small: readonly string[];
-  readonly large: readonly string[];
-}
+const mebibyte = 1024 * 1024;
+const smallHeapBytes = 256 * mebibyte;
+/** Semi-spaces double in size, so they stop at 16 MiB, the maximum of Node.js 20 and 22. */
+const semiSpaceCappedBytes = 12 * mebibyte;
+/** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
+const forcedHeapBytesMax = 96 * mebibyte;
+/** The fraction of a container's limit that garbage may use. */
+const garbageShare = 1 / 16;
+/** Memory is returned after this many idle checks in a row, if it grew by `releaseBytesMin`. */
+export const idleChecks = 100;
+const releaseBytesMin = 16 * mebibyte;
+/** Large values can produce 10 MB of garbage in this time. */
+const checkMs = 50;
+const idleUtilizationMax = 0.1;
 
 /**
  * Returns the flags for a V8 version. V8 13 (Node.js 24) can count external memory toward the heap
@@ -35,30 +60,71 @@ export interface HeapFlags {
  */
 export function heapFlags(v8Version: string): HeapFlags {
   if (Number.parseInt(v8Version, 10) < 13) {
-    return { small: ['--heap-growing-percent=400'], large: ['--heap-growing-percent=0'] };
+    return { small: ['--heap-growing-percent=400'], large: ['--heap-growing-percent=0'], growing: [], capped: [] };
   }
   return {
     small: ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=100'],
     large: ['--no-external-memory-accounted-in-global-limit', '--heap-growing-percent=0'],
+    // V8 reads --max-semi-space-size only at startup.
+    growing: ['--semi-space-growth-factor=2'],
+    capped: ['--semi-space-growth-factor=1'],
   };
 }
 
 export class GcTuner {
   readonly #heap: Heap;
   readonly #flags: HeapFlags;
-  #set: readonly string[] | undefined;
+  readonly #garbageBytesMax: number;
+  #oldFlags: readonly string[] | undefined;
+  #youngFlags: readonly string[];
+  /** The lowest size of objects and buffers since the last forced collection. */
+  #liveBytes = Number.POSITIVE_INFINITY;
+  /** The lowest allocated size since memory was last returned. */
+  #restingBytes = Number.POSITIVE_INFINITY;
+  #idleCount = 0;
 
-  constructor(heap: Heap, flags: HeapFlags) {
+  constructor(heap: Heap, flags: HeapFlags, limitBytes: number = Number.POSITIVE_INFINITY) {
     this.#heap = heap;
     this.#flags = flags;
+    this.#youngFlags = flags.growing;
+    this.#garbageBytesMax = limitBytes * garbageShare;
   }
 
-  /** Applies the flags for the current heap size. */
   check(): void {
-    const flags = this.#heap.usedBytes() < smallHeapBytes ? this.#flags.small : this.#flags.large;
-    if (flags === this.#set) return;
-    this.#set = flags;
-    this.#heap.setFlags(flags);
+    const sample = this.#heap.sample();
+    this.#applyFlags(sample);
+    if (sample.usedBytes > forcedHeapBytesMax) return;
+    this.#limitGarbage(sample);
+    this.#releaseWhenIdle(sample);
+  }
+
+  #applyFlags({ usedBytes, semiSpaceBytes }: HeapSample): void {
+    const { small, large, growing, capped } = this.#flags;
+    const oldFlags = usedBytes < smallHeapBytes ? small : large;
+    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes ? growing : capped;
+    if (oldFlags !== this.#oldFlags) this.#heap.setFlags(oldFlags);
+    if (youngFlags !== this.#youngFlags) this.#heap.setFlags(youngFlags);
+    this.#oldFlags = oldFlags;
+    this.#youngFlags = youngFlags;
+  }
+
+  #limitGarbage({ usedBytes, externalBytes }: HeapSample): void {
+    const bytes = usedBytes + externalBytes;
+    this.#liveBytes = Math.min(this.#liveBytes, bytes);
+    if (bytes - this.#liveBytes <= this.#garbageBytesMax) return;
+    this.#heap.collect(false);
+    const after = this.#heap.sample();
+    this.#liveBytes = after.usedBytes + after.externalBytes;
+  }
+
+  #releaseWhenIdle({ committedBytes, externalBytes, isIdle }: HeapSample): void {
+    const bytes = committedBytes + externalBytes;
+    this.#restingBytes = Math.min(this.#restingBytes, bytes);
+    this.#idleCount = isIdle ? this.#idleCount + 1 : 0;
+    // Only once per idle period, so that a light steady load is not paused repeatedly.
+    if (this.#idleCount !== idleChecks || bytes - this.#restingBytes < releaseBytesMin) return;
+    this.#heap.collect(true);
+    this.#restingBytes = Number.POSITIVE_INFINITY;
   }
 }
 
@@ -67,7 +133,44 @@ export class GcTuner {
  * settings are process-wide, so libraries must not call this.
  */
 export function tuneGarbageCollection(): void {
-  const tuner = new GcTuner(nodeHeap, heapFlags(process.versions.v8));
+  const flags = heapFlags(process.versions.v8);
+  const options = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
+  // An explicit size takes precedence over the cap.
+  const uncapped = /--max[-_]semi[-_]space[-_]size/.test(options) ? { capped: flags.growing } : {};
+  const tuner = new GcTuner(nodeHeap(), { ...flags, ...uncapped }, memoryLimitBytes());
   tuner.check();
   setInterval(() => tuner.check(), checkMs).unref();
+}
+
+/** Returns the heap of this process. */
+export function nodeHeap(): Heap {
+  let before = performance.eventLoopUtilization();
+  let gc: ((options?: object) => void) | undefined;
+  return {
+    sample: () => {
+      const now = performance.eventLoopUtilization();
+      const isIdle = performance.eventLoopUtilization(now, before).utilization < idleUtilizationMax;
+      before = now;
+      const heap = getHeapStatistics();
+      const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+      return {
+        usedBytes: heap.used_heap_size,
+        externalBytes: heap.external_memory,
+        committedBytes: heap.total_heap_size,
+        semiSpaceBytes: young === undefined ? 0 : young.space_used_size + young.space_available_size,
+        isIdle,
+      };
+    },
+    setFlags: (flags) => flags.forEach(setFlagsFromString),
+    collect: (shrink) => {
+      if (gc === undefined) {
+        // The flag only affects contexts that are created afterward.
+        setFlagsFromString('--expose-gc');
+        gc = runInNewContext('gc') as (options?: object) => void;
+      }
+      // Before V8 12, any argument selects a minor collection.
+      if (shrink && Number.parseInt(process.versions.v8, 10) >= 12) gc({ type: 'major', flavor: 'last-resort' });
+      else gc();
+    },
+  };
 }

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { Clock, LogFields, Meter, Problem, Problems, Timer } from '@quorate/base';
+import { memoryLimitBytes } from './memory-limit.ts';
 
 const pollIntervalMs = 1_000;
 /** The minimum of this many samples approximates the heap usage after garbage collection. */
@@ -85,9 +86,8 @@ const processMemory: MemorySources = {
     return { usedBytes, limitBytes: Math.min(limitBytes, givenLimitBytes) };
   },
   container: () => {
-    const limitBytes = process.constrainedMemory();
-    // Without a limit, the value is 0 or impossibly large.
-    if (limitBytes === 0 || limitBytes > Number.MAX_SAFE_INTEGER) return undefined;
+    const limitBytes = memoryLimitBytes();
+    if (limitBytes === undefined) return undefined;
     // File-backed pages are excluded, because the kernel reclaims them under pressure.
     const usedBytes = anonymousBytes();
     return usedBytes === undefined ? undefined : { usedBytes, limitBytes };

@@ -24,7 +24,7 @@ export interface CommitUpdatesOptions {
 
 /** The longest time that an update is held, and the longest gap between the commits of a streak. */
 export const holdMs = 5;
-/** Updates are held only after this many consecutive commits, so occasional writes are unaffected. */
+/** Updates are held only after this many commits in a row, so occasional writes are unaffected. */
 export const streakMin = 8;
 /** The context of an acknowledgment from a follower that can wait for the commit index. */
 const canWaitHint = Buffer.from([1]);

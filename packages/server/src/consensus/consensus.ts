@@ -6,6 +6,7 @@ import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message } from '@quorate/proto';
 import { MemoryStorage, RawNode, Role } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
+import { memoryBudget } from '../common/memory-budget.ts';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
@@ -99,7 +100,8 @@ export class Consensus {
     const pause = (): Promise<void> => nextTurn(clock);
     this.#spilled = new SpilledLog({ disk, logger, pause, onFailure: () => this.#compactor.spilledLost() });
     const log = { wal, storage, retention: this.#retention };
-    this.#compactor = new LogCompactor({ ...common, ...log, config, disk, spilled: this.#spilled });
+    const { logWindowBytes: memoryBytesMax, backlogBytes } = memoryBudget(runtime.memoryLimitBytes);
+    this.#compactor = new LogCompactor({ ...common, ...log, config, memoryBytesMax, disk, spilled: this.#spilled });
 
     this.node = new RaftNode({
       ...common,
@@ -110,6 +112,7 @@ export class Consensus {
       tickMs: config.heartbeatMs,
       timeoutMs: requestTimeoutMs(config),
       maxRequestBytes: config.maxRequestBytes,
+      backlogBytesMax: backlogBytes,
       hooks: {
         installSnapshot: (message) => this.#installSnapshot(message),
         sendSnapshot: (message) => void this.#sender.send(message),

@@ -14,6 +14,8 @@ export interface GroupCommitOptions {
   readonly crash: CrashPoints;
   /** Durably installs an accepted snapshot. Later appends wait until it resolves. */
   readonly installSnapshot: (message: Message) => Promise<void>;
+  /** Whether new groups must wait. The caller calls `save` again when that ends. */
+  readonly isPaused?: () => boolean;
   /** Sends responses once their entries are durable. */
   readonly deliver: (responses: readonly Message[]) => void;
   /** Called after a group is durable and its responses have been delivered. */
@@ -68,6 +70,7 @@ export class GroupCommit {
       this.#deliverUnsynced();
       return;
     }
+    if (this.#options.isPaused?.() === true) return;
     this.#saving = true;
     const group = this.#appends;
     const unsynced = this.#unsynced;

@@ -18,6 +18,8 @@ export interface LogCompactorOptions {
     MemberConfig,
     'snapshotCount' | 'snapshotCatchUpEntries' | 'keptLogBytes' | 'logWindowBytesMax'
   >;
+  /** Lowers `logWindowBytesMax` for the entries in memory. */
+  readonly memoryBytesMax?: number;
   readonly crash: CrashPoints;
   readonly disk: Pick<Disk, 'freeBytes'>;
   readonly logger: Logger;
@@ -33,6 +35,7 @@ const entryCostBytes = 256;
 
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
+  readonly #windowBytes: number;
   #lastCompacted: number;
   /**
    * Upper bound on the bytes applied since the last compaction. Entries recovered at startup are
@@ -43,6 +46,7 @@ export class LogCompactor {
 
   constructor(options: LogCompactorOptions) {
     this.#options = options;
+    this.#windowBytes = Math.min(options.config.logWindowBytesMax, options.memoryBytesMax ?? Number.POSITIVE_INFINITY);
     this.#lastCompacted = options.storage.firstIndex() - 1;
     this.#bytesApplied = bytesHeld(options.storage);
   }
@@ -57,7 +61,7 @@ export class LogCompactor {
     const { config, onFatal } = this.#options;
     if (this.#running) return;
     const grown = state.appliedIndex - this.#lastCompacted;
-    const isLarge = this.#bytesApplied >= config.logWindowBytesMax / 2;
+    const isLarge = this.#bytesApplied >= this.#windowBytes / 2;
     if (!isLarge && grown < config.snapshotCount + config.snapshotCatchUpEntries) return;
     this.#running = true;
     this.#bytesApplied = 0;
@@ -127,7 +131,7 @@ export class LogCompactor {
     let bytes = 0;
     for (let i = kept.length - 1; i >= 0; i--) {
       bytes += kept[i]!.data.length;
-      if (bytes > config.logWindowBytesMax / 2) return kept[i]!.index;
+      if (bytes > this.#windowBytes / 2) return kept[i]!.index;
     }
     return from - 1;
   }
@@ -152,12 +156,12 @@ export class LogCompactor {
 
   /** Spills entries up to `last` to disk if they are large. Only lagging members need them. */
   async #spill(last: number, diskBudgetBytes: number): Promise<void> {
-    const { config, spilled, storage } = this.#options;
+    const { spilled, storage } = this.#options;
     const from = storage.firstInMemory();
     if (from > last) return;
     const entries = storage.entries(from, last + 1, Number.POSITIVE_INFINITY);
     const bytes = entries.reduce((sum, { data }) => sum + data.length + entryCostBytes, 0);
-    if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, diskBudgetBytes))) return;
+    if (bytes <= this.#windowBytes / 4 || !(await spilled.add(entries, diskBudgetBytes))) return;
     // A snapshot may have been installed during the write, replacing the log.
     if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.offload(last, spilled.entries);
     this.tick();

@@ -37,6 +37,7 @@ function coreWith(voters: bigint[]) {
 
 type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'> & {
   readonly wal: Pick<Wal, 'append' | 'sync' | 'syncStartedAtMs'>;
+  readonly backlogBytesMax?: number;
   readonly apply?: RaftNodeOptions['state']['apply'];
   /** Omitted hooks do nothing. */
   readonly hooks?: Partial<RaftNodeHooks>;
@@ -44,6 +45,7 @@ type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'
 
 function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftNode {
   const node = new RaftNode({
+    backlogBytesMax: Number.POSITIVE_INFINITY,
     ...parts,
     memberId: 1n,
     meter: silentMeter,
@@ -125,7 +127,7 @@ class SlowLog {
 }
 
 /** A single-voter leader with ID 1 on a {@link SlowLog}. `onApply` receives each entry. */
-function leader() {
+function leader(backlogBytesMax = Number.POSITIVE_INFINITY) {
   const clock = new ManualClock();
   const disk = new SlowLog(clock);
   const callers: { onApply?: (entry: Entry) => void; takeLong?: boolean } = {};
@@ -148,6 +150,7 @@ function leader() {
     storage,
     rawNode,
     wal: disk,
+    backlogBytesMax,
     peers: { send: () => {}, takesRequests: () => false },
     apply,
     hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
@@ -267,6 +270,51 @@ test('keeps ticking and appending during a slow apply, while later entries wait'
   clock.advance(2);
   await settle();
   expect(applied.map(({ data }) => data.toString())).toEqual(['long', 'a', 'b']);
+});
+
+test('a leader stops appending while its apply backlog exceeds the budget', async () => {
+  const { node, callers, settle, appends, applied } = leader(1_500);
+  await settle();
+  callers.takeLong = true;
+  appends.length = 0;
+  applied.length = 0;
+  for (const letter of 'abcd') {
+    node.propose(proposal(letter.repeat(1_000)));
+    await settle();
+  }
+  expect(appends.flat().map(([letter]) => letter)).toEqual(['a', 'b']);
+  callers.takeLong = false;
+  await settle(20);
+  expect(applied.map(({ data }) => data.toString()[0])).toEqual(['a', 'b', 'c', 'd']);
+});
+
+test('a follower withholds acknowledgments while its apply backlog exceeds the budget', async () => {
+  const clock = new ManualClock();
+  const sent: Message[] = [];
+  let isApplying = false;
+  const node = started({
+    clock,
+    ...coreWith([1n, 2n, 3n]),
+    wal: new SlowLog(clock),
+    peers: { send: (messages) => void sent.push(...messages), takesRequests: () => true },
+    apply: () => isApplying,
+    backlogBytesMax: 1_500,
+  });
+  const lastAcknowledged = (): number | undefined =>
+    sent.findLast(({ type }) => type === MessageType.MSG_APP_RESP)?.index;
+  const fromLeader = { from: 2n, to: 1n, term: 1 };
+  for (let index = 6; index <= 9; index++) {
+    const entries = [{ index, term: 1, type: EntryType.ENTRY_NORMAL, data: Buffer.alloc(1_000) }];
+    const append = { type: MessageType.MSG_APP, index: index - 1, logTerm: 1, commit: index, entries };
+    node.receive([Message.create({ ...fromLeader, ...append })]);
+    await clock.run(10);
+  }
+  node.receive([Message.create({ ...fromLeader, type: MessageType.MSG_HEARTBEAT })]);
+  await clock.run(10);
+  expect([lastAcknowledged(), sent.at(-1)?.type]).toEqual([7, MessageType.MSG_HEARTBEAT_RESP]);
+  isApplying = true;
+  await clock.run(10);
+  expect(lastAcknowledged()).toBe(9);
 });
 
 function proposal(text: string): Proposal {

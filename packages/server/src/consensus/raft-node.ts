@@ -52,6 +52,11 @@ export interface RaftNodeOptions {
   /** Timeout for proposals and linearizable reads, in milliseconds. */
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
+  /**
+   * While more committed data than this is waiting to be applied, the member neither proposes nor
+   * writes new entries. A follower's missing acknowledgments then slow down the leader.
+   */
+  readonly backlogBytesMax: number;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
   readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex' | 'hasWatchers'>;
   /** Heartbeats carry the first log index that a lagging member needs. */
@@ -104,6 +109,7 @@ export class RaftNode {
    */
   readonly #unapplied: Message[] = [];
   #isPausing = false;
+  #isBacklogged = false;
   /** Received snapshots to pass to Raft on the next turn. */
   #offers: { readonly message: Message; readonly resolve: (taken: boolean) => void }[] = [];
   #nextTick: Timer | undefined;
@@ -138,6 +144,7 @@ export class RaftNode {
         this.#dropUnapplied();
         return hooks.installSnapshot(message);
       },
+      isPaused: () => this.#isBacklogged,
       deliver: (responses) => this.#deliver(responses),
       saved: () => this.#onSaved(),
       onFatal: (error) => this.#fail(error),
@@ -244,7 +251,8 @@ export class RaftNode {
     this.#runCalls();
     this.#stepInbox();
     this.#stepOffers();
-    this.#queue.propose();
+    const wasBacklogged = this.#isBacklogged;
+    if (!wasBacklogged) this.#queue.propose();
     this.proposals.turn();
     this.reads.turn();
     if (this.#unapplied.length > 0) this.#apply();
@@ -254,9 +262,20 @@ export class RaftNode {
       if (clock.nowMs() - startedMs > turnBudgetMs) break;
     }
     this.#inTurn = false;
+    const hasReady = rawNode.hasReady();
+    // Pause only while apply can progress. A pending snapshot stops it, and needs a log write.
+    this.#isBacklogged = (hasReady || this.#unapplied.length > 0) && this.#exceedsBacklog();
     this.#groups.save();
-    if (rawNode.hasReady() || this.#inbox.length > 0) this.wake();
+    if (hasReady || this.#inbox.length > 0 || (wasBacklogged && !this.#isBacklogged)) this.wake();
     if (this.#unapplied.length > 0) this.#continueApplying();
+  }
+
+  #exceedsBacklog(): boolean {
+    const { rawNode, storage, backlogBytesMax } = this.#options;
+    if (backlogBytesMax === Number.POSITIVE_INFINITY) return false;
+    const lo = Math.max(rawNode.appliedIndex + 1, storage.firstInMemory());
+    const hi = Math.min(rawNode.committedIndex, storage.lastIndex()) + 1;
+    return lo < hi && storage.entries(lo, hi, backlogBytesMax).length < hi - lo;
   }
 
   /** Schedules a turn to continue applying, after a pause that yields the CPU. */

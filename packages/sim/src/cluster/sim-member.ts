@@ -335,6 +335,8 @@ export class SimMember {
       passwords: plainPasswords,
       onRejected: (error) => this.fail(error, simProcess),
       onFatal: (error) => this.fail(error, simProcess),
+      // A tiny log window comes with tiny write buffers, so that backpressure is common too.
+      memoryLimitBytes: 16 * this.config.logWindowBytesMax,
       onChanges: (revision, changes) => {
         if (simProcess.alive) truth.record(this.name, revision, changes, scheduler.nowMs);
       },

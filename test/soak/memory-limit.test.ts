@@ -1,0 +1,93 @@
+/**
+ * Runs three members under write load, each in a cgroup with a 256 MB memory limit and no swap. No
+ * member may be killed and no write may fail. `QUORATE_MEMORY_SECONDS` sets the duration of each
+ * load. The cgroups are created below this process's own, or below `QUORATE_CGROUP`, which cgroup v2
+ * needs because only a group without processes can delegate the memory controller.
+ */
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Client } from '@quorate/client';
+import { expect, onTestFinished, test } from 'vitest';
+import { calm, KvdCluster, type KvdProcess } from '../support/kvd-process.ts';
+
+const seconds = Number(process.env['QUORATE_MEMORY_SECONDS'] ?? 30);
+const limitBytes = 256_000_000;
+const keyCount = 2_000;
+const loads = [
+  { callers: 1_000, valueBytes: 256 },
+  { callers: 300, valueBytes: 16 * 1024 },
+  { callers: 12, valueBytes: 1024 * 1024 },
+];
+
+test('members with a 256 MB limit survive sustained writes', { timeout: 7_200_000 }, async ({ skip }) => {
+  const cluster = await KvdCluster.create(3, [...calm, '--quota-backend-bytes', String(8 * 1024 ** 3)]);
+  const groups = cluster.members.map(({ name }) => limitedCgroup(`quorate-${process.pid}-${name}`));
+  onTestFinished(async () => {
+    await cluster.close();
+    for (const group of groups) if (group !== undefined) rmdirSync(group);
+  });
+  if (groups.includes(undefined)) skip('cannot create a cgroup with a memory limit');
+  for (const [i, member] of cluster.members.entries()) {
+    member.start({ prefix: ['sh', '-c', 'echo $$ >"$0" && exec "$@"', join(groups[i]!, 'cgroup.procs')] });
+  }
+  await cluster.healthy();
+  const clients = cluster.endpoints.map((endpoint) => new Client({ endpoints: [endpoint] }));
+  onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+
+  for (const { callers, valueBytes } of loads) {
+    const value = Buffer.alloc(valueBytes, 'v');
+    const keys = Math.min(keyCount, Math.ceil(limitBytes / valueBytes));
+    const endMs = performance.now() + seconds * 1_000;
+    let puts = 0;
+    let peakBytes = 0;
+    const sampler = setInterval(() => (peakBytes = Math.max(peakBytes, ...cluster.members.map(anonymousBytes))), 50);
+    const outcomes = await Promise.allSettled(
+      Array.from({ length: callers }, async (_, caller) => {
+        const client = clients[caller % clients.length]!;
+        while (performance.now() < endMs) {
+          const number = ++puts;
+          const { header } = await client.kv.put(`key/${number % keys}`, value);
+          if (number % (4 * keys) === 0) await client.kv.compact(header.revision);
+        }
+      }),
+    );
+    clearInterval(sampler);
+    const peakMegabytes = Math.round(peakBytes / 1e6);
+    console.log(JSON.stringify({ callers, valueBytes, putsPerSecond: Math.round(puts / seconds), peakMegabytes }));
+    expect(cluster.members.map(({ endedBy }) => endedBy)).toEqual([undefined, undefined, undefined]);
+    expect(outcomes.find(({ status }) => status === 'rejected')).toBeUndefined();
+  }
+});
+
+/** Creates a cgroup with the limit and returns its directory, or undefined if that is not allowed. */
+function limitedCgroup(name: string): string | undefined {
+  let directory: string;
+  try {
+    directory = join(process.env['QUORATE_CGROUP'] ?? ownCgroup(), name);
+    mkdirSync(directory);
+  } catch {
+    return undefined;
+  }
+  const limits = Object.entries({
+    'memory.max': limitBytes,
+    'memory.swap.max': 0,
+    'memory.limit_in_bytes': limitBytes,
+    'memory.memsw.limit_in_bytes': limitBytes,
+  }).filter(([file]) => existsSync(join(directory, file)));
+  for (const [file, bytes] of limits) writeFileSync(join(directory, file), String(bytes));
+  if (limits.length > 0) return directory;
+  rmdirSync(directory);
+  return undefined;
+}
+
+function ownCgroup(): string {
+  const groups = readFileSync('/proc/self/cgroup', 'utf8');
+  const v1 = /^\d+:memory:(.*)$/m.exec(groups)?.[1];
+  return v1 === undefined ? `/sys/fs/cgroup${/^0::(.*)$/m.exec(groups)![1]}` : `/sys/fs/cgroup/memory${v1}`;
+}
+
+/** Returns the memory of a member that the kernel cannot reclaim, or 0 if it has exited. */
+function anonymousBytes({ pid }: KvdProcess): number {
+  if (pid === undefined || !existsSync(`/proc/${pid}`)) return 0;
+  return Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1] ?? 0) * 1024;
+}
