@@ -149,7 +149,7 @@ class Backups extends ClientWorkload {
     }
     await state.close();
     const expected = truth
-      .stateAt(revision)
+      .under('', revision)
       .map(([key, value]) => `${key} ${truth.at(key, revision)!.modRevision} ${value}`);
     this.context.tally('restored revisions');
     return restored.sort().join() === expected.sort().join()
