@@ -27,6 +27,7 @@ const idFields = new Set([
   'leader',
   'incarnation',
   'seen',
+  'serving',
   'id',
   'proposer',
 ]);

@@ -15,9 +15,21 @@ export interface DiscoveryOptions {
   readonly join?: readonly string[];
   /**
    * Bootstraps a new cluster once this many members have discovered each other. If omitted, the
-   * member only joins a running cluster.
+   * member only joins a running cluster. With `voters`, it defaults to that number, and 0 prevents
+   * bootstrapping.
    */
   readonly bootstrapExpect?: number;
+  /**
+   * Lets [any number of replicas](../embedding.md#any-number-of-replicas) run the same `open`. This
+   * many are voters; the others are clients that hold no data and replace voters that leave. Use 3
+   * or 5. Requires `join`. Default: members are added and removed manually.
+   */
+  readonly voters?: number;
+  /**
+   * Time in milliseconds that a voter may be disconnected before a client replaces it. Set it above
+   * the duration of a restart. Requires `voters`. Default: 60,000.
+   */
+  readonly voterGraceMs?: number;
   /**
    * Lets this member rejoin its cluster after losing its data. It returns as a learner, and becomes
    * a voter once it has caught up. Default: false.
@@ -66,9 +78,16 @@ export interface ClusterOptions extends PeerTlsOptions, DiscoveryOptions {
   readonly peerSecretRequired?: boolean;
 }
 
+const votersMax = 9;
+const voterGraceDefaultMs = 60_000;
+/** Members redial each other once per second, so a shorter absence means nothing. */
+const voterGraceMinMs = 2_000;
+
 const discoveryNames: OptionTable<DiscoveryOptions> = {
   join: true,
   bootstrapExpect: 'number',
+  voters: 'number',
+  voterGraceMs: 'number',
   rejoinAfterDataLoss: 'flag',
   autoPromote: 'flag',
   initialAdvertisePeerUrls: true,
@@ -88,6 +107,7 @@ export const clusterNames: OptionTable<ClusterOptions> = {
 /** Throws TypeError for conflicting or incomplete discovery options. */
 export function checkDiscovery(cluster: ClusterOptions): void {
   const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = cluster;
+  checkVoters(cluster);
   if (join === undefined) {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
     if (bootstrapExpect !== 0) throw new TypeError('cluster.bootstrapExpect needs cluster.join, to find the members');
@@ -109,6 +129,23 @@ export function checkDiscovery(cluster: ClusterOptions): void {
     );
 }
 
+function checkVoters(cluster: ClusterOptions): void {
+  const { voters, voterGraceMs, join, bootstrapExpect = voters } = cluster;
+  if (voters === undefined) {
+    if (voterGraceMs !== undefined) throw new TypeError('cluster.voterGraceMs has no effect without cluster.voters');
+    return;
+  }
+  if (!Number.isInteger(voters) || voters < 1 || voters > votersMax || voters % 2 === 0)
+    throw new TypeError(`cluster.voters must be an odd number from 1 to ${votersMax}, such as 3`);
+  if (join === undefined) throw new TypeError('cluster.voters needs cluster.join, to find the other replicas');
+  if (voterGraceMs !== undefined && !(voterGraceMs >= voterGraceMinMs))
+    throw new TypeError(`cluster.voterGraceMs must be at least ${voterGraceMinMs} milliseconds`);
+  if (bootstrapExpect !== voters && bootstrapExpect !== 0)
+    throw new TypeError('with cluster.voters, omit cluster.bootstrapExpect, or set it to 0 to never bootstrap');
+  const implied = (['rejoinAfterDataLoss', 'autoPromote'] as const).find((name) => cluster[name] === false);
+  if (implied !== undefined) throw new TypeError(`cluster.voters implies cluster.${implied}, which cannot be false`);
+}
+
 /** With `join`, returns the options with `members` set to this member alone. */
 export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(
   options: Options,
@@ -123,6 +160,11 @@ export function withOwnMember<Options extends { readonly name?: string; readonly
 /** Returns the discovery settings, or undefined if the member starts from `members` only. */
 export function discoverySettingsOf(cluster: ClusterOptions | undefined): DiscoverySettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
+  if (cluster?.voters !== undefined) {
+    const { voters, voterGraceMs: graceMs = voterGraceDefaultMs } = cluster;
+    const expected = state === 'existing' ? 0 : (cluster.bootstrapExpect ?? voters);
+    return { expected, rejoins: true, fleet: { voters, graceMs } };
+  }
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;
   return { expected: state === 'existing' ? 0 : Object.keys(members).length, rejoins, isStatic: true };

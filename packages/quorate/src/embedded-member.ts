@@ -32,6 +32,8 @@ export interface ReplicaContext {
   readonly onRejected: (error: StartError) => void;
   /** Lets tests replace the member's dependencies. */
   readonly runtime: (usual: Runtime) => Runtime;
+  /** Further methods for the member's peer port. */
+  readonly peerMethods?: readonly ServiceMethod[];
 }
 
 interface Parts {
@@ -57,10 +59,11 @@ export class EmbeddedMember implements Replica {
     const { directory, logs, stop, broken } = context;
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
-    const { onFatal, onRejected } = context;
-    const base = context.runtime(await createRuntime(options, directory, { logs, meter, onFatal, onRejected }));
+    const { onFatal, onRejected, peerMethods } = context;
+    const usual = await createRuntime(options, directory, { logs, meter, onFatal, onRejected, peerMethods });
     const discovery = { findPeers: findPeersOf(options.cluster), startSignal: stop, startNotices: logs.notices };
-    const runtime = { ...base, ...discovery, settingNames, problems: new Problems(base) };
+    const base = context.runtime({ ...usual, ...discovery, settingNames });
+    const runtime = { ...base, problems: new Problems(base) };
     let server: MemberServer | undefined;
     let started: EmbeddedMember | undefined;
     try {

@@ -4,6 +4,7 @@ import { rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, MemoryDisk, type Meter, noCrashPoints } from '@quorate/base';
+import type { ServiceMethod } from '@quorate/rpc';
 import { acquireDataDir, type DataDir, nodeClock, nodeRandom, nodeRuntime, ThreadedPasswords } from '@quorate/runtime';
 import { etcdVersion, GrpcPeerTransport, type PeerTransport, type Runtime, type StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
@@ -21,6 +22,8 @@ export interface EnvironmentOptions {
   readonly meter: Meter;
   readonly onRejected: (error: StartError) => void;
   readonly onFatal: (error: unknown) => void;
+  /** Further methods for the peer port. */
+  readonly peerMethods?: readonly ServiceMethod[] | undefined;
 }
 
 /** A data directory that `open` has locked. */
@@ -99,7 +102,7 @@ function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceN
   return { logger, advice };
 }
 
-async function peersOf(options: OpenOptions, { logs, meter }: EnvironmentOptions): Promise<PeerTransport> {
+async function peersOf(options: OpenOptions, { logs, meter, peerMethods }: EnvironmentOptions): Promise<PeerTransport> {
   if (options.cluster === undefined) return standaloneTransport();
   const listenUrls = listenPeerUrlsOf(options);
   const advertiseUrls = advertisedPeerUrlsOf(options);
@@ -108,6 +111,7 @@ async function peersOf(options: OpenOptions, { logs, meter }: EnvironmentOptions
     advertiseUrls,
     tls: peerTlsOf(options.cluster),
     secret: peerSecretOf(options),
+    methods: peerMethods,
     clientCaFile: options.trustedCaFile,
     clock: nodeClock,
     logger: logs.peers,

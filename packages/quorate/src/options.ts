@@ -61,8 +61,8 @@ interface CommonOptions extends PortOptions {
   readonly tuning?: Tuning;
   /**
    * Whether writes get request IDs, so that they can be retried without taking effect twice.
-   * Enabling it prevents a rollback to 0.9.0. Default: with `shared`, and in clusters created by
-   * 0.10.0 or later.
+   * Enabling it prevents a rollback to 0.9.0. Default: with `shared` or `cluster.voters`, and in
+   * clusters created by 0.10.0 or later.
    */
   readonly exactlyOnce?: boolean | undefined;
   /**
@@ -295,15 +295,16 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     initialCluster: initialMembersOf(name, cluster),
     initialClusterState: cluster?.state ?? memberDefaults.initialClusterState,
     discovery: discoverySettingsOf(cluster),
-    autoPromote: cluster?.autoPromote ?? false,
+    // In a fleet, the leader decides on promotions.
+    autoPromote: cluster?.autoPromote === true && cluster.voters === undefined,
     initialClusterToken: cluster?.token ?? memberDefaults.initialClusterToken,
     advertiseClientUrls,
     clientCertAuth: options.clientCertAuth ?? memberDefaults.clientCertAuth,
   };
 }
 
-function exactlyOnceOf({ exactlyOnce, shared }: OpenOptions): MemberConfig['exactlyOnce'] {
-  if (exactlyOnce === undefined) return shared === true ? 'on' : 'auto';
+function exactlyOnceOf({ exactlyOnce, shared, cluster }: OpenOptions): MemberConfig['exactlyOnce'] {
+  if (exactlyOnce === undefined) return shared === true || cluster?.voters !== undefined ? 'on' : 'auto';
   return exactlyOnce ? 'on' : 'off';
 }
 

@@ -2,9 +2,9 @@
  * `open` and the embedded member that it returns. The API is the client's, without a network hop,
  * and the guarantees are kvd's: an acknowledged write is durable on a quorum.
  */
-import { withSignal } from '@quorate/base';
-import { ClosedError, KvError } from '@quorate/client';
-import { Services } from '@quorate/client/internal';
+import { unlessAborted, withSignal } from '@quorate/base';
+import { type CallOptions, ClosedError, KvError } from '@quorate/client';
+import { checkNames, deadlineError, limitNames, Services } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
 import { TlsError } from '@quorate/rpc/tls';
 import { type DataDir, nodeClock, nodeRandom } from '@quorate/runtime';
@@ -80,16 +80,17 @@ export async function openUntil(
     if (options.onFatal === undefined) throwUncaught(error);
     else options.onFatal(error);
   };
+  const canLeave = options.cluster?.voters !== undefined;
   const context = { logs, stop, broken: broken.signal, onFatal, onRejected: onFatal, runtime };
   if (options.shared === true) {
     const replica = await startShared(options, context);
-    return new Quorate({ replica, directory: undefined, broken: broken.signal });
+    return new Quorate({ replica, directory: undefined, broken: broken.signal, canLeave });
   }
   const locked = options.inMemory === true ? undefined : await lockDirectory(options.dataDir);
   const directory = locked?.directory;
   try {
     const replica = await startReplica(options, { ...context, directory });
-    return new Quorate({ replica, directory, broken: broken.signal });
+    return new Quorate({ replica, directory, broken: broken.signal, canLeave });
   } catch (error) {
     if (!broken.signal.aborted) await locked?.abandon();
     throw error;
@@ -115,7 +116,11 @@ interface Parts {
   readonly directory: DataDir | undefined;
   /** Aborted by a fatal error. */
   readonly broken: AbortSignal;
+  /** Whether the replica belongs to a fleet. */
+  readonly canLeave: boolean;
 }
+
+const leaveTimeoutMs = 30_000;
 
 /**
  * An open embedded member. Keys and values are UTF-8 strings or bytes. Buffers that you pass may be
@@ -200,6 +205,29 @@ export class Quorate extends Services {
       if (!(error instanceof KvError) || error.code !== 'compacted') throw error;
     }
     await this.#parts.replica.compacted();
+  }
+
+  /**
+   * With `cluster.voters`, gives up this replica's seat before it shuts down for good. Resolves
+   * once another replica has taken the seat, or promptly if this one has none. The replica then
+   * holds no data, and remains a client that is never promoted. Call {@link close} next.
+   *
+   * Rejects with a timeout error after `timeoutMs` (default: 30 seconds) if no other replica is
+   * available or there is no quorum. The replica keeps its seat and its data until a handover
+   * becomes possible.
+   */
+  async leave(options: Pick<CallOptions, 'signal' | 'timeoutMs'> = {}): Promise<void> {
+    checkNames('leave', options, limitNames);
+    const { replica, broken } = this.#parts;
+    broken.throwIfAborted();
+    if (this.#closing !== undefined) throw new ClosedError({ details: 'the member is closed' });
+    if (!this.#parts.canLeave)
+      throw new TypeError('leave() needs cluster.voters; without it, use db.cluster.memberRemove()');
+    const { signal, timeoutMs = leaveTimeoutMs } = options;
+    const explanation = 'no other replica has taken the seat; that needs a replica without one, and a quorum';
+    const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
+    const limits = { clock: nodeClock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
+    await withSignal(limits, (stop) => unlessAborted(replica.leave!(), stop));
   }
 
   /**

@@ -1,12 +1,45 @@
 /** Selects the kind of replica that the options of `open` describe. */
-import type { Replica } from '@quorate/server';
+import { nodeClock, nodeRandom, PromMeter } from '@quorate/runtime';
+import { FleetReplica, type FleetSettings, peerChannels, type Replica } from '@quorate/server';
+import { discoverySettingsOf } from './cluster-options.ts';
 import { EmbeddedMember, type ReplicaContext } from './embedded-member.ts';
-import type { OpenOptions } from './options.ts';
+import { memberConfigOf, type OpenOptions, peerSecretOf } from './options.ts';
+import { hasPorts, peerTlsOf } from './ports.ts';
 
 /**
  * Starts the replica of a locked directory. A handle calls an EmbeddedMember directly, and any
  * other replica through its channel.
  */
 export function startReplica(options: OpenOptions, context: ReplicaContext): Promise<Replica> {
-  return EmbeddedMember.start(options, context);
+  const fleet = discoverySettingsOf(options.cluster)?.fleet;
+  return fleet === undefined ? EmbeddedMember.start(options, context) : startFleetReplica(options, fleet, context);
+}
+
+async function startFleetReplica(
+  given: OpenOptions,
+  settings: FleetSettings,
+  context: ReplicaContext,
+): Promise<Replica> {
+  const { logs, broken, onFatal } = context;
+  // The replica's successive members share one meter, which collects the process metrics once.
+  const needsMeter = hasPorts(given) && given.meter === undefined;
+  const options = needsMeter ? { ...given, meter: new PromMeter({ processMetrics: true }) } : given;
+  const credentials = { tls: peerTlsOf(options.cluster ?? {}), secret: peerSecretOf(options) };
+  const replica = await FleetReplica.start(
+    {
+      config: memberConfigOf(options),
+      settings,
+      clock: nodeClock,
+      random: nodeRandom,
+      logger: logs.logger,
+      openChannel: peerChannels({ ...credentials, clock: nodeClock, logger: logs.peers }),
+      startMember: ({ runtime, ...member }) =>
+        EmbeddedMember.start(options, { ...context, ...member, runtime: (usual) => runtime(context.runtime(usual)) }),
+      onFatal,
+    },
+    context.stop,
+  );
+  logs.opened();
+  broken.addEventListener('abort', () => void replica.close());
+  return replica;
 }

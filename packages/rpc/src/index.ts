@@ -6,6 +6,7 @@ export { GrpcJsServices } from './grpc-js/services.ts';
 export { serveGrpcJs } from './grpc-js/transport.ts';
 export { clientVersionGuard, LeaderMonitor, learnerGuard } from './guards.ts';
 export { connectH2 } from './h2/client/client-connection.ts';
+export { h2Limits } from './h2/connection-limits.ts';
 export { serveH2 } from './h2/grpc-server.ts';
 export { HostNames } from './host-names.ts';
 export { type HttpListener, type HttpRequest, type HttpResponse, peerOf, type WebSocketListener } from './http.ts';

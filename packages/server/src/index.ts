@@ -11,12 +11,16 @@ export { StartError } from './common/start-error.ts';
 export {
   type AutoCompaction,
   type DiscoverySettings,
+  type FleetSettings,
   type InitialMember,
   type MemberConfig,
   memberDefaults,
   requestTimeoutMs,
 } from './config.ts';
 export { Leadership } from './consensus/leadership.ts';
+export { type FleetMemberContext, FleetReplica } from './fleet/fleet-replica.ts';
+export { fleetKeepalive, peerChannels } from './fleet/peer-channels.ts';
+export type { PeerTarget } from './fleet/peer-target.ts';
 export { Member } from './member.ts';
 export { computeAddedMemberId, computeClusterId, computeMemberId } from './membership/member-ids.ts';
 export { sortedPeerUrls } from './membership/peer-urls.ts';

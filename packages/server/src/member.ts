@@ -30,6 +30,7 @@ import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
 import { JoinServer } from './discovery/join-server.ts';
+import { SeatKeeper } from './discovery/seat-keeper.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './discovery/self-promotion.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
@@ -140,6 +141,9 @@ export class Member implements MemberServices {
       await member.stop();
       throw error;
     }
+    const fleet = config.discovery?.fleet;
+    if (fleet !== undefined)
+      runtime.fleet?.started(new SeatKeeper(member.#layers, member.cluster, booted.identity, fleet));
     return member;
   }
 
@@ -362,6 +366,7 @@ export class Member implements MemberServices {
     live.markStopping();
     consensus.rejectRequests(new KvError('stopped'));
     this.#leaseKeeper.stop();
+    this.#admission.stop();
     await runtime.peers.stop();
     await consensus.node.stop();
     await runtime.listThreads?.close();

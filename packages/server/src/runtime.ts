@@ -7,9 +7,10 @@ import type { Release } from '@quorate/apply';
 import type { BackendFactory, PinnedRows } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
+import type { BootstrapPeer, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
 import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
-import type { PeerTransport } from './peers/peer-transport.ts';
+import type { PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
 
 /** Hashes and verifies passwords with bcrypt, off the serving thread. */
 export interface PasswordHasher {
@@ -71,6 +72,33 @@ export interface SpaceAdvice {
   readonly automatic: string;
 }
 
+/** A running member, as seen by the replica of a fleet that runs it. */
+export interface SeatedMember {
+  readonly identity: PeerIdentity;
+  /** Whether the member has applied its promotion, and not yet its removal. */
+  readonly isVoter: boolean;
+  /** Returns the leader and the members from local state. */
+  view(): PeerSeatResponse;
+  /** Handles a replica's report. Only the leader confirms its response. */
+  report(request: PeerSeatRequest): Promise<PeerSeatResponse>;
+}
+
+/** The replica of a fleet, as seen by the member that it starts. */
+export interface FleetHooks {
+  /** The cluster that the replica has served, or 0n if there is none yet. */
+  readonly clusterId: bigint;
+  /** Peer URLs of that cluster's voters. */
+  readonly voterUrls: readonly string[];
+  /** Makes a replica without data report to the cluster that discovery found. */
+  found(cluster: RemoteInfo, own: BootstrapPeer): void;
+  /**
+   * Resolves after the next report, with the member ID that the leader assigned (0n for none), or
+   * with the reason why no leader responded.
+   */
+  nextSeat(): Promise<bigint | string>;
+  started(member: SeatedMember): void;
+}
+
 export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
@@ -84,6 +112,8 @@ export interface Runtime {
    * lookup fails.
    */
   readonly findPeers?: (() => Promise<readonly string[]>) | undefined;
+  /** Required with `DiscoverySettings.fleet`. */
+  readonly fleet?: FleetHooks | undefined;
   /** Cancels a startup that is waiting for other members. */
   readonly startSignal?: AbortSignal | undefined;
   /** Receives messages about what startup is waiting for. Default: {@link logger}. */

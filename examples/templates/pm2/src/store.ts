@@ -1,8 +1,8 @@
 import { open, type Quorate } from 'quorate';
 
 /**
- * Opens this replica's member of the cluster, or a single member if REPLICAS is not set. Workers and
- * scripts on the same host can call it too, and share that member.
+ * Joins the replicas that REPLICAS names, or opens a single member if it is not set. Workers and
+ * scripts on the same host can call it too, and share the data directory.
  */
 export function openStore(): Promise<Quorate> {
   const storage = { dataDir: 'data', shared: process.platform !== 'win32' };
@@ -12,8 +12,8 @@ export function openStore(): Promise<Quorate> {
     ...storage,
     cluster: {
       join: replicas,
-      bootstrapExpect: replicas.length,
-      rejoinAfterDataLoss: true,
+      // Further replicas are clients, and take over from voters that go away.
+      voters: 3,
       listenPeerUrls: ['http://0.0.0.0:2380'],
       peerSecretFile: 'secret/peers',
     },

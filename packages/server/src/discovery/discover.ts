@@ -2,6 +2,7 @@
  * Discovers the cluster on a member's first startup (`--bootstrap-expect`, `--join`). Polls the
  * peers until it can either bootstrap a new cluster or join a running one. It never bootstraps
  * while it sees a running cluster or is contacted by one, and it writes only the discovery file.
+ * A replica of a fleet stays here for as long as it has no seat.
  */
 
 import { isAtLeast, release } from '@quorate/apply';
@@ -14,9 +15,10 @@ import { StartError } from '../common/start-error.ts';
 import type { DiscoverySettings, InitialMember, MemberConfig } from '../config.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
 import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
-import type { Runtime } from '../runtime.ts';
-import { nextStep, type Promised } from './agreement.ts';
+import type { FleetHooks, Runtime } from '../runtime.ts';
+import { type AgreementView, nextStep, type Promised } from './agreement.ts';
 import { type DiscoveryRecord, readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
+import { InitialVoters } from './initial-voters.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { PeerSearch, type SearchResult } from './peer-search.ts';
 import { WaitingLog } from './waiting-log.ts';
@@ -56,8 +58,11 @@ class Discovery {
   readonly #search: PeerSearch;
   readonly #calls: ClusterCalls;
   readonly #log: WaitingLog;
+  /** Only set in a fleet. */
+  readonly #initialVoters: InitialVoters | undefined;
   #record: DiscoveryRecord;
-  #seen: bigint[] = [];
+  /** This member and the others without data that it reached in the last round. */
+  #seen: BootstrapPeer[] = [];
   #reason = '';
   #retries = 0;
 
@@ -80,6 +85,7 @@ class Discovery {
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
+    this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock);
   }
 
   async run(): Promise<NewMember> {
@@ -91,7 +97,11 @@ class Discovery {
     });
     for (;;) {
       startSignal?.throwIfAborted();
-      const sighting = await this.#search.look(this.#record.promised?.founding.founders ?? []);
+      const sighting = await this.#search.look([
+        ...(this.#record.promised?.founding.founders ?? []),
+        ...(this.#initialVoters?.recentlySeen ?? []),
+        { peerUrls: [...(this.#runtime.fleet?.voterUrls ?? [])] },
+      ]);
       startSignal?.throwIfAborted();
       const { running } = sighting;
       const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(sighting);
@@ -116,15 +126,29 @@ class Discovery {
       own: this.#own,
       expected,
       token,
-      seen: this.#seen,
+      seen: this.#seen.map(({ incarnation }) => incarnation),
       promise,
       acceptsUniqueClusterId,
+      clusterId: this.#clusterId,
+      knownUrls: this.#knownUrls(),
     });
+  }
+
+  /** The cluster that this replica of a fleet belongs to, or 0n. */
+  get #clusterId(): bigint {
+    return this.#record.clusterId ?? this.#runtime.fleet?.clusterId ?? 0n;
+  }
+
+  /** The addresses in `join` may all belong to replicas without a seat, which then show the way. */
+  #knownUrls(): string[] {
+    const { fleet } = this.#runtime;
+    if (fleet === undefined) return [];
+    return this.#clusterId === 0n ? this.#seen.flatMap(({ peerUrls }) => peerUrls) : [...fleet.voterUrls];
   }
 
   /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
   async #tryBootstrap({ others, blockers }: SearchResult): Promise<NewMember | undefined> {
-    this.#seen = [this.#own, ...others.map((other) => other.own!)].map(({ incarnation }) => incarnation);
+    this.#seen = [this.#own, ...others.map((other) => other.own!)];
     const caller = this.#calls.recentCaller;
     if (caller !== undefined) {
       this.#waitFor(
@@ -133,18 +157,19 @@ class Discovery {
       );
       return undefined;
     }
+    const own = { ...this.#state(), own: this.#own };
+    const client = [own, ...others].find(({ clusterId }) => clusterId !== 0n);
+    if (client !== undefined) {
+      const cluster = `${client.own!.name} belongs to cluster ${formatId(client.clusterId)}`;
+      this.#waitFor([`${cluster}, but none of its voters is reachable`, ...blockers].join('; '));
+      return undefined;
+    }
     if (this.#settings.expected === 0) {
       this.#waitFor(`no running member of the cluster found; ${blockers.join('; ')}`);
       return undefined;
     }
-    const { promised } = this.#record;
-    const step = nextStep({
-      own: { ...this.#state(), own: this.#own },
-      promised,
-      others,
-      blockers,
-      names: this.#names,
-    });
+    const view: AgreementView = { own, promised: this.#record.promised, others, blockers, names: this.#names };
+    const step = this.#initialVoters?.nextStep(view) ?? nextStep(view);
     if (step.at === 'wait') this.#waitFor(step.reason);
     else if (!this.#calls.hasListenedLongEnough) this.#retries = 0;
     else if (step.at === 'promise') await this.#write({ ...this.#record, promised: step.promised });
@@ -167,7 +192,15 @@ class Discovery {
 
   /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
   async #join(found: readonly RemoteInfo[]): Promise<NewMember | undefined> {
-    const running = found.filter((info) => !this.#usesAbandonedList(info));
+    const own = found.filter(({ clusterId }) => this.#clusterId === 0n || clusterId === this.#clusterId);
+    if (own.length === 0) {
+      this.#waitFor(
+        `this replica belongs to cluster ${formatId(this.#clusterId)}, but found cluster ${formatId(found[0]!.clusterId)}. ` +
+          `To join that one, start the replica with an empty ${this.#names.dataDir}`,
+      );
+      return undefined;
+    }
+    const running = own.filter((info) => !this.#usesAbandonedList(info));
     if (running.length === 0) {
       this.#log.waits(
         'a member is running on a data directory that was missing when the others agreed to bootstrap without it: start it ' +
@@ -187,12 +220,30 @@ class Discovery {
     this.#mustBeNewEnough(newest);
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
+    if (this.#runtime.fleet !== undefined) return this.#waitForSeat(this.#runtime.fleet, newest);
     const response = await this.#forwardToLeader(newest);
     if (typeof response === 'string') this.#waitFor(response);
     else if (response.final) throw new StartError(response.reason);
     else if (response.id !== noMember) return this.#begin(newest, response.id);
     else this.#waitFor(response.notLeader ? 'the cluster has no leader' : response.reason);
     return undefined;
+  }
+
+  /** Waits until the leader assigns a member ID. Returns undefined if the leader is unreachable. */
+  async #waitForSeat(fleet: FleetHooks, cluster: RemoteInfo): Promise<NewMember | undefined> {
+    const { startSignal } = this.#runtime;
+    fleet.found(cluster, this.#own);
+    for (;;) {
+      const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
+      if (typeof seat === 'string') {
+        this.#waitFor(seat);
+        return undefined;
+      }
+      if (this.#record.clusterId === undefined) await this.#write({ ...this.#record, clusterId: cluster.clusterId });
+      if (seat !== noMember) return this.#begin(cluster, seat);
+      this.#reason = '';
+      this.#log.resolved();
+    }
   }
 
   /**

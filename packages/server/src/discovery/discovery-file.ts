@@ -1,7 +1,7 @@
 /**
  * The discovery file, in which a member without data persists its incarnation and its bootstrap
- * promise. The file is removed once the WAL is durable: if it outlived a lost WAL, the member could
- * resume under the same incarnation without its votes.
+ * promise, or the cluster that it is a client of. The file is removed once the WAL is durable: if
+ * it outlived a lost WAL, the member could resume under the same incarnation without its votes.
  */
 import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
 import { BootstrapPeer, BootstrapProposal } from '@quorate/proto';
@@ -12,7 +12,13 @@ export interface DiscoveryRecord {
   readonly promised?: Promised | undefined;
   /** Whether this member replaces a voter. */
   readonly wasVoter?: boolean;
+  /** The cluster that this replica of a fleet belongs to. It never bootstraps or joins another. */
+  readonly clusterId?: bigint | undefined;
+  /** What remains to be done with the data of the removed member that used this directory. */
+  readonly retiredData?: RetiredData | undefined;
 }
+
+export type RetiredData = 'delete' | 'keep';
 
 const fileName = 'forming';
 const nextName = 'forming.next';
@@ -67,7 +73,7 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
   await file.close();
 }
 
-function format({ incarnation, promised, wasVoter = false }: DiscoveryRecord): string {
+function format({ incarnation, promised, wasVoter = false, clusterId, retiredData }: DiscoveryRecord): string {
   const initialMembers = promised?.founding.founders.map((initialMember) => ({
     ...initialMember,
     incarnation: formatId(initialMember.incarnation),
@@ -77,7 +83,8 @@ function format({ incarnation, promised, wasVoter = false }: DiscoveryRecord): s
     founders: initialMembers,
     givenUp: promised.givenUp.map(formatId),
   };
-  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter }, undefined, 2)}\n`;
+  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), retiredData };
+  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
@@ -89,19 +96,22 @@ interface StoredRecord {
     readonly uniqueClusterId?: boolean;
   };
   readonly wasVoter: boolean;
+  readonly clusterId?: string;
+  readonly retiredData?: RetiredData;
 }
 
 function parse(text: string): DiscoveryRecord {
   try {
-    const { incarnation, promise, wasVoter } = JSON.parse(text) as StoredRecord;
-    if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter };
+    const { incarnation, promise, wasVoter, clusterId, retiredData } = JSON.parse(text) as StoredRecord;
+    const fleet = clusterId === undefined ? {} : { clusterId: mustBeId(clusterId), retiredData };
+    if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
       BootstrapPeer.create({ ...one, incarnation: mustBeId(one.incarnation) }),
     );
     const { round, uniqueClusterId = false } = promise;
     const proposal = BootstrapProposal.create({ round, founders: initialMembers, uniqueClusterId });
     const promised = { founding: proposal, givenUp: promise.givenUp.map(mustBeId) };
-    return { incarnation: mustBeId(incarnation), promised, wasVoter };
+    return { incarnation: mustBeId(incarnation), promised, wasVoter, ...fleet };
   } catch (error) {
     const advice =
       'it is only used before the first startup completes, so move the data directory aside and start with an empty one';

@@ -142,7 +142,7 @@ function originOf(url: string): string {
 }
 
 /** Returns the host and port of a URL. */
-function addressOf(url: string): string {
+export function addressOf(url: string): string {
   return originOf(url)
     .replace(/^\w+:\/\//, '')
     .toLowerCase();

@@ -23,8 +23,8 @@ export interface PeerSearchOptions {
 }
 
 const responseTimeoutMs = 1_000;
-/** Maximum number of caller addresses to remember, well above any cluster size. */
-const callersMax = 32;
+/** Maximum number of caller addresses to remember, well above any cluster or fleet size. */
+const callersMax = 256;
 
 export class PeerSearch {
   readonly #options: PeerSearchOptions;
@@ -42,17 +42,17 @@ export class PeerSearch {
     for (const url of urls) if (this.#callers.size < callersMax && URL.canParse(url)) this.#callers.add(url);
   }
 
-  /** Polls every known address once, including those of the members in `promised`. */
-  async look(promised: readonly BootstrapPeer[]): Promise<SearchResult> {
+  /** Polls every known address once, including those of the members in `known`. */
+  async look(known: readonly Pick<BootstrapPeer, 'peerUrls'>[]): Promise<SearchResult> {
     const blockers: string[] = [];
     const listed = await this.#listed(blockers);
-    const first = [...new Set([...listed, ...this.#callers, ...promised.flatMap(({ peerUrls }) => peerUrls)])];
+    const first = [...new Set([...listed, ...this.#callers, ...known.flatMap(({ peerUrls }) => peerUrls)])];
     const failures = new Map<string, string>();
     const responses = await this.#probeAll(first, failures);
     const given = [...responses.values()].flatMap((response) =>
-      response.at === 'forming' ? response.state.own!.peerUrls : [],
+      response.at === 'forming' ? [...response.state.own!.peerUrls, ...response.state.knownUrls] : [],
     );
-    const further = given.filter((url) => !first.includes(url));
+    const further = [...new Set(given)].filter((url) => !first.includes(url) && URL.canParse(url));
     for (const [url, response] of await this.#probeAll(further, failures)) responses.set(url, response);
     for (const [url, response] of responses) if (isAt(response, this.#options.own.incarnation)) this.#own.add(url);
     // A busy process can time out on a request to itself.

@@ -24,6 +24,14 @@ export class WaitingLog {
     this.#sinceMs = this.#loggedAtMs;
   }
 
+  /** Starts over, so that a brief wait after a long time without one is not logged. */
+  resolved(): void {
+    this.#reason = '';
+    this.#loggedAtMs = this.#logs.clock.nowMs();
+    this.#pauseMs = pauseMs.first;
+    this.#logged.clear();
+  }
+
   /** Logs a new reason once it is stable, and any other reason at growing intervals. */
   waits(reason: string): void {
     const { clock, startNotices: logger = this.#logs.logger } = this.#logs;

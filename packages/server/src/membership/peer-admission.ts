@@ -10,7 +10,7 @@
  */
 
 import { isAtLeast, type MembershipStore } from '@quorate/apply';
-import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
+import { type Clock, formatId, type Logger, type MemberId, type Timer } from '@quorate/base';
 import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import { PeerRejection, type PeerSender } from '../peers/peer-transport.ts';
@@ -46,7 +46,8 @@ export class PeerAdmission {
    * permanently, and the remaining member of a two-member cluster must never need their vote again.
    */
   readonly #durablyRemoved = new Set<MemberId>();
-  #isLeaving = false;
+  /** Runs from this member's own removal until it exits. */
+  #confirmationTimer: Timer | undefined;
   #isRejected = false;
 
   constructor(options: PeerAdmissionOptions) {
@@ -98,13 +99,16 @@ export class PeerAdmission {
       return;
     }
     this.#persistRemovals();
-    if (this.#isLeaving || !this.isRemoved(memberId)) return;
-    this.#isLeaving = true;
+    if (this.#confirmationTimer !== undefined || !this.isRemoved(memberId)) return;
     logger.warn('this member was removed from the cluster; waiting for a peer to confirm the removal', {
       member: formatId(memberId),
       limitMs: confirmationTimeoutMs,
     });
-    clock.after(confirmationTimeoutMs, () => this.#reject(PeerRejection.removed));
+    this.#confirmationTimer = clock.after(confirmationTimeoutMs, () => this.#reject(PeerRejection.removed));
+  }
+
+  stop(): void {
+    this.#confirmationTimer?.cancel();
   }
 
   #persistRemovals(): void {

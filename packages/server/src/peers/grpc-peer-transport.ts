@@ -18,6 +18,7 @@ import {
   type PeerLeaseResponse,
   type PeerPromoteResponse,
 } from '@quorate/proto';
+import type { ServiceMethod } from '@quorate/rpc';
 import { TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
@@ -62,6 +63,8 @@ export interface GrpcPeerTransportOptions {
   readonly secret?: PeerSecretOptions | undefined;
   /** The client CA (`--trusted-ca-file`). If peers share it, clients can also use the peer port. */
   readonly clientCaFile?: string | undefined;
+  /** Further methods to serve to authenticated peers. */
+  readonly methods?: readonly ServiceMethod[] | undefined;
   readonly logger: Logger;
   readonly meter: Meter;
   /** Version of etcd reported to peers. */

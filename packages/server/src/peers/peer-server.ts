@@ -66,6 +66,8 @@ export interface PeerServerOptions {
   readonly tls?: TlsSettings | undefined;
   /** Secrets of which a peer must prove one. */
   readonly secrets?: PeerSecrets | undefined;
+  /** Further methods to serve to authenticated peers. */
+  readonly methods?: readonly ServiceMethod[] | undefined;
 }
 
 const twoClustersAdvice =
@@ -84,7 +86,7 @@ export class PeerServer {
   #local: LocalMember | undefined;
   #discovery: DiscoveryHandler | undefined;
 
-  constructor({ clock, logger, tls, secrets }: PeerServerOptions) {
+  constructor({ clock, logger, tls, secrets, methods: further = [] }: PeerServerOptions) {
     this.#tls = tls;
     this.#clock = clock;
     this.#deferredRejections = new DeferredRejections(clock);
@@ -99,7 +101,7 @@ export class PeerServer {
       state: (request, call, stream) => this.#sendState(request.hello, call, stream),
       info: (request, _call, reply) => this.#info(request, reply),
     });
-    const all = [raftMethod(this.#acceptRaft), ...methods];
+    const all = [raftMethod(this.#acceptRaft), ...methods, ...further];
     const memberId = (): MemberId | undefined => this.#local?.identity.memberId;
     const calledEarly = (host: string): void => this.#discovery?.calledByCluster(host);
     const guard = secrets && new SecretGuard({ secrets, memberId, calledEarly, warnings: this.#warnings });

@@ -5,7 +5,14 @@
 import { randomBytes } from 'node:crypto';
 import { type Clock, type Logger, type MemberId, noMember } from '@quorate/base';
 import { SecretProof, Status, services } from '@quorate/proto';
-import { connectH2, type NewConnection, type RpcConnection, type RpcStatus, StatusError } from '@quorate/rpc';
+import {
+  type ConnectOptions,
+  connectH2,
+  type NewConnection,
+  type RpcConnection,
+  type RpcStatus,
+  StatusError,
+} from '@quorate/rpc';
 import type { TlsDialer } from '@quorate/rpc/tls';
 import { channelBinding } from '@quorate/rpc/tls';
 import type { PeerSecrets } from './peer-secrets.ts';
@@ -42,14 +49,19 @@ export interface PeerDependencies {
  * Opens a connection to the member `peer` at `url`. Without `peer`, the connection can only fetch
  * cluster information. Throws if the URL is https and no certificates are configured.
  */
-export function connectPeer(
+export function connectPeer(url: string, dependencies: PeerDependencies, peer: MemberId = noMember): RpcConnection {
+  return connectH2(peerConnectOptions(url, dependencies, peer));
+}
+
+/** Returns the options of {@link connectPeer}'s connection, and throws like it. */
+export function peerConnectOptions(
   url: string,
   { clock, logger, tls, secrets, localAddress }: PeerDependencies,
-  peer: MemberId = noMember,
-): RpcConnection {
+  peer: MemberId,
+): ConnectOptions {
   const isSecure = url.startsWith('https:');
   if (isSecure && tls === undefined) throw new Error(`cannot connect to ${url}: --peer-cert-file is not set`);
-  return connectH2({
+  return {
     clock,
     logger,
     ...addressOf(url),
@@ -59,7 +71,7 @@ export function connectPeer(
     keepalive: peerKeepalive,
     connectTimeoutMs,
     prepare: secrets && ((connection) => proveSecret(connection, secrets, peer)),
-  });
+  };
 }
 
 /** Host and port of a peer URL. */

@@ -48,6 +48,7 @@ import {
 } from './join.ts';
 import { mustBeOwnData } from './own-data.ts';
 import { rebuildStore } from './rebuild.ts';
+import { finishRetirement } from './retirement.ts';
 
 export const walDirectory = 'wal';
 
@@ -66,6 +67,7 @@ export interface Booted extends RecoveredLog {
 /** Recovers the data directory, or initializes it on the first startup. */
 export async function boot(config: MemberConfig, runtime: Runtime): Promise<Booted> {
   const walOptions = walOptionsOf(config, runtime);
+  if (config.discovery?.fleet !== undefined) await finishRetirement(runtime, walDirectory);
   const booted = (await Wal.exists(walOptions))
     ? await bootFromData(config, runtime, walOptions)
     : await createMember(config, runtime, walOptions);
@@ -307,7 +309,9 @@ async function restartOn(
     const { version } = runtime.release ?? release;
     const members = MembershipStore.open(store, version).list();
     mustBeOwnData(config, members, metadata.memberId);
-    if (config.discovery !== undefined && members.some(({ id }) => id === metadata.memberId)) {
+    // A replica of a fleet keeps asking the leader instead, and survives its removal.
+    const exitsIfRemoved = config.discovery !== undefined && config.discovery.fleet === undefined;
+    if (exitsIfRemoved && members.some(({ id }) => id === metadata.memberId)) {
       await checkStillMember(runtime, { ...metadata, appliedIndex: stored });
     }
   }

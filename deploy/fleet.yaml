@@ -1,0 +1,110 @@
+# An autoscaled application that embeds quorate with `cluster.voters: 3`, such as one of examples/templates. Build its
+# image, then load it into the nodes, or push it to your registry and change its name below.
+#
+#   kubectl create secret generic app-peer --from-literal=peers="$(openssl rand -base64 32)"
+#   kubectl apply -f deploy/fleet.yaml
+#
+# Any pod can be a voter, so the limits below apply to all of them. See "Autoscaling" in docs/deploy.md.
+#
+# A headless service for peer discovery. It must list every pod, or new ones could bootstrap a second cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: app-peers
+  labels: { app: app }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: app }
+  ports:
+    - { name: peer, port: 2380 }
+---
+# Allows only one pod at a time to be evicted, however many there are. A percentage could evict two voters.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: app
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: app }
+---
+# Scaling down ignores the disruption budget, so it has its own limit.
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: app
+spec:
+  scaleTargetRef: { apiVersion: apps/v1, kind: StatefulSet, name: app }
+  # Never fewer than `voters`.
+  minReplicas: 3
+  maxReplicas: 12
+  metrics:
+    - type: Resource
+      resource:
+        name: cpu
+        target: { type: Utilization, averageUtilization: 70 }
+  behavior:
+    scaleDown:
+      # The period must exceed `voterGraceMs` plus the time to copy the store.
+      policies:
+        - { type: Pods, value: 1, periodSeconds: 300 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: app
+  labels: { app: app }
+spec:
+  serviceName: app-peers
+  # No pod is ready until three have found each other.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: { app: app }
+  template:
+    metadata:
+      labels: { app: app }
+    spec:
+      # A replica advertises its host name, which the others must be able to resolve.
+      setHostnameAsFQDN: true
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: { app: app }
+      containers:
+        - name: app
+          image: app
+          # Otherwise Kubernetes pulls the image even if the node has it.
+          imagePullPolicy: IfNotPresent
+          env:
+            - { name: REPLICAS, value: app-peers }
+          ports:
+            - { name: http, containerPort: 8080 }
+            - { name: peer, containerPort: 2380 }
+          # The application listens once open() has resolved.
+          readinessProbe:
+            tcpSocket: { port: http }
+          resources:
+            requests: { cpu: 500m, memory: 512Mi }
+          volumeMounts:
+            - { name: data, mountPath: /app/data }
+            - { name: peer-secret, mountPath: /app/secret, readOnly: true }
+      volumes:
+        - name: peer-secret
+          secret: { secretName: app-peer, defaultMode: 0440 }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 10Gi }

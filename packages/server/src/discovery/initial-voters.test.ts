@@ -1,0 +1,53 @@
+import { ManualClock } from '@quorate/base/testing';
+import { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { settingNamesOf } from '../common/setting-names.ts';
+import type { AgreementView } from './agreement.ts';
+import { InitialVoters } from './initial-voters.ts';
+
+function peer(name: string): BootstrapPeer {
+  return BootstrapPeer.create({ name, peerUrls: [`http://${name}:2380`], incarnation: BigInt(name.charCodeAt(0)) });
+}
+
+/** The view of `own` among the one-letter names in `group`, with `changes` by name. */
+function viewOf(own: string, group: string, changes: Record<string, Partial<BootstrapState>> = {}): AgreementView {
+  const seen = [...group].map((name) => peer(name).incarnation);
+  const stateOf = (name: string) => ({
+    ...BootstrapState.create({ expected: 3, seen, ...changes[name] }),
+    own: peer(name),
+  });
+  const others = [...group].filter((name) => name !== own).map(stateOf);
+  return { own: stateOf(own), others, promised: undefined, blockers: [], names: settingNamesOf({}) };
+}
+
+function promisedNames(voters: InitialVoters, view: AgreementView): string | undefined {
+  const step = voters.nextStep(view);
+  return step.at === 'promise' ? step.promised.founding.founders.map(({ name }) => name).join('') : undefined;
+}
+
+test('only the lowest name proposes, and it selects the three lowest', () => {
+  const lists = [...'abcdef'].map((own) => promisedNames(new InitialVoters(new ManualClock()), viewOf(own, 'abcdef')));
+  expect(lists).toEqual(['abc', undefined, undefined, undefined, undefined, undefined]);
+});
+
+test('proposes nothing until every replica has seen the proposer', () => {
+  const view = viewOf('a', 'abcdef', { d: { seen: [...'def'].map((name) => peer(name).incarnation) } });
+  expect(promisedNames(new InitialVoters(new ManualClock()), view)).toBeUndefined();
+});
+
+test('replicas with lower names that start later defer to a promised list', () => {
+  const changes = { d: { promise: BootstrapProposal.create({ round: 1, founders: [...'def'].map(peer) }) } };
+  const lists = [...'abcef'].map((own) =>
+    promisedNames(new InitialVoters(new ManualClock()), viewOf(own, 'abcdef', changes)),
+  );
+  expect(lists).toEqual([undefined, undefined, undefined, 'def', 'def']);
+});
+
+test('proposes nothing for 30 seconds after other replicas have become unreachable', () => {
+  const clock = new ManualClock();
+  const voters = new InitialVoters(clock);
+  voters.nextStep(viewOf('d', 'abcdef'));
+  expect(promisedNames(voters, viewOf('d', 'def'))).toBeUndefined();
+  clock.advance(30_001);
+  expect(promisedNames(voters, viewOf('d', 'def'))).toBe('def');
+});

@@ -1,0 +1,88 @@
+/**
+ * Selects the initial voters of a fleet, in which more replicas than needed may start at once. The
+ * selected replicas then follow agreement.ts, and the others wait for the cluster.
+ *
+ * Only one list is ever proposed among replicas that have met:
+ *
+ * - The replica with the lowest name proposes the lowest names, and only when all replicas that it
+ *   sees report the same view and no promise.
+ * - Each of them has then seen the proposer, and proposes nothing while it is reachable (it has a
+ *   lower name) or has just become unreachable (it may have promised).
+ * - A replica that starts later adopts the promised list, even if its own name is lower.
+ */
+import type { Clock } from '@quorate/base';
+import type { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
+import { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
+
+/** How long a replica that became unreachable prevents a proposal, if `join` does not list it. */
+const rememberMs = 30_000;
+
+export class InitialVoters {
+  readonly #clock: Clock;
+  /** The replicas seen within {@link rememberMs}, by their URLs. */
+  readonly #seen = new Map<string, { readonly replica: BootstrapPeer; readonly atMs: number }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get recentlySeen(): BootstrapPeer[] {
+    return [...this.#seen.values()].map(({ replica }) => replica);
+  }
+
+  /** Returns the next step for a replica that has found no running cluster. */
+  nextStep(view: AgreementView): AgreementStep {
+    const { own, others, promised } = view;
+    const vanished = this.#vanished(others);
+    const lists = promised === undefined ? viableLists(others) : [namesIn(promised.founding)];
+    if (lists.some((list) => list.join() !== lists[0]!.join())) {
+      return { at: 'wait', reason: 'two groups of replicas have agreed to bootstrap different clusters' };
+    }
+    const blockers = lists.length > 0 ? view.blockers : [...view.blockers, ...vanished, ...disagreements(view)];
+    const all = [own, ...others].map((state) => state.own!.name).sort();
+    const names = lists[0] ?? all.slice(0, own.expected);
+    if (!names.includes(own.own.name)) {
+      return {
+        at: 'wait',
+        reason: [`waiting for ${names.join(', ')} to bootstrap the cluster`, ...blockers].join('; '),
+      };
+    }
+    const selected = others.filter((other) => names.includes(other.own!.name));
+    const incarnations = [own, ...selected].map((state) => state.own!.incarnation);
+    const narrowed = selected.map((other) => ({
+      ...other,
+      seen: other.seen.filter((one) => incarnations.includes(one)),
+    }));
+    return nextStep({ ...view, others: narrowed, blockers });
+  }
+
+  /** Records the replicas that responded, and describes those that recently stopped doing so. */
+  #vanished(others: readonly BootstrapState[]): string[] {
+    const nowMs = this.#clock.nowMs();
+    const reachable = new Map(others.map(({ own }) => [own!.peerUrls.join(), own!]));
+    for (const [urls, replica] of reachable) this.#seen.set(urls, { replica, atMs: nowMs });
+    for (const [urls, { atMs }] of this.#seen) if (nowMs - atMs > rememberMs) this.#seen.delete(urls);
+    return [...this.#seen]
+      .filter(([urls]) => !reachable.has(urls))
+      .map(([, { replica }]) => `${replica.name} is no longer reachable`);
+  }
+}
+
+/** Returns the promised lists, except those with a replica that has promised other names. */
+function viableLists(others: readonly BootstrapState[]): string[][] {
+  const promises = others.flatMap(({ own, promise }) => (promise ? [{ name: own!.name, list: namesIn(promise) }] : []));
+  return promises
+    .map(({ list }) => list)
+    .filter((list) => promises.every((other) => !list.includes(other.name) || other.list.join() === list.join()));
+}
+
+function namesIn({ founders }: BootstrapProposal): string[] {
+  return founders.map(({ name }) => name);
+}
+
+/** Describes the replicas whose view differs from this one's. */
+function disagreements({ own, others }: AgreementView): string[] {
+  return others
+    .filter(({ seen }) => seen.length !== own.seen.length || !own.seen.every((one) => seen.includes(one)))
+    .map((other) => `${other.own!.name} has not found the same replicas yet`);
+}

@@ -1,0 +1,84 @@
+import { BootstrapPeer } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
+
+const graceMs = 60_000;
+
+function replica(host: number, incarnation = BigInt(host)): BootstrapPeer {
+  return BootstrapPeer.create({ name: `h${host}`, peerUrls: [`http://h${host}:2380`], incarnation });
+}
+
+function member(
+  host: number,
+  { leaving = false, voters = 3, ...changes }: Partial<SeatHolder> & { leaving?: boolean; voters?: number } = {},
+): SeatHolder {
+  const { peerUrls, incarnation } = replica(host);
+  const report = { replica: replica(host), voters, leaving };
+  return {
+    id: BigInt(host),
+    peerUrls,
+    incarnation,
+    isLearner: false,
+    absentMs: undefined,
+    log: 'current',
+    report,
+    ...changes,
+  };
+}
+
+/** Member 1 leads and member 2 is healthy. */
+function stepOf(
+  others: readonly SeatHolder[],
+  candidates: readonly BootstrapPeer[] = [replica(9)],
+): SeatStep | undefined {
+  return nextSeatStep({ voters: 3, graceMs, leader: 1n, members: [member(1), member(2), ...others], candidates });
+}
+
+const learner = member(4, { isLearner: true });
+
+test('keeps the seat of an absent voter until the grace period has expired and a successor has caught up', () => {
+  const expired = member(3, { absentMs: graceMs });
+  expect(stepOf([member(3, { absentMs: graceMs - 1 })])).toBeUndefined();
+  expect(stepOf([expired], [])).toBeUndefined();
+  expect(stepOf([expired])).toEqual({ at: 'add', replica: replica(9) });
+  expect(stepOf([expired, { ...learner, log: 'lagging' }])).toBeUndefined();
+  expect(stepOf([expired, learner])).toMatchObject({ at: 'remove', id: 3n });
+  expect(stepOf([learner])).toEqual({ at: 'promote', id: 4n });
+});
+
+test('abandons the handover if the voter returns or the learner is unreachable', () => {
+  expect(stepOf([member(3), learner])).toMatchObject({ at: 'remove', id: 4n });
+  expect(stepOf([member(3, { leaving: true }), { ...learner, absentMs: 10_000 }])).toMatchObject({
+    at: 'remove',
+    id: 4n,
+  });
+});
+
+test('promotes the successor of a leaving voter first', () => {
+  const leaving = member(3, { leaving: true });
+  expect(stepOf([leaving], [])).toBeUndefined();
+  expect(stepOf([leaving, learner])).toEqual({ at: 'promote', id: 4n });
+  expect(stepOf([leaving, member(4)])).toMatchObject({ at: 'remove', id: 3n });
+});
+
+test('keeps a leaving voter that the quorum needs', () => {
+  const members = [member(1), member(2, { absentMs: 100 }), member(3, { leaving: true }), member(4, { absentMs: 100 })];
+  expect(nextSeatStep({ voters: 3, graceMs, leader: 1n, members, candidates: [] })).toBeUndefined();
+});
+
+test('replaces a voter without the grace period if an empty replica is at its address', () => {
+  const empty = replica(3, 33n);
+  expect(stepOf([member(3)], [empty])).toBeUndefined();
+  expect(stepOf([member(3, { absentMs: 5_000 })], [empty])).toMatchObject({ at: 'remove', id: 3n });
+});
+
+test('shrinks only once every voter has reported the lower target', () => {
+  expect(stepOf([member(3), member(4), member(5, { voters: 5 })])).toBeUndefined();
+  expect(stepOf([member(3), member(4), member(5, { report: undefined })])).toBeUndefined();
+  expect(stepOf([member(3), member(4), member(5)])).toMatchObject({ at: 'remove', id: 5n });
+});
+
+test('registers the new address of a voter that has moved', () => {
+  const moved = member(3, { peerUrls: ['http://old:2380'] });
+  expect(stepOf([moved])).toEqual({ at: 'update', id: 3n, peerUrls: ['http://h3:2380'] });
+});

@@ -1,0 +1,131 @@
+/**
+ * Decides how the leader of a fleet keeps the target number of voters. Each step is derived from
+ * the member list and the replicas' latest reports, so any leader can continue a handover.
+ *
+ * | the voter | steps | voters |
+ * |---|---|---|
+ * | leaves | add a learner, promote it, remove the voter | 3, 4, 3 |
+ * | exceeds the grace period | add a learner, remove the voter, promote the learner | 3, 2, 3 |
+ * | returns without its data | remove the voter, add a learner, promote it | 3, 2, 3 |
+ *
+ * A voter that is down is removed before the promotion, because a fourth voter would raise the
+ * quorum. It keeps its seat until a successor has caught up, because it may still return.
+ */
+import type { MemberId } from '@quorate/base';
+import type { BootstrapPeer, MemberRecord, PeerSeatRequest } from '@quorate/proto';
+import type { FleetSettings } from '../config.ts';
+import { addressOf } from './join-rules.ts';
+
+/** A member as the leader sees it. */
+export interface SeatHolder extends Pick<MemberRecord, 'id' | 'peerUrls' | 'incarnation' | 'isLearner'> {
+  /** How long the member has been disconnected, or undefined if it is connected. */
+  readonly absentMs: number | undefined;
+  /** How much of the leader's log it has acknowledged. */
+  readonly log: 'none' | 'lagging' | 'current';
+  /** Its last report to this leader. Members without the `voters` option never send one. */
+  readonly report: Pick<PeerSeatRequest, 'replica' | 'voters' | 'leaving'> | undefined;
+}
+
+export interface SeatView extends FleetSettings {
+  readonly leader: MemberId;
+  readonly members: readonly SeatHolder[];
+  /** The replicas without data that would accept a seat, in order of preference. */
+  readonly candidates: readonly BootstrapPeer[];
+}
+
+export type SeatStep =
+  | { readonly at: 'add'; readonly replica: BootstrapPeer }
+  /** Ties a learner's ID to a data directory. Only then is the ID given to the replica. */
+  | { readonly at: 'bind'; readonly id: MemberId; readonly replica: BootstrapPeer }
+  | { readonly at: 'promote'; readonly id: MemberId }
+  | { readonly at: 'update'; readonly id: MemberId; readonly peerUrls: readonly string[] }
+  | { readonly at: 'remove'; readonly id: MemberId; readonly reason: string }
+  /** The leader is to be removed, which the next leader does. */
+  | { readonly at: 'transfer' };
+
+/** How long a member must be disconnected to count as down, rather than as reconnecting. */
+const downMs = 5_000;
+/** A learner that is down blocks the handover and has little to lose, so it is replaced sooner. */
+const learnerGraceMs = 10_000;
+
+/** Returns the next membership change, or undefined if none is needed or possible. */
+export function nextSeatStep(view: SeatView): SeatStep | undefined {
+  const voters = view.members.filter(({ isLearner }) => !isLearner);
+  // While the option is being changed, the highest value applies, whichever member leads.
+  const target = Math.max(view.voters, ...voters.map(({ report }) => report?.voters ?? 0));
+  const expired = voters.filter((voter) => isAbsentFor(voter, view.graceMs));
+  const staying = voters.filter((voter) => !expired.includes(voter) && !isLeaving(voter));
+  const hasVacancy = staying.length < target;
+  const step = repairStep(view) ?? (voters.length > target ? surplusStep(view, voters) : undefined);
+  if (step !== undefined) return step;
+
+  const learner = view.members.find(({ isLearner }) => isLearner);
+  if (learner === undefined) {
+    const replica = view.candidates.find((one) => !view.members.some((member) => sharesAddress(member, one)));
+    return hasVacancy && replica !== undefined ? { at: 'add', replica } : undefined;
+  }
+  if (!hasVacancy) return removal(view, learner, 'no seat is vacant');
+  if (isLeaving(learner)) return removal(view, learner, 'it is leaving');
+  if (isAbsentFor(learner, learnerGraceMs)) return removal(view, learner, 'it is unreachable');
+  if (learner.log !== 'current' || learner.absentMs !== undefined || voters.length > target) return undefined;
+  if (voters.length === target && expired.length > 0) return removal(view, expired[0]!, 'its grace period expired');
+  return { at: 'promote', id: learner.id };
+}
+
+/** Reconciles the member list with the replicas that are at the members' addresses. */
+function repairStep(view: SeatView): SeatStep | undefined {
+  const { members, candidates } = view;
+  for (const member of members) {
+    const { id, isLearner, incarnation, log, report } = member;
+    const successor = candidates.find((replica) => sharesAddress(member, replica));
+    if (successor !== undefined) {
+      const isUnused = isLearner && incarnation === 0n && log === 'none';
+      if (isUnused && hasSameUrls(member, successor)) return { at: 'bind', id, replica: successor };
+      const step = isAbsentFor(member, downMs) ? removal(view, member, 'it returned without its data') : undefined;
+      if (step !== undefined) return step;
+    }
+    const replica = report?.replica;
+    if (replica === undefined || member.absentMs !== undefined || hasSameUrls(member, replica)) continue;
+    const isTaken = members.some((other) => other !== member && sharesAddress(other, replica));
+    if (!isTaken) return { at: 'update', id, peerUrls: replica.peerUrls };
+  }
+  return undefined;
+}
+
+/** Picks a voter to remove when there are too many. */
+function surplusStep(view: SeatView, voters: readonly SeatHolder[]): SeatStep | undefined {
+  const followers = voters.filter(({ id }) => id !== view.leader);
+  const unwanted =
+    followers.find((voter) => isAbsentFor(voter, view.graceMs)) ??
+    followers.find(isLeaving) ??
+    voters.find(isLeaving) ??
+    followers.find((voter) => isAbsentFor(voter, downMs));
+  if (unwanted !== undefined) return removal(view, unwanted, isLeaving(unwanted) ? 'it is leaving' : 'it is down');
+  // A voter that has not reported to this leader may be leaving, or may have a higher target.
+  const isSettled = voters.every(({ report, absentMs }) => report !== undefined && absentMs === undefined);
+  return isSettled ? removal(view, followers.at(-1)!, 'there are more voters than the target') : undefined;
+}
+
+/** Returns undefined if the remaining voters would have no connected quorum. */
+function removal({ members, leader }: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
+  const remaining = members.filter((one) => one !== member && !one.isLearner);
+  const connected = remaining.filter(({ absentMs }) => absentMs === undefined);
+  if (connected.length <= remaining.length / 2) return undefined;
+  return member.id === leader ? { at: 'transfer' } : { at: 'remove', id: member.id, reason };
+}
+
+function isLeaving({ report }: SeatHolder): boolean {
+  return report?.leaving === true;
+}
+
+function isAbsentFor({ absentMs }: SeatHolder, limitMs: number): boolean {
+  return absentMs !== undefined && absentMs >= limitMs;
+}
+
+function sharesAddress(member: SeatHolder, replica: BootstrapPeer): boolean {
+  return member.peerUrls.some((url) => replica.peerUrls.map(addressOf).includes(addressOf(url)));
+}
+
+function hasSameUrls(member: SeatHolder, replica: BootstrapPeer): boolean {
+  return [...member.peerUrls].sort().join() === [...replica.peerUrls].sort().join();
+}

@@ -1,0 +1,96 @@
+/** Delivers a replica's reports to the leader, which it finds by asking the known members. */
+import { formatId, type MemberId, noMember } from '@quorate/base';
+import { RpcError } from '@quorate/client';
+import type { Channel } from '@quorate/client/internal';
+import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
+import type { SeatedMember } from '../runtime.ts';
+import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
+
+/** Time to wait for one member before asking the next. */
+const timeoutMs = 2_000;
+
+export const unmanagedReason: string =
+  'the leader does not manage seats: all members must run quorate 0.10.0 or later with cluster.voters';
+
+export class LeaderFinder {
+  readonly #open: OpenPeerChannel;
+  /** The members in the last confirmed response, and those heard of since. */
+  readonly #members = new Map<MemberId, PeerMember>();
+  #leader: MemberId = noMember;
+  /** The connection of the last request, which normally leads to the leader. */
+  #connection: { readonly target: PeerTarget; readonly channel: Channel } | undefined;
+
+  constructor(open: OpenPeerChannel) {
+    this.#open = open;
+  }
+
+  get memberUrls(): string[] {
+    return [...this.#members.values()].flatMap(({ peerUrls }) => peerUrls);
+  }
+
+  /** Takes note of a member's view of the cluster, which may be outdated. */
+  learn({ leader, members }: { readonly leader: MemberId; readonly members: readonly PeerMember[] }): void {
+    for (const member of members) this.#members.set(member.id, member);
+    if (leader !== noMember) this.#leader = leader;
+  }
+
+  /**
+   * Resolves with the leader's confirmed response, or with the reason why there is none. `local` is
+   * the replica's own member, if it has one.
+   */
+  async report(
+    request: PeerSeatRequest,
+    clusterId: bigint,
+    local: SeatedMember | undefined,
+    signal: AbortSignal,
+  ): Promise<PeerSeatResponse | string> {
+    if (local !== undefined) this.learn(local.view());
+    const tried: PeerTarget[] = [];
+    let reason = 'the cluster has no leader: a quorum of its voters must be running';
+    for (let target = this.#next(tried); target !== undefined && !signal.aborted; target = this.#next(tried)) {
+      tried.push(target);
+      try {
+        const isLocal = target.id === local?.identity.memberId;
+        const response = await (isLocal ? local.report(request) : this.#send(target, request, clusterId, signal));
+        if (response.confirmed) this.#members.clear();
+        this.learn(response);
+        if (response.confirmed) return response;
+      } catch (error) {
+        this.close();
+        if (target.id !== this.#leader) continue;
+        const isUnmanaged = error instanceof RpcError && error.status === Status.UNIMPLEMENTED;
+        reason = isUnmanaged ? unmanagedReason : `the leader at ${target.url} did not respond: ${String(error)}`;
+      }
+    }
+    return reason;
+  }
+
+  close(): void {
+    this.#connection?.channel.close();
+    this.#connection = undefined;
+  }
+
+  #next(tried: readonly PeerTarget[]): PeerTarget | undefined {
+    const left = targetsOf([...this.#members.values()]).filter(
+      (one) => !tried.some((other) => isSameTarget(one, other)),
+    );
+    return left.find(({ id }) => id === this.#leader) ?? left[0];
+  }
+
+  async #send(
+    target: PeerTarget,
+    request: PeerSeatRequest,
+    clusterId: bigint,
+    signal: AbortSignal,
+  ): Promise<PeerSeatResponse> {
+    if (this.#connection === undefined || !isSameTarget(this.#connection.target, target)) {
+      this.close();
+      this.#connection = { target, channel: this.#open(target) };
+    }
+    const attempt = { timeoutMs, signal, metadata: { [clusterIdHeader]: formatId(clusterId) } };
+    const { path } = services.peer.methods.seat;
+    return PeerSeatResponse.decode(
+      await this.#connection.channel.unary(path, PeerSeatRequest.encode(request), attempt),
+    );
+  }
+}

@@ -1,0 +1,147 @@
+/** Runs replicas with `cluster.voters` on loopback, with real disks and peer credentials. */
+import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type ClusterOptions, type OpenOptions, open, type Quorate } from 'quorate';
+import { Client } from 'quorate/client';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { TestCa } from '../support/certificates.ts';
+import { freePorts } from '../support/ports.ts';
+
+const silent = { debug() {}, info() {}, warn() {}, error() {} };
+const patience = { timeout: 120_000, interval: 50 };
+
+class Fleet {
+  readonly directory = mkdtempSync(join(tmpdir(), 'quorate-fleet-'));
+  readonly replicas = new Map<number, Quorate>();
+  readonly urls: readonly string[];
+  readonly #cluster: ClusterOptions;
+
+  /** Only the first replica is listed in `join`, so the others learn of each other through it. */
+  constructor(ports: readonly number[], cluster: ClusterOptions) {
+    const peerSecretFile = join(this.directory, 'secret');
+    writeFileSync(peerSecretFile, 'a'.repeat(32));
+    this.urls = ports.map((port) => `${cluster.peerCertFile ? 'https' : 'http'}://127.0.0.1:${port}`);
+    this.#cluster = { join: this.urls.slice(0, 1), peerSecretFile, ...cluster };
+    onTestFinished(async () => {
+      await Promise.all([...this.replicas.values()].map((db) => db.close()));
+      rmSync(this.directory, { recursive: true });
+    });
+  }
+
+  get voters(): number[] {
+    return [...this.replicas].filter(([, db]) => db.memberId !== 0n).map(([i]) => i);
+  }
+
+  dataDir(i: number): string {
+    return join(this.directory, `r${i}`);
+  }
+
+  async start(
+    i: number,
+    { cluster, ...options }: Pick<OpenOptions, 'cluster' | 'logger' | 'signal'> = {},
+  ): Promise<Quorate> {
+    const db = await open({
+      name: `r${i}`,
+      dataDir: this.dataDir(i),
+      logger: silent,
+      ...options,
+      cluster: { ...this.#cluster, listenPeerUrls: [this.urls[i]!], ...cluster },
+    });
+    this.replicas.set(i, db);
+    return db;
+  }
+
+  async stop(i: number): Promise<void> {
+    await this.replicas.get(i)!.close();
+    this.replicas.delete(i);
+  }
+
+  hasData(i: number): boolean {
+    const wal = join(this.dataDir(i), 'wal');
+    return existsSync(join(this.dataDir(i), 'db')) || (existsSync(wal) && readdirSync(wal).length > 0);
+  }
+
+  /** Resolves when the member list consists of `count` voters, all of which are running. */
+  async settled(count: number): Promise<void> {
+    await vi.waitFor(async () => {
+      const { members } = await this.replicas.get(this.voters[0]!)!.cluster.memberList();
+      expect(members.map(({ name }) => name).sort()).toEqual(this.voters.map((i) => `r${i}`).sort());
+      expect(members).toHaveLength(count);
+    }, patience);
+  }
+}
+
+test('four replicas share three seats through a restart, a handover and a replacement', async () => {
+  const ca = new TestCa();
+  onTestFinished(() => ca.close());
+  const { cert: peerCertFile, key: peerKeyFile } = ca.issue('peer');
+  const fleet = new Fleet(await freePorts(4), { voters: 3, peerCertFile, peerKeyFile, peerTrustedCaFile: ca.cert });
+  const all = await Promise.all([0, 1, 2, 3].map((i) => fleet.start(i)));
+  await fleet.settled(3);
+  expect(new Set(all.map((db) => db.clusterId)).size).toBe(1);
+  const spare = all.findIndex((db) => db.memberId === 0n);
+  const [restarted, leaving, staying] = fleet.voters as [number, number, number];
+  const client = all[spare]!;
+  const seen: string[] = [];
+  const { header } = await client.kv.put('step', 'start');
+  const watching = (async () => {
+    for await (const update of client.watch('step', { startRevision: header!.revision }))
+      for (const { kv } of 'events' in update ? update.events : []) if (seen.push(String(kv!.value)) === 3) return;
+  })();
+  expect(fleet.hasData(spare)).toBe(false);
+
+  const { memberId } = all[restarted]!;
+  await fleet.stop(restarted);
+  await client.kv.put('step', 'restart');
+  expect((await fleet.start(restarted)).memberId).toBe(memberId);
+  expect(fleet.hasData(spare)).toBe(false);
+
+  await all[leaving]!.leave({ timeoutMs: patience.timeout });
+  expect(fleet.hasData(leaving)).toBe(false);
+  await all[leaving]!.kv.put('step', 'handover');
+  await fleet.settled(3);
+  expect(fleet.voters.sort()).toEqual([restarted, spare, staying].sort());
+  await watching;
+  expect(seen).toEqual(['start', 'restart', 'handover']);
+
+  // The leader's grace period applies, so all replicas restart with a short one.
+  const cluster = { voterGraceMs: 2_000, join: fleet.urls };
+  await Promise.all([0, 1, 2, 3].map((i) => fleet.stop(i)));
+  await Promise.all([restarted, spare, leaving].map((i) => fleet.start(i, { cluster })));
+  await fleet.settled(3);
+  const returned = await fleet.start(staying, { cluster });
+  expect(await returned.text.get('step')).toBe('handover');
+  await vi.waitFor(() => expect(fleet.hasData(staying)).toBe(false), patience);
+  expect(existsSync(join(fleet.dataDir(staying), 'db.replaced'))).toBe(true);
+});
+
+test('the last voter keeps its seat until a successor starts, and its peer port serves no outsider', async () => {
+  const fleet = new Fleet(await freePorts(2), { voters: 1 });
+  const first = await fleet.start(0);
+  await first.kv.put('k', 'v');
+  await expect(first.leave({ timeoutMs: 200 })).rejects.toThrow('no other replica has taken the seat');
+  expect(await first.text.get('k')).toBe('v');
+  await using outsider = new Client({ endpoints: [fleet.urls[0]!], logger: silent });
+  await expect(outsider.kv.get('k')).rejects.toThrow('requires the peer secret');
+
+  const second = await fleet.start(1);
+  await first.leave({ timeoutMs: patience.timeout });
+  await fleet.stop(0);
+  expect(await second.text.get('k')).toBe('v');
+  await fleet.settled(1);
+});
+
+test('a replica explains that a leader without cluster.voters gives it no seat', async () => {
+  const fleet = new Fleet(await freePorts(2), {});
+  const leader = await fleet.start(0, { cluster: { bootstrapExpect: 1 } });
+  await expect(leader.leave()).rejects.toThrow('leave() needs cluster.voters');
+  const stop = new AbortController();
+  const warn = (_message: string, fields?: object): void => stop.abort(fields);
+  await expect(
+    fleet.start(1, { cluster: { voters: 3 }, logger: { ...silent, warn }, signal: stop.signal }),
+  ).rejects.toEqual({
+    reason: expect.stringContaining('all members must run quorate 0.10.0 or later with cluster.voters'),
+  });
+  expect((await leader.cluster.memberList()).members).toHaveLength(1);
+});
