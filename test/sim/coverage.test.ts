@@ -23,11 +23,12 @@ const tallies = ['successful requests', 'transactions', 'pages read', 'watch eve
   'members added',
   'members removed',
   'disks lost',
+  'seats given up',
 ]);
 
 test('200 more seeds inject every fault, reach every crash point and exercise every workload', async () => {
   // Rare workloads get extra seeds, so that adding a workload cannot crowd them out.
-  const rare = ['corruption', 'membership', 'discovery', 'quota', 'corruption', 'auth', 'long-leases'];
+  const rare = ['corruption', 'membership', 'discovery', 'quota', 'corruption', 'auth', 'long-leases', 'fleet'];
   const reports: SeedReport[] = [];
   for (let i = 0; i < 200; i++) reports.push(await runSeed({ seed: 1_000 + i, workload: rare[i % 12] }));
 

@@ -13,12 +13,13 @@ export class ClientPort {
   readonly deathListeners: Set<() => void> = new Set();
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
 
-  constructor(host: SimMember, member: Member) {
+  /** Serves a member, or the given methods instead. */
+  constructor(host: SimMember, served: Member | ServiceMethod[]) {
     const simProcess = host.process!;
     this.process = simProcess;
     this.clock = host.clock.forProcess(simProcess.guard);
     const options = { clock: this.clock, meter: silentMeter, guards: [] };
-    const { methods } = guardedMethods(member, memberServices(member), options);
+    const methods = Array.isArray(served) ? served : guardedMethods(served, memberServices(served), options).methods;
     this.#methods = new Map(methods.map((method) => [method.path, method]));
     simProcess.onDeath(() => {
       for (const listener of [...this.deathListeners]) listener();

@@ -185,7 +185,7 @@ export class SimApp {
 }
 
 /** As in Node.js, time counts from the start of the process, and timers take whole milliseconds. */
-function nodeLikeClock(scheduler: Scheduler, simProcess: SimProcess): Clock {
+export function nodeLikeClock(scheduler: Scheduler, simProcess: SimProcess): Clock {
   const clock = clockOf(scheduler, simProcess.guard);
   const startedMs = scheduler.nowMs;
   return {

@@ -82,7 +82,10 @@ export class SimCluster {
   }
 
   /** Creates a host with an empty disk. The caller starts it and adds it to {@link members}. */
-  createMember(config: MemberConfig, options: Pick<SimMemberOptions, 'findPeers' | 'logger'> = {}): SimMember {
+  createMember(
+    config: MemberConfig,
+    options: Pick<SimMemberOptions, 'findPeers' | 'logger' | 'program'> = {},
+  ): SimMember {
     const { scheduler, network, trace, truth, hits } = this;
     const random = this.fork(`member ${this.#createdCount++}`);
     const member = new SimMember({ ...options, config, scheduler, random, network, trace, truth, hits });

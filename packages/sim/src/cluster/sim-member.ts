@@ -40,6 +40,24 @@ export interface SimMemberOptions {
   readonly hits?: Map<string, number>;
   /** Peer discovery for automatic bootstrap. */
   readonly findPeers?: Runtime['findPeers'];
+  /** Runs in each process instead of a single member. */
+  readonly program?: (host: ProgramHost) => Program;
+}
+
+/** The process in which a {@link Program} starts and stops members. */
+export interface ProgramHost {
+  readonly process: SimProcess;
+  /** Returns a runtime with a new peer transport. */
+  runtime(): Runtime;
+  /** Reports the member that is running now, if any. */
+  setMember(member: Member | undefined): void;
+  /** Handles a fatal error. */
+  fail(error: unknown): void;
+}
+
+export interface Program {
+  /** Shuts down gracefully. */
+  stop(): Promise<void>;
 }
 
 /** Stores passwords in plaintext, because bcrypt takes real time. */
@@ -105,6 +123,7 @@ export class SimMember {
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
   #process: SimProcess | undefined;
   #member: Member | undefined;
+  #program: Program | undefined;
   #published: Member | undefined;
   #memberId: MemberId | undefined;
   #diskHangsUntilMs = 0;
@@ -184,6 +203,16 @@ export class SimMember {
     this.#process = simProcess;
     this.#member = undefined;
     this.#startError = undefined;
+    this.#program = this.#options.program?.({
+      process: simProcess,
+      runtime: () => this.#runtime(simProcess),
+      setMember: (member) => {
+        if (member !== undefined) this.#started(simProcess, member);
+        else if (simProcess.alive) this.#member = undefined;
+      },
+      fail: (error) => this.fail(error, simProcess),
+    });
+    if (this.#program !== undefined) return;
     const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
     Member.start({ ...config, rebuildStore }, this.#runtime(simProcess)).then(
       (member) => this.#started(simProcess, member),
@@ -203,7 +232,7 @@ export class SimMember {
     if (simProcess === undefined || member === undefined) return;
     this.#member = undefined;
     simProcess.guard(() => {
-      member.stop().then(
+      (this.#program ?? member).stop().then(
         () => this.#died(simProcess, 'process', 'has shut down'),
         (error: unknown) => this.fail(error, simProcess),
       );

@@ -175,6 +175,11 @@ export class SimNetwork {
     this.#newcomers.set(url, newcomer);
   }
 
+  /** Undoes {@link expect} when `process` closes its peer port. */
+  forget(url: string, process: SimProcess): void {
+    if (this.#newcomers.get(url)?.process === process) this.#newcomers.delete(url);
+  }
+
   /** Restores normal latency, and stops loss, duplication and reordering. */
   calm(): void {
     Object.assign(this.faults, this.usual);

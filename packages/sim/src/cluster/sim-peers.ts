@@ -26,6 +26,7 @@ export class SimPeers implements PeerTransport {
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #listed: readonly PeerAddress[] = [];
+  #isStopped = false;
 
   /** `home` is the URL of the host. */
   constructor(network: SimNetwork, process: SimProcess, home: string) {
@@ -54,6 +55,7 @@ export class SimPeers implements PeerTransport {
   }
 
   #reconnectAll(): void {
+    if (this.#isStopped) return;
     for (const peer of this.#listed) this.#network.reconnect(this.#identity!.memberId, peer);
     this.#network.scheduleReconnect(this.#process.guard(() => this.#reconnectAll()));
   }
@@ -108,7 +110,9 @@ export class SimPeers implements PeerTransport {
   }
 
   stop(): Promise<void> {
-    this.#network.disconnect(this.#identity!.memberId, this.#process);
+    this.#isStopped = true;
+    this.#network.forget(this.#home, this.#process);
+    if (this.#identity !== undefined) this.#network.disconnect(this.#identity.memberId, this.#process);
     return Promise.resolve();
   }
 }

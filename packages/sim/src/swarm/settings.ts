@@ -33,7 +33,7 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   );
   const overrides = workloads.map((type) => type.settings?.(forkRandom(seed, `settings of ${type.name}`)));
   const config: SimConfig = Object.assign(drawConfig(random), ...overrides);
-  const faultsMs = logUniform(random, 4_000, 16_000);
+  const faultsMs = Math.max(logUniform(random, 4_000, 16_000), ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
   const allowed = faultTypes.filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
   const count = Math.ceil(faultsMs / logUniform(random, 200, 1_500));
   const types = drawFaultTypes(random, allowed);
@@ -70,6 +70,7 @@ function drawWorkloads(seed: number, required: string | undefined): WorkloadType
 function areCompatible(a: WorkloadType, b: WorkloadType): boolean {
   const rulesOut = (one: WorkloadType, other: WorkloadType): boolean =>
     one.excludes?.includes(other.name) === true ||
+    one.companions?.includes(other.name) === false ||
     (other.changesMembers === true && (one.changesMembers === true || one.needsFixedMembers === true));
   return a !== b && !rulesOut(a, b) && !rulesOut(b, a);
 }

@@ -11,6 +11,7 @@ import { updateWorkload } from './client/updates.ts';
 import { clientWatchWorkload } from './client/watches.ts';
 import { corruptionWorkload } from './corruption.ts';
 import { discoveryWorkload } from './discovery.ts';
+import { fleetWorkload } from './fleet/fleet.ts';
 import { kvWorkload } from './kv.ts';
 import { leaseWorkload, longLeaseWorkload } from './leases.ts';
 import { membershipWorkload } from './membership.ts';
@@ -40,4 +41,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   sessionWorkload,
   updateWorkload,
   clientWatchWorkload,
+  fleetWorkload,
 ];

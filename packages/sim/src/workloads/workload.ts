@@ -14,6 +14,10 @@ export interface WorkloadType {
   readonly percent: number;
   /** Names of the workloads and fault types that cannot run in the same seed. */
   readonly excludes?: readonly string[];
+  /** Names of the only workloads that can run in the same seed. Default: all but `excludes`. */
+  readonly companions?: readonly string[];
+  /** Minimum duration of the fault phase, if it needs a long one. */
+  readonly faultsMsMin?: number;
   /**
    * Whether it adds, removes or replaces members. The healthy quorum is then the whole cluster, and
    * the leader may change. At most one such workload runs in a seed.

@@ -1,0 +1,222 @@
+/**
+ * Runs a fleet of identical replicas that scales up and down and loses hosts and disks, without an
+ * operator. When the faults end, it must have exactly the target number of voters, the other
+ * replicas must hold no data, and every replica must serve calls.
+ */
+import type { Random } from '@quorate/base';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
+import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import type { FaultContext, FaultType } from '../../faults/injector.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
+import type { OpenReplica, ReplicaHost } from './replica-host.ts';
+import { SimFleet } from './sim-fleet.ts';
+
+const prefix = 'fleet/';
+const sparesMax = 4;
+const fleets = new WeakMap<SimCluster, SimFleet>();
+
+export const fleetWorkload: WorkloadType = {
+  name: 'fleet',
+  percent: 10,
+  changesMembers: true,
+  companions: ['kv'],
+  sizes: [3, 3, 3, 3, 3, 5],
+  faultsMsMin: 12_000,
+  faults: [
+    fleetFault('scale-up', 4, scaleUp),
+    fleetFault('leave', 8, leave),
+    fleetFault('lose-host', 4, loseHost),
+    fleetFault('long-absence', 3, longAbsence),
+    fleetFault('isolated-newcomers', 1, isolateNewcomers),
+  ],
+  start(context) {
+    const { cluster, scheduler, random, faultsMs } = context;
+    const voters = cluster.members.length;
+    const fleet = new SimFleet(context, random, { voters, graceMs: logUniform(random, 2_000, 5_000) });
+    fleets.set(cluster, fleet);
+    const spreadMs = pick(random, [1, 500, 3_000]);
+    fleet.addHost();
+    for (let i = voters + random.below(sparesMax); i > 1; i--)
+      scheduler.after(random.below(spreadMs), () => fleet.addHost());
+    scheduler.after(faultsMs, () => {
+      fleet.isDisturbed = false;
+      fleet.afterHandover = undefined;
+      for (const { sim } of fleet.hosts) sim.disarm();
+    });
+    const applications = new Applications(context, fleet);
+    return {
+      healed: () => applications.served.clear(),
+      waitingFor: () => unsettled(fleet) ?? applications.waitingFor(),
+      stop: () => applications.stop(),
+      async check() {
+        await cluster.waitFor(() => unsettled(fleet));
+        const violations = applications.check();
+        for (const host of fleet.hosts.filter((one) => !fleet.voterHosts.includes(one))) {
+          if (await host.hasData()) violations.push(`${host.sim.name} has data but no seat`);
+        }
+        return violations;
+      },
+    };
+  },
+};
+
+function unsettled(fleet: SimFleet): string | undefined {
+  if (!fleet.isIdle) return `exactly ${fleet.settings.voters} voters and no learner`;
+  const { hosts, voterHosts } = fleet;
+  const isBusy = (host: ReplicaHost): boolean =>
+    host.isLeaving || host.open === undefined || (host.sim.running !== undefined && !voterHosts.includes(host));
+  const busy = hosts.find(isBusy);
+  return busy && `${busy.sim.name} to ${busy.isLeaving ? 'leave' : 'become a voter or a client'}`;
+}
+
+/** Writes and reads through random replicas. A read must see the write that preceded it. */
+class Applications {
+  /** The hosts through which a write and a read have succeeded. */
+  readonly served = new Set<ReplicaHost>();
+  readonly #context: WorkloadContext;
+  readonly #fleet: SimFleet;
+  readonly #acknowledged: string[] = [];
+  #callCount = 0;
+  #isStopped = false;
+  /** The replicas with a call in flight. */
+  readonly #busy = new Set<OpenReplica>();
+
+  constructor(context: WorkloadContext, fleet: SimFleet) {
+    this.#context = context;
+    this.#fleet = fleet;
+    this.#next();
+  }
+
+  waitingFor(): string | undefined {
+    if (this.#isStopped)
+      return this.#fleet.hosts.some(({ open }) => this.#busy.has(open!)) ? 'calls to end' : undefined;
+    const idle = this.#fleet.hosts.find((host) => !this.served.has(host));
+    return idle && `calls through ${idle.sim.name} to succeed`;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  check(): string[] {
+    const { truth } = this.#context.cluster;
+    return this.#acknowledged
+      .filter((key) => truth.at(key, truth.lastRevision) === undefined)
+      .map((key) => `${key} is lost`);
+  }
+
+  #next(): void {
+    const { scheduler, random } = this.#context;
+    if (this.#isStopped) return;
+    scheduler.after(random.below(400), () => this.#next());
+    const host = pick(random, this.#fleet.hosts);
+    const { open } = host;
+    if (open === undefined || this.#busy.has(open)) return;
+    this.#busy.add(open);
+    host.sim.process!.guard(() => void this.#call(host, open).finally(() => this.#busy.delete(open)))();
+  }
+
+  async #call(host: ReplicaHost, { db }: OpenReplica): Promise<void> {
+    const { scheduler, tally } = this.#context;
+    const key = `${prefix}${++this.#callCount}`;
+    try {
+      await db.kv.put(key, 'written');
+      this.#acknowledged.push(key);
+      if ((await db.kv.get(key)) === undefined) scheduler.fail(new Error(`${host.sim.name} does not find ${key}`));
+      this.served.add(host);
+      tally('calls through replicas', 2);
+    } catch {
+      // Calls fail during a long outage, and must succeed after it.
+    }
+  }
+}
+
+function fleetFault(
+  name: string,
+  weight: number,
+  inject: (fleet: SimFleet, context: FaultContext) => string | undefined,
+): FaultType {
+  return { name, weight, inject: (context) => inject(fleets.get(context.cluster)!, context) };
+}
+
+function scaleUp(fleet: SimFleet): string | undefined {
+  if (fleet.hosts.length >= fleet.settings.voters + sparesMax) return undefined;
+  return `${fleet.addHost().sim.name} is added to the fleet`;
+}
+
+/** Removes a host gracefully. Once `leave()` has resolved, the fleet must survive another loss. */
+function leave(fleet: SimFleet, { random }: FaultContext): string | undefined {
+  const host = pickHost(fleet, random);
+  if (host?.hasJoined !== true) return undefined;
+  if (fleet.staying.length <= fleet.settings.voters) fleet.addHost();
+  host.leave();
+  if (chance(random, 30)) {
+    fleet.afterHandover = () => {
+      fleet.afterHandover = undefined;
+      const text = destroy(fleet, random);
+      if (text !== undefined) fleet.cluster.trace.addFault(text);
+    };
+  }
+  return `${host.sim.name} calls leave()`;
+}
+
+function loseHost(fleet: SimFleet, { random }: FaultContext): string | undefined {
+  return destroy(fleet, random);
+}
+
+/** Destroys a host or its disk. No cluster survives that for more than a minority at a time. */
+function destroy(fleet: SimFleet, random: Random): string | undefined {
+  const host = pickHost(fleet, random);
+  if (host === undefined || !fleet.isIdle) return undefined;
+  if (chance(random, 50)) {
+    fleet.loseDisk(host);
+    return `${host.sim.name} restarts with an empty disk`;
+  }
+  if (fleet.staying.length <= fleet.settings.voters) fleet.addHost();
+  fleet.removeHost(host);
+  return `${host.sim.name} disappears without calling leave()`;
+}
+
+/** Keeps a host down or partitioned for around the grace period. */
+function longAbsence(fleet: SimFleet, context: FaultContext): string | undefined {
+  const { random, injector } = context;
+  const host = pickHost(fleet, random);
+  if (host === undefined) return undefined;
+  const { sim } = host;
+  const forMs = Math.round((fleet.settings.graceMs * (50 + random.below(200))) / 100);
+  if (chance(random, 50)) return isolate(fleet, [host], { ...context, forMs });
+  sim.crash('process');
+  injector.hold({ members: [sim], apply: () => (sim.conditions.isDown = true) }, forMs);
+  return `${sim.name} crashes and is down for ${forMs} ms`;
+}
+
+/** Adds enough empty hosts for a cluster of their own, which can reach only each other. */
+function isolateNewcomers(fleet: SimFleet, context: FaultContext): string | undefined {
+  const { voters } = fleet.settings;
+  if (fleet.hosts.length > voters + 1) return undefined;
+  const newcomers = Array.from({ length: voters }, () => fleet.addHost());
+  return `new hosts ${isolate(fleet, newcomers, { ...context, forMs: 4_000 + context.forMs })}`;
+}
+
+function isolate(
+  { hosts, cluster }: SimFleet,
+  side: readonly ReplicaHost[],
+  { injector, forMs }: FaultContext,
+): string {
+  const others = hosts.filter((host) => !side.includes(host));
+  const apply = (): void => {
+    for (const [a, b] of side.flatMap((one) => others.map((other) => [one.sim.url, other.sim.url] as const))) {
+      cluster.network.disturbLink(a, b, { isCut: true });
+      cluster.network.disturbLink(b, a, { isCut: true });
+    }
+  };
+  injector.hold({ members: [], apply }, forMs);
+  return `${side.map(({ sim }) => sim.name).join(', ')} cannot reach or hear the other hosts for ${forMs} ms`;
+}
+
+/** Picks a host that is not leaving, usually a voter. */
+function pickHost(fleet: SimFleet, random: Random): ReplicaHost | undefined {
+  const voters = fleet.voterHosts.filter(({ isLeaving }) => !isLeaving);
+  const hosts = voters.length > 0 && chance(random, 75) ? voters : fleet.staying;
+  return hosts.length === 0 ? undefined : pick(random, hosts);
+}

@@ -1,0 +1,214 @@
+/**
+ * The hosts of a simulated fleet and the invariants of its seats:
+ *
+ * - There is only ever one cluster, and each member ID has one data directory.
+ * - The number of voters stays within one of the target.
+ * - A voter loses its seat only to a handover, a lost disk or an absence of the grace period.
+ * - A replica discards its data only after its removal is committed.
+ */
+import { formatId, type MemberId, type Random } from '@quorate/base';
+import type { MemberRecord } from '@quorate/proto';
+import type { FleetSettings, Member } from '@quorate/server';
+import { chance } from '../../cluster/random.ts';
+import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import { Volume } from '../../cluster/sim-member.ts';
+import type { WorkloadContext } from '../workload.ts';
+import { type HostFleet, ReplicaHost } from './replica-host.ts';
+
+const pollMs = 50;
+
+export class SimFleet implements HostFleet {
+  readonly cluster: SimCluster;
+  readonly settings: FleetSettings;
+  /** The hosts that exist, oldest first. */
+  readonly hosts: ReplicaHost[] = [];
+  readonly tally: WorkloadContext['tally'];
+  /** Whether faults can hit all hosts. Afterward, `cluster.members` has only those with a seat. */
+  isDisturbed = true;
+  /** Called once after the next handover of a leaving voter. */
+  afterHandover: (() => void) | undefined;
+  /** Whether `join` names only a few hosts, instead of resolving to all. */
+  readonly #hasSeeds: boolean;
+  #hostCount = 0;
+  #clusterId: bigint | undefined;
+  readonly #incarnations = new Map<MemberId, bigint>();
+  /** The most recent member list that any member has applied. */
+  #latest: { readonly index: number; readonly members: readonly MemberRecord[] } = { index: 0, members: [] };
+  readonly #removed = new Set<MemberId>();
+  /** The members that may lose their seat without a successor being promoted first. */
+  readonly #replaceable = new Set<MemberId>();
+  /** When each member was last running and connected to all hosts. */
+  readonly #healthyAtMs = new Map<MemberId, number>();
+
+  constructor({ cluster, tally }: WorkloadContext, random: Random, settings: FleetSettings) {
+    this.cluster = cluster;
+    this.settings = settings;
+    this.tally = tally;
+    this.#hasSeeds = chance(random, 30);
+    cluster.members.length = 0;
+    this.#poll();
+  }
+
+  /** The hosts that are not about to leave. */
+  get staying(): ReplicaHost[] {
+    return this.hosts.filter(({ isLeaving }) => !isLeaving);
+  }
+
+  /** The hosts that run the voters of the most recent member list. */
+  get voterHosts(): ReplicaHost[] {
+    const ids = votersIn(this.#latest.members);
+    return this.hosts.filter(({ sim }) => ids.includes(sim.running?.identity.memberId ?? 0n));
+  }
+
+  /** Whether every seat is filled, and all its holders are running, connected and agree on that. */
+  get isIntact(): boolean {
+    const { voterHosts: hosts } = this;
+    const ids = votersIn(this.#latest.members);
+    const agrees = ({ sim }: ReplicaHost): boolean =>
+      sim.serving !== undefined && votersIn(sim.serving.state.members.records()).join() === ids.join();
+    const isFull = hosts.length === ids.length && ids.length >= this.settings.voters;
+    return isFull && hosts.every((host) => agrees(host) && this.#isConnected(host));
+  }
+
+  /** Whether no handover is in progress, or could be decided from an earlier absence. */
+  get isIdle(): boolean {
+    return this.#latest.members.length === this.settings.voters && this.isIntact;
+  }
+
+  /** Starts a host with an empty disk. Names sort in no relation to their age. */
+  addHost(): ReplicaHost {
+    const host = new ReplicaHost(`${'mzafrc'[this.#hostCount % 6]}${++this.#hostCount}`, this);
+    this.hosts.push(host);
+    this.#selectMembers();
+    host.sim.start();
+    return host;
+  }
+
+  /** Takes a host away for good, with its disk. */
+  removeHost(host: ReplicaHost): void {
+    this.loseDisk(host);
+    this.hosts.splice(this.hosts.indexOf(host), 1);
+    this.#selectMembers();
+  }
+
+  loseDisk(host: ReplicaHost): void {
+    const { sim } = host;
+    sim.crash('power');
+    sim.volume = new Volume();
+    host.hasJoined = false;
+    for (const { id, peerUrls } of this.#latest.members) if (peerUrls.includes(sim.url)) this.#replaceable.add(id);
+  }
+
+  findPeers(): Promise<readonly string[]> {
+    const { hosts } = this;
+    const listed = this.#hasSeeds
+      ? [...hosts.slice(0, 2), ...hosts.filter((host) => host.hasJoined).slice(0, 1)]
+      : hosts;
+    return Promise.resolve(listed.map(({ sim }) => sim.url));
+  }
+
+  hostAt(url: string): ReplicaHost | undefined {
+    return this.hosts.find(({ sim }) => sim.url === url);
+  }
+
+  started({ sim }: ReplicaHost, { identity }: Member): void {
+    const { clusterId, memberId, incarnation } = identity;
+    this.#clusterId ??= clusterId;
+    if (clusterId !== this.#clusterId) this.#fail(`${sim.name} is in a second cluster`);
+    if ((this.#incarnations.get(memberId) ?? incarnation) !== incarnation) {
+      this.#fail(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
+    }
+    this.#incarnations.set(memberId, incarnation);
+  }
+
+  retiring({ sim }: ReplicaHost, { identity }: Member): void {
+    this.#observe();
+    this.tally('seats given up');
+    this.cluster.trace.add(`${sim.name} discards its data`);
+    if (!this.#removed.has(identity.memberId)) this.#fail(`${sim.name} discards its data, but is still a member`);
+  }
+
+  #poll(): void {
+    const { scheduler, trace } = this.cluster;
+    scheduler.after(pollMs, () => this.#poll());
+    this.#observe();
+    for (const host of this.hosts.filter(({ hasLeft }) => hasLeft)) {
+      const { name, url } = host.sim;
+      if (
+        this.#latest.members.some(
+          ({ peerUrls, isLearner, id }) => peerUrls.includes(url) && !isLearner && !this.#replaceable.has(id),
+        )
+      ) {
+        this.#fail(`leave() resolved on ${name}, which is still a voter`);
+      }
+      trace.add(`${name} has left`);
+      this.tally('replicas that left');
+      this.removeHost(host);
+      this.afterHandover?.();
+    }
+    if (this.isDisturbed) return;
+    this.#selectMembers();
+    // The injector restarts only the hosts in `cluster.members`.
+    for (const { sim } of this.hosts) sim.start();
+  }
+
+  /** Records the member lists and the health of the members. */
+  #observe(): void {
+    const { nowMs } = this.cluster.scheduler;
+    for (const host of this.hosts) {
+      const member = host.sim.running;
+      if (member === undefined) continue;
+      if (this.#isConnected(host)) this.#healthyAtMs.set(member.identity.memberId, nowMs);
+      if (!member.isServing || member.appliedIndex <= this.#latest.index) continue;
+      for (const id of member.state.members.removedIds()) this.#removed.add(id);
+      this.#advance(member.appliedIndex, member.state.members.records());
+    }
+    for (const { id } of this.#latest.members) {
+      // The margin covers clock drift and the polling intervals.
+      const absentMs = nowMs - (this.#healthyAtMs.get(id) ?? 0);
+      if (absentMs >= 0.7 * this.settings.graceMs) this.#replaceable.add(id);
+    }
+  }
+
+  #advance(index: number, members: readonly MemberRecord[]): void {
+    const { voters: target } = this.settings;
+    const [before, after] = [votersIn(this.#latest.members), votersIn(members)];
+    this.#latest = { index, members };
+    // The initial log adds the voters one at a time, and then binds them.
+    if (index < 2 * target || before.join() === after.join()) return;
+    const names = members.filter(({ id }) => after.includes(id)).map(({ name }) => name);
+    this.cluster.trace.add(`the voters are ${names.join(', ')}`);
+    if (Math.abs(after.length - target) > 1) this.#fail(`there are ${after.length} voters instead of ${target}`);
+    const evicted = before.find((id) => !after.includes(id) && !this.#replaceable.has(id));
+    if (evicted !== undefined && after.length < target) {
+      this.#fail(`voter ${formatId(evicted)} was removed without a successor, although it was not absent for long`);
+    }
+    const isVacant = before.some((id) => this.#replaceable.has(id) || this.#isLeaving(id));
+    if (after.length > target && !isVacant) this.#fail('a replica was promoted although no seat was vacant');
+  }
+
+  #isLeaving(id: MemberId): boolean {
+    return this.hosts.some(({ sim, isLeaving }) => isLeaving && sim.id === id);
+  }
+
+  #isConnected({ sim }: ReplicaHost): boolean {
+    const { network } = this.cluster;
+    return this.hosts.every(({ sim: { url } }) => network.connects(url, sim.url) && network.connects(sim.url, url));
+  }
+
+  #selectMembers(): void {
+    const { members } = this.cluster;
+    const hasSeat = ({ sim }: ReplicaHost): boolean =>
+      this.#latest.members.some(({ peerUrls }) => peerUrls.includes(sim.url));
+    const hosts = this.isDisturbed || !this.hosts.some(hasSeat) ? this.hosts : this.hosts.filter(hasSeat);
+    members.splice(0, members.length, ...hosts.map(({ sim }) => sim));
+  }
+
+  #fail(violation: string): void {
+    this.cluster.scheduler.fail(new Error(violation));
+  }
+}
+
+function votersIn(members: readonly MemberRecord[]): MemberId[] {
+  return members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+}
