@@ -112,7 +112,7 @@ class Transactions implements Workload {
   async #readPages(): Promise<void> {
     const { cluster, random, tally } = this.#context;
     const { truth } = cluster;
-    let revision = chance(random, 50) ? 0 : Math.max(1, truth.lastRevision + 1 - logUniform(random, 1, 100));
+    let revision = chance(random, 50) ? 0 : this.#drawPastRevision();
     for (let { key } = everything; !this.#isStopped; ) {
       const host = this.#host();
       const request = RangeRequest.create({ ...drawRangeOptions(random), ...everything, key, revision });
@@ -137,6 +137,12 @@ class Transactions implements Workload {
     }
   }
 
+  /** Draws a recent revision, which may be compacted. */
+  #drawPastRevision(): number {
+    const { random, cluster } = this.#context;
+    return Math.max(1, cluster.truth.lastRevision + 1 - logUniform(random, 1, 100));
+  }
+
   #host(): SimMember {
     return pick(this.#context.random, this.#context.cluster.members);
   }
@@ -157,7 +163,10 @@ class Transactions implements Workload {
     const group = dice < 8 ? free.pop() : undefined;
     if (group === undefined) {
       const keys = chance(random, 50) ? everything : drawKeys(random, pick(random, groups));
-      return RequestOp.create({ requestRange: RangeRequest.create({ ...drawRangeOptions(random), ...keys }) });
+      const revision = chance(random, 20) ? this.#drawPastRevision() : 0;
+      return RequestOp.create({
+        requestRange: RangeRequest.create({ ...drawRangeOptions(random), ...keys, revision }),
+      });
     }
     const prevKv = chance(random, 50);
     if (dice === 7)
@@ -214,10 +223,12 @@ class Model {
   readonly changes: string[] = [];
   /** Conditions see this state, even those of a nested transaction that follows a write. */
   readonly #initial: readonly KeyValue[];
+  readonly #truth: Truth;
   readonly #nextRevision: number;
   #records: readonly KeyValue[];
 
   constructor(truth: Truth, revision: number) {
+    this.#truth = truth;
     this.#initial = truth.recordsAt(revision, prefix);
     this.#records = this.#initial;
     this.#nextRevision = revision + 1;
@@ -230,7 +241,8 @@ class Model {
 
   range(request: RangeRequest): string {
     const { sortTarget, sortOrder, limit, minModRevision, countOnly, keysOnly } = request;
-    const all = this.#records.filter((record) => covers(request, record));
+    const records = request.revision > 0 ? this.#truth.recordsAt(request.revision, prefix) : this.#records;
+    const all = records.filter((record) => covers(request, record));
     const found = countOnly ? [] : all.filter(({ modRevision }) => modRevision >= minModRevision);
     const sign = sortOrder === RangeRequestSortOrder.DESCEND ? -1 : 1;
     const byMod = sortTarget === RangeRequestSortTarget.MOD;
