@@ -151,6 +151,14 @@ export const log: readonly Mutant[] = [
       test: powerFailure,
     },
   ]),
+  ...faultsIn('packages/server/src/member.ts', 'packages/sim/src/disk-failure.test.ts', [
+    {
+      id: 'background-sync-failure-ignored',
+      fault: 'A member whose idle mark fails to sync keeps running, and never campaigns again.',
+      from: '(error) => walFailure.resolve(error)',
+      to: '() => {}',
+    },
+  ]),
   ...faultsIn('packages/server/src/consensus/group-commit.ts', groupCommit, [
     {
       id: 'response-before-sync',

@@ -5,7 +5,7 @@
 
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
-import { type MemberId, Problems } from '@quorate/base';
+import { Deferred, type MemberId, Problems } from '@quorate/base';
 import {
   AlarmType,
   type InternalRaftRequest,
@@ -126,10 +126,12 @@ export class Member implements MemberServices {
    * URLs. Throws StartError for invalid settings and CorruptionError for inconsistent data.
    */
   static async start(config: MemberConfig, runtime: Runtime): Promise<Member> {
-    const booted = await boot(config, runtime);
+    const walFailure = new Deferred<unknown>();
+    const booted = await boot(config, runtime, (error) => walFailure.resolve(error));
     // Term 1 holds only the bootstrap configuration.
     if (booted.hardState.term === 1 && booted.appliedIndex === 0) await markNewCluster(booted.backend);
     const member = new Member(config, runtime, booted);
+    void walFailure.promise.then((error) => member.#fail(error, runtime));
     await member.#run(booted);
     member.#legacyHistory.check();
     try {

@@ -64,9 +64,16 @@ export interface Booted extends RecoveredLog {
   readonly created: boolean;
 }
 
-/** Recovers the data directory, or initializes it on the first startup. */
-export async function boot(config: MemberConfig, runtime: Runtime): Promise<Booted> {
-  const walOptions = walOptionsOf(config, runtime);
+/**
+ * Recovers the data directory, or initializes it on the first startup. `onWalFailure` also reports
+ * the log's background writes, which no caller awaits.
+ */
+export async function boot(
+  config: MemberConfig,
+  runtime: Runtime,
+  onWalFailure: (error: unknown) => void,
+): Promise<Booted> {
+  const walOptions = { ...walOptionsOf(config, runtime), onFailure: onWalFailure };
   if (config.discovery?.fleet !== undefined) await finishRetirement(runtime, walDirectory);
   const booted = (await Wal.exists(walOptions))
     ? await bootFromData(config, runtime, walOptions)
