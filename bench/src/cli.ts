@@ -16,6 +16,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['embedded', { summary: 'the embedded library, compared with etcd and the etcd3 client' }],
   ['clients', { summary: 'quorate/client, compared with the etcd3 client', module: 'node-clients' }],
   ['services', { summary: 'locks, queues, sessions and settings on Redis, etcd and quorate' }],
+  ['request-ids', { summary: 'put throughput with and without exactly-once writes' }],
   ['hot-key', { summary: 'latency of one contended rate limiter key' }],
   ['memory', { summary: 'memory, disk space and startup time with a million keys' }],
   ['growth', { summary: 'CPU time per put and memory as the store grows' }],

@@ -2,12 +2,15 @@
 import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { needs } from '@quorate/base/testing';
 import { computeClusterId } from '@quorate/server';
 import { Client, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test } from 'vitest';
-import { type Bootstrap, lastRelease, MixedCluster } from '../support/mixed-cluster.ts';
+import { lossyClient } from '../support/lossy-client.ts';
+import { type Bootstrap, lastRelease, MixedCluster, soon } from '../support/mixed-cluster.ts';
 import { freePorts } from '../support/ports.ts';
+import { releasedBuild } from '../support/released.ts';
 
 const earlier = await lastRelease();
 const withHistory = needs('the history of this repository', earlier.open !== undefined);
@@ -111,6 +114,77 @@ test.for(['static', 'self'] as const)(
     await cluster.expectEqual();
   },
 );
+
+test('old and new clients lose and duplicate no write through upgrade, rollback and opt-in', withHistory, async () => {
+  const ports = await freePorts(6);
+  const cluster = new MixedCluster(earlier, temporaryDirectory(), ports.slice(0, 3));
+  onTestFinished(() => cluster.close());
+  cluster.clientPorts = ports.slice(3);
+  await cluster.start();
+  const endpoints = cluster.clientPorts.map((port) => `127.0.0.1:${port}`);
+  const old = await releasedBuild('514571d9')!.load<{ Client: typeof Client }>('client');
+  const clients = [new old.Client({ endpoints }), new Client({ endpoints })];
+  onTestFinished(() => {
+    for (const client of clients) client.close();
+  });
+  const acknowledged = new Map<string, number>();
+  let isOver = false;
+  const writes = clients.map(async ({ kv }, at) => {
+    for (let n = 0; !isOver; n++) {
+      const key = `client/${at}/${n}`;
+      const response = await kv.put(key, 'v', {}, { timeoutMs: 5_000 }).catch(() => undefined);
+      if (response !== undefined) acknowledged.set(key, response.header.revision);
+      await sleep(10);
+    }
+  });
+  let probes = 0;
+  const survivesLostResponse = async (): Promise<boolean> => {
+    const { client, loseNext } = lossyClient(endpoints);
+    loseNext();
+    const [{ status }] = await Promise.allSettled([client.kv.put(`client/probe/${probes++}`, 'v')]);
+    client.close();
+    return status === 'fulfilled';
+  };
+
+  try {
+    for (const at of [0, 1, 2]) {
+      await cluster.replace(at, 'new', 'short');
+      expect(await survivesLostResponse()).toBe(false);
+    }
+    await cluster.replace(0, 'old', 'short');
+    // The request takes effect only when the last old member is gone.
+    cluster.newOptions = { exactlyOnce: true };
+    await cluster.replace(1, 'new', 'short');
+    expect(await survivesLostResponse()).toBe(false);
+    await cluster.replace(0, 'new', 'short');
+    await expect.poll(survivesLostResponse, soon).toBe(true);
+    await cluster.replace(2, 'new', 'long');
+  } finally {
+    isOver = true;
+    await Promise.all(writes);
+  }
+
+  const { kvs } = await clients[1]!.kv.get('client/', { prefix: true });
+  expect(kvs.filter(({ version }) => version > 1)).toEqual([]);
+  const stored = new Map(kvs.map(({ key, modRevision }) => [String(key), modRevision]));
+  expect([...acknowledged].filter(([key, revision]) => stored.get(key) !== revision)).toEqual([]);
+  expect(new Set([...acknowledged.keys()].map((key) => key.split('/')[1]))).toEqual(new Set(['0', '1']));
+  await cluster.expectEqual();
+  await expect(cluster.replace(2, 'old', 'short')).rejects.toThrow('the cluster needs kvd 0.10.0');
+});
+
+test('a directory goes back to 0.9.0 after writes from a new client', withHistory, async () => {
+  const options = { dataDir: temporaryDirectory(), listenClientUrls: ['http://127.0.0.1:0'] };
+  await (await earlier.open!(options)).close();
+  const upgraded = await open(options);
+  const client = new Client({ endpoints: [`127.0.0.1:${upgraded.clientPorts[0]}`] });
+  await client.text.put('k', 'written by 0.10.0');
+  client.close();
+  await upgraded.close();
+  const rolledBack = await earlier.open!(options);
+  onTestFinished(() => rolledBack.close());
+  expect(await rolledBack.text.get('k')).toBe('written by 0.10.0');
+});
 
 test("initial members of both versions bootstrap one cluster, with etcd's ID", withHistory, async () => {
   const cluster = await clusterOf('self');

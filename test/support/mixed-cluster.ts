@@ -68,6 +68,10 @@ export class MixedCluster {
   readonly #moves = [0, 0, 0];
   #members: Quorate[] = [];
   #writes = 0;
+  /** Options for members of the current version that start from now on. */
+  newOptions: Pick<OpenOptions, 'exactlyOnce'> = {};
+  /** Fixed client ports. By default, each start picks a free one. */
+  clientPorts: readonly number[] = [0, 0, 0];
 
   /** `directory` must exist. `ports` are the peer ports. */
   constructor(earlier: Earlier, directory: string, ports: readonly number[], bootstrap: Bootstrap = 'static') {
@@ -94,7 +98,7 @@ export class MixedCluster {
       dataDir: this.#directoryOf(at),
       cluster: bootstrap === 'static' ? { members } : { join: urls, bootstrapExpect: 3, listenPeerUrls: [urls[at]!] },
       tuning,
-      listenClientUrls: ['http://127.0.0.1:0'],
+      listenClientUrls: [`http://127.0.0.1:${this.clientPorts[at]}`],
       logger: this.#loggerOf(at),
     });
   }
@@ -105,7 +109,8 @@ export class MixedCluster {
   }
 
   #open(at: number): Promise<Quorate> {
-    return (this.#versions[at] === 'old' ? this.#earlier.open! : open)(this.#optionsOf(at));
+    const options = this.#optionsOf(at);
+    return this.#versions[at] === 'old' ? this.#earlier.open!(options) : open({ ...options, ...this.newOptions });
   }
 
   /** The cluster ID and member ID that each member reports. */

@@ -84,13 +84,13 @@ export class RetriableWrite {
       else this.unknownOutcome = failure;
       return retry;
     }
+    if (code === 'requestIdExpired') this.session!.expired(this.slots!);
     const isUnsupported = isUnknownMethod(failure);
     if (this.unknownOutcome !== undefined && !isAlways) {
       return isUnsupported || code === 'tooManyRequests' ? retry : 'fail';
     }
     if (isUnsupported) this.session!.refused();
-    else if (code === 'requestIdExpired') this.session!.expired(this.slots!);
-    else return 'fail';
+    else if (code !== 'requestIdExpired') return 'fail';
     this.expiries += 1;
     this.unknownOutcome = undefined;
     return 'resend';

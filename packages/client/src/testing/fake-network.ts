@@ -52,7 +52,7 @@ export class FakeNetwork {
   readonly dialed: string[] = [];
   readonly closed: string[] = [];
   /** Handles unary calls to members in the `serves` state. May throw RpcError. */
-  serveUnary: (endpoint: string, path: string, request: Buffer) => Buffer = () => Buffer.alloc(0);
+  serveUnary: (endpoint: string, path: string, request: Buffer) => Buffer | Promise<Buffer> = () => Buffer.alloc(0);
   /** Selects methods that never get a response, even from a healthy member. */
   isUnanswered: (path: string) => boolean = () => false;
   /** Handles streams to members in the `serves` state. */

@@ -12,6 +12,7 @@ import { clientWatchWorkload } from './client/watches.ts';
 import { corruptionWorkload } from './corruption.ts';
 import { discoveryWorkload } from './discovery.ts';
 import { fleetWorkload } from './fleet/fleet.ts';
+import { exactlyOnceWorkload } from './exactly-once.ts';
 import { kvWorkload } from './kv.ts';
 import { leaseWorkload, longLeaseWorkload } from './leases.ts';
 import { membershipWorkload } from './membership.ts';
@@ -42,4 +43,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   updateWorkload,
   clientWatchWorkload,
   fleetWorkload,
+  exactlyOnceWorkload,
 ];
