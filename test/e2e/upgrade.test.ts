@@ -104,7 +104,7 @@ test('once a user exists, 0.1.0 refuses to start, names the required version, an
 
 test('an old learner or a stopped member blocks users, also through the gateway and kvctl', async ({ skip }) => {
   skip(second.open === undefined, shallow);
-  const cluster = await KvdCluster.start(1);
+  const cluster = await KvdCluster.start(1, ['--exactly-once=off']);
   running.push(cluster);
   const { endpoint, options: voter } = cluster.members[0]!;
   const kvctl = (line: string): Promise<CommandResult> => runKvctlHere({ args: line.split(' ') }, endpoint);

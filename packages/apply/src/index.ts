@@ -24,4 +24,4 @@ export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { readonlyTxnResponse } from './txn.ts';
-export { WriteSessions } from './write-sessions.ts';
+export { createdByKey, WriteSessions } from './write-sessions.ts';

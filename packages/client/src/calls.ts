@@ -217,7 +217,7 @@ export class Calls implements Caller {
   #openSession(slot: Slot, call: Call, credentials: Credentials, nowMs: number): Promise<void> | undefined {
     if (call.write === undefined) return undefined;
     slot.session ??= new WriteSession(this.clock, slot.endpoint.text);
-    if (!call.write.begin(slot.session, nowMs)) return undefined;
+    if (!call.write.begin(slot.session, nowMs) || slot.channel!.carriesAnyPath !== true) return undefined;
     const attempt = this.#attempt(call, credentials);
     return slot.session.open(slot.channel, sessionOpener(slot.channel!, attempt), attempt);
   }

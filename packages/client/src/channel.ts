@@ -34,6 +34,11 @@ export interface Channel {
   /** True if a call would be sent immediately. */
   readonly isConnected: boolean;
   /**
+   * Set to true if the channel passes any path to its server, which enables exactly-once writes.
+   * Otherwise the client calls only etcd's methods.
+   */
+  readonly carriesAnyPath?: boolean;
+  /**
    * Connects if necessary. Resolves when the attempt has succeeded or failed: the next call is then
    * either sent or fails immediately with `sent: false`. Rejects only with an RpcError after
    * `timeoutMs`, or with the signal's reason.

@@ -30,6 +30,7 @@ export interface Http2ChannelOptions {
 const refusedMs = 50;
 
 export class Http2Channel implements Channel {
+  readonly carriesAnyPath = true;
   readonly #endpoint: Endpoint;
   readonly #parts: Http2ChannelOptions;
   #connection: ChannelConnection | undefined;

@@ -30,7 +30,7 @@ export { stubsOf } from './stubs.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './system.ts';
 export { limitNames, within } from './time-limits.ts';
 export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './tracing.ts';
-export { ownerChannel } from './transport.ts';
+export { defaultTransport, ownerChannel } from './transport.ts';
 export { checkTtl, SharedLeases, withTtlLeases } from './ttl-leases.ts';
 export { type BatchedTxnResult, TxnBatcher } from './txn-batcher.ts';
 export { jsonCodec } from './value-codec.ts';

@@ -5,6 +5,7 @@
 import type { Attempt, BidiStream, Channel } from './channel.ts';
 
 export class LazyChannel implements Channel {
+  readonly carriesAnyPath = true;
   readonly #load: () => Promise<Channel>;
   #loading: Promise<Channel> | undefined;
   #channel: Channel | undefined;

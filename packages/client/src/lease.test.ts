@@ -207,7 +207,7 @@ describe('keepAlive', () => {
     const channel: Partial<Channel> = {
       isConnected: true,
       connect: () => Promise.resolve(),
-      unary: (path) => (path.endsWith('/LeaseRevoke') ? reply.promise : Promise.resolve(Buffer.alloc(0))),
+      unary: () => reply.promise,
       bidiStream: () => stream,
     };
     const client = new Client({ transport: () => channel as Channel });

@@ -30,7 +30,8 @@ export function addServices(server: Server, db: Quorate): void {
   db.serveThrough((methods, options) => {
     const previous = added.get(server);
     if (previous?.isStopped === true) previous.unregister();
-    const etcdMethods = methods.filter(({ path }) => !path.startsWith('/grpc.health.'));
+    // The paths of exactly-once writes would bypass interceptors that guard etcd's.
+    const etcdMethods = methods.filter(({ path }) => !/^\/(?:grpc\.health|quoratepb)\./.test(path));
     const services = new GrpcJsServices(server, etcdMethods, options);
     added.set(server, services);
     return services;

@@ -1,6 +1,6 @@
 /** Scripted members for testing the client above its transport. */
 import type { Clock } from '@quorate/base';
-import { openSessionMethod, Status, type StatusCode } from '@quorate/proto';
+import { Status, type StatusCode } from '@quorate/proto';
 import type { Attempt, BidiStream, Channel, OpenChannel } from '../channel.ts';
 import type { Endpoint } from '../endpoint.ts';
 import { deadlineError, RpcError } from '../errors.ts';
@@ -57,7 +57,7 @@ export class FakeNetwork {
   isUnanswered: (path: string) => boolean = () => false;
   /** Handles streams to members in the `serves` state. */
   serveStream: (stream: FakeStream) => void = () => {};
-  /** Whether members see requests for write sessions. By default they reject them, like etcd. */
+  /** Whether new channels carry the methods of exactly-once writes. */
   hasSessions = false;
   /** Streams that neither side has ended. */
   readonly openStreams: Set<FakeStream> = new Set();
@@ -82,8 +82,6 @@ export class FakeNetwork {
         connected = false;
         throw fail(Status.UNAVAILABLE, `connect ECONNREFUSED ${endpoint.text}`, false);
       }
-      if (!this.hasSessions && path === openSessionMethod.path)
-        throw fail(Status.UNIMPLEMENTED, 'unknown service', true);
       this.seen.push({ endpoint: endpoint.text, path, request, attempt, atMs: this.#clock.nowMs() });
       attempt.signal?.throwIfAborted();
       if (now === 'frozen' || this.isUnanswered(path)) return this.#timeOut(endpoint.text, attempt);
@@ -92,6 +90,7 @@ export class FakeNetwork {
       throw fail(now.status, now.details, true);
     };
     return {
+      carriesAnyPath: this.hasSessions,
       get isConnected(): boolean {
         return connected;
       },

@@ -22,6 +22,7 @@ import {
   longLivedSlab,
   MemberRecord,
   RequestHeader,
+  type RequestId,
   Writer,
 } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
@@ -195,7 +196,7 @@ export class Proposals {
     InternalRaftRequest.write(request, writer);
     const data = writer.finish();
     const times = this.#timesOf(request);
-    return this.#register({ data, leaderTerm: term, isBound, change: undefined, times }, done);
+    return this.#register({ data, leaderTerm: term, isBound, change: undefined, times }, done, request.requestId);
   }
 
   /**
@@ -235,8 +236,10 @@ export class Proposals {
     this.#forwardTerm = leadership.isLeader ? 0 : rawNode.term;
   }
 
-  #register(request: EncodedRequest, done: ProposalDone): Proposal {
-    if (request.data.length > this.#options.maxRequestBytes) throw new KvError('requestTooLarge');
+  /** The size limit excludes `id`, so that a write that fits without one also fits with it. */
+  #register(request: EncodedRequest, done: ProposalDone, id?: RequestId): Proposal {
+    const excessBytes = request.data.length - this.#options.maxRequestBytes;
+    if (excessBytes > 0 && excessBytes > sizeOf(id)) throw new KvError('requestTooLarge');
     const proposal = new Proposal(this.#lastNumber, request, this.#nowMs!, done);
     this.#pending.add(proposal);
     this.#options.node.propose(proposal);
@@ -334,4 +337,8 @@ export class Proposals {
   #nextId(): number {
     return this.#idsBefore + ++this.#lastNumber;
   }
+}
+
+function sizeOf(requestId: RequestId | undefined): number {
+  return InternalRaftRequest.size(InternalRaftRequest.create({ requestId }));
 }

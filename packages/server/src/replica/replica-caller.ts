@@ -56,6 +56,7 @@ export class ReplicaCaller extends Calls {
 
 /** Passes calls to a replica until the handle is closed or has failed. */
 class HandleChannel implements Channel {
+  readonly carriesAnyPath = true;
   readonly #ended = new AbortController();
   #target: Channel;
 

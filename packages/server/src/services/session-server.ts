@@ -3,7 +3,7 @@
  * the leader, and decides when the feature may be enabled. Enabling it raises the cluster's minimum
  * version, so a cluster that an older release created keeps it off until an operator asks for it.
  */
-import { exactlyOnceWrites, isAtLeast } from '@quorate/apply';
+import { createdByKey, exactlyOnceWrites, isAtLeast } from '@quorate/apply';
 import { type Backend, buckets } from '@quorate/backend';
 import { type MemberId, ownVersion } from '@quorate/base';
 import { InternalRaftRequest, KvError, OpenSessionResponse, SessionRecord } from '@quorate/proto';
@@ -27,8 +27,6 @@ export interface SessionServerOptions {
   readonly access: Access;
 }
 
-/** The `meta` row that marks a cluster in which this member has never seen an older release. */
-const createdByKey = 'createdBy';
 /** Interval between attempts to enable the feature for the setting `on`. */
 const enableRetryMs = 1_000;
 const { since } = exactlyOnceWrites;

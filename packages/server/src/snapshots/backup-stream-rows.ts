@@ -7,13 +7,13 @@
  * | `key` | no checksum before the record |
  * | `lease`, `alarm`, `auth`, `authUsers`, `authRoles`, `members_removed` | none |
  * | `meta` | separate rows for index and term, the configuration as JSON, the storage version |
- * | `cluster` | only `neededVersion`, see {@link clusterRows} |
+ * | `cluster` | only `neededVersion` or `createdBy`, see {@link clusterRows} |
  * | `members` | JSON |
  * | `sessions` | omitted, so a restored cluster rejects all earlier request IDs |
  *
  * backup/src/restore/etcd-rows.ts implements the reverse conversion.
  */
-import { neededVersionKey, readConsistentIndex } from '@quorate/apply';
+import { createdByKey, exactlyOnceWrites, neededVersionKey, readConsistentIndex } from '@quorate/apply';
 import { type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
 import type { Clock, Key } from '@quorate/base';
 import { compactionMarks, recordBytesOf, recordOf } from '@quorate/mvcc';
@@ -119,7 +119,9 @@ function metaRows(view: BackendView, { storageVersion }: ExportOptions): Row[] {
  * recomputed after a restore, and an older etcd would refuse to start with it.
  */
 function clusterRows(view: BackendView): Row[] {
-  return view.range(buckets.cluster, { from: '' }).filter(({ key }) => key === neededVersionKey);
+  const rows = view.range(buckets.cluster, { from: '' }).filter(({ key }) => key === neededVersionKey);
+  // A backup has no sessions, so older releases can restore it.
+  return rows.map((row) => (row.value.toString() === exactlyOnceWrites.since ? { ...row, key: createdByKey } : row));
 }
 
 function memberRows(view: BackendView): Row[] {
