@@ -26,7 +26,8 @@ test('applies a write whose response is lost, and reports that it was sent', asy
   await runApp(cluster, async ({ db, clock }, app) => {
     await db.kv.put('app/k', 'first');
     app.cut(1_000, undefined, 'responses');
-    const failure = await db.kv.put('app/k', 'second', {}, { timeoutMs: 500 }).catch((error: unknown) => error);
+    const call = { timeoutMs: 500, retry: 'never' } as const;
+    const failure = await db.kv.put('app/k', 'second', {}, call).catch((error: unknown) => error);
     expect(failure).toBeInstanceOf(RpcError);
     expect(failure).toMatchObject({ details: 'context deadline exceeded', sent: true });
     await sleep(clock, 1_000);

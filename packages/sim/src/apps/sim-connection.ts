@@ -231,9 +231,18 @@ export class SimConnection implements ChannelConnection {
     });
   }
 
+  /** A flaky connection is reset while the message is in flight, or right after it has arrived. */
   #send(pipe: Pipe, deliver: () => void): void {
-    pipe.send(deliver);
-    if (this.#link.isFlaky()) this.reset();
+    if (!this.#link.isFlaky()) pipe.send(deliver);
+    else if (this.#link.random.below(2) === 0) {
+      pipe.send(deliver);
+      this.reset();
+    } else {
+      pipe.send(() => {
+        deliver();
+        this.reset();
+      });
+    }
   }
 
   #cancel(served: ServedCall): void {

@@ -64,7 +64,8 @@ function partsOf({ state }: Member): [string, string][] {
   const text = (value: unknown): string =>
     JSON.stringify(value, (_, part) => (typeof part === 'bigint' ? `${part}` : part));
   const rows = allBuckets
-    .filter((bucket) => bucket !== buckets.meta)
+    // The results of write sessions reach their bucket only with a commit, whose timing differs.
+    .filter((bucket) => bucket !== buckets.meta && bucket !== buckets.sessions)
     .map((bucket): [string, string] => [
       `the bucket ${bucket.name}`,
       backend

@@ -1,6 +1,6 @@
 /**
  * The continuous backup recorder, on a host that loses power when it crashes. It keeps up with the
- * cluster, starts a new series only after a compaction, and every recorded revision restores exactly.
+ * cluster, starts a new series only after a compaction, and restores recorded revisions exactly.
  */
 import {
   BackupError,
@@ -74,12 +74,12 @@ class Backups extends ClientWorkload {
 
   /** Runs the recorder, and restarts it like a service manager. */
   async #record(actor: Actor): Promise<void> {
-    const { db, clock, process } = actor;
+    const { db, clock, process: simProcess } = actor;
     const { random } = this;
-    process.onDeath(() => this.#disk.crash(random));
+    simProcess.onDeath(() => this.#disk.crash(random));
     const syncMs = logUniform(random, 1, 100);
     const device = {
-      wait: (part: number) => process.later(part * syncMs, () => {}),
+      wait: (part: number) => simProcess.later(part * syncMs, () => {}),
       isFull: () => false,
       failsSyncs: () => false,
     };

@@ -1,7 +1,7 @@
 /**
  * Single calls with every retry mode and limit. A write is applied at most once unless it asks for
- * `retry: 'always'`, its result tells the truth, reads are linearizable, calls keep their deadlines,
- * and a key with a TTL never expires early.
+ * `retry: 'always'`, its result tells the truth, reads are linearizable, calls keep their
+ * deadlines, and a key with a TTL never expires early.
  */
 import { type CallOptions, op, RpcError, StatusCode } from '@quorate/client';
 import { chance, pick } from '../../cluster/random.ts';

@@ -207,8 +207,8 @@ export abstract class ClientWorkload implements Workload {
   }
 
   /** Whether the process has been running without a pause since `sinceMs`. */
-  protected hasRunSince({ app, process }: Actor, sinceMs: number): boolean {
-    return process.alive && app.pausedUntilMs + timerSlackMs < sinceMs;
+  protected hasRunSince({ app, process: simProcess }: Actor, sinceMs: number): boolean {
+    return simProcess.alive && app.pausedUntilMs + timerSlackMs < sinceMs;
   }
 
   protected log({ id }: Actor, text: string): void {

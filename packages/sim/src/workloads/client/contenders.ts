@@ -1,12 +1,13 @@
 /**
  * The checks that locks and elections share: one holder at a time, in the order of the queue, with
- * increasing fencing tokens, and no key left behind. They rely only on the layout that etcd's clients
- * use too: one key per contender under the name, and the oldest key wins.
+ * increasing fencing tokens, and no key left behind. They rely only on the layout that etcd's
+ * clients use too: one key per contender under the name, and the oldest key wins.
  */
-import { type Compare, type Limits, op, Session } from '@quorate/client';
+import { type Compare, compare, type Limits, op, Session } from '@quorate/client';
 import { chance } from '../../cluster/random.ts';
 import type { WorkloadContext } from '../workload.ts';
 import { type Actor, ClientWorkload } from './client-workload.ts';
+import type { KeyChange } from './key-history.ts';
 
 /** One period in which a process holds a lock or leads an election. */
 export interface Hold {
@@ -24,6 +25,8 @@ const withdrawMs = 4_000;
 export abstract class Contenders extends ClientWorkload {
   readonly #holds = new Set<Hold>();
   readonly #leaving = new Set<Hold>();
+  /** The keys that were deleted before they reached the front of their queue. */
+  readonly #evicted = new Set<KeyChange>();
   readonly #latest = new Map<string, Hold>();
 
   constructor(context: WorkloadContext, name: string) {
@@ -31,10 +34,12 @@ export abstract class Contenders extends ClientWorkload {
     this.history.onRevision((changes) => {
       for (const hold of [...this.#holds, ...this.#leaving]) this.#checkHeld(hold);
       for (const { key, value, previous } of changes) {
+        if (value === undefined && this.#ahead(previous!) !== undefined) this.#evicted.add(previous!);
         const isStale = key.startsWith('fenced/') && Number(value) < Number(previous?.value);
         this.expect(!isStale, () => `${key} was written with token ${value} after token ${previous?.value}`);
       }
     });
+    if (chance(this.random, 40)) this.spawn('operator', 1, (actor) => this.#evictWaiters(actor), true);
   }
 
   protected override missing(): string | undefined {
@@ -109,13 +114,37 @@ export abstract class Contenders extends ClientWorkload {
     this.expect(!this.#isQueued(hold), () => `${hold.actor.id} released ${hold.name}, but is still in its queue`);
   }
 
+  /** Deletes the keys of waiting contenders, as an operator might. Holders are left alone. */
+  async #evictWaiters(actor: Actor): Promise<void> {
+    while (this.phase === 'faults') {
+      await this.rest(actor, 3_000);
+      const waiter = this.history.under('queue/').findLast((key) => this.#ahead(key) !== undefined);
+      if (waiter === undefined || this.phase !== 'faults') continue;
+      const unchanged = [waiter, this.#ahead(waiter)!].map(({ key, createRevision }) =>
+        compare.createRevision(key, '=', createRevision),
+      );
+      this.log(actor, `deletes ${waiter.key}`);
+      await actor.space.kv
+        .txn({ compare: unchanged, success: [op.delete(waiter.key)] })
+        .catch((error) => this.tolerate(error));
+    }
+  }
+
+  /** Returns a key that precedes this one in its queue. */
+  #ahead({ key, createRevision }: KeyChange): KeyChange | undefined {
+    if (!key.startsWith('queue/')) return undefined;
+    return this.history
+      .under(key.slice(0, key.lastIndexOf('/') + 1))
+      .find((other) => other.createRevision < createRevision);
+  }
+
   #checkAcquired(hold: Hold): void {
     const { actor, name, token } = hold;
     const own = this.history.changes.findLast(
       (change) => change.key === keyOf(hold) && change.createRevision <= token && change.value !== undefined,
     );
     const [first] = this.history.under(`${name}/`);
-    this.expect(own !== undefined, () => `${actor.id} acquired ${name} without a key`);
+    this.expect(own !== undefined && !this.#evicted.has(own), () => `${actor.id} acquired ${name} without a key`);
     const isOvertaken = first !== undefined && own !== undefined && first.createRevision < own.createRevision;
     this.expect(!isOvertaken, () => `${actor.id} acquired ${name} ahead of ${first?.key}`);
     this.#checkHeld(hold);

@@ -23,9 +23,9 @@ class Elections extends Contenders {
   }
 
   protected override missing(): string | undefined {
-    for (const [{ id, process }, leader] of this.#observed) {
+    for (const [{ id, process: simProcess }, leader] of this.#observed) {
       const isBehind = this.phase === 'healed' && (leader?.modRevision ?? 0) <= this.healedRevision;
-      if (process.alive && isBehind) return `${id} to observe a new leader`;
+      if (simProcess.alive && isBehind) return `${id} to observe a new leader`;
     }
     return super.missing();
   }

@@ -28,7 +28,7 @@ class Schedules extends ClientWorkload {
   }
 
   protected override missing(): string | undefined {
-    const open = [...this.#open].find(({ process }) => process.alive);
+    const open = [...this.#open].find(({ process: simProcess }) => simProcess.alive);
     if (this.phase === 'stopped') return open && `the schedule of ${open.id} to close`;
     const hasRun = (this.history.live.get('completed')?.revision ?? 0) > this.healedRevision;
     return hasRun ? undefined : 'a scheduled run';

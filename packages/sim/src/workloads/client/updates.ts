@@ -48,7 +48,7 @@ class Updates extends ClientWorkload {
   async #update(actor: Actor, key: string): Promise<boolean> {
     const id = this.newId(actor);
     const floor = this.#lengths.get(key) ?? 0;
-    const rejection = chance(this.random, 15) ? new Aborted() : undefined;
+    const rejection = chance(this.random, 30) ? new Aborted() : undefined;
     let seen = 0;
     const append = (list: string[] = []): string[] => {
       seen = list.length;

@@ -51,8 +51,8 @@ class Watches extends ClientWorkload {
       const [next] = this.#expected(watch, target);
       if (next !== undefined) return `a watch of ${watch.actor.id} to deliver revision ${next.revision}`;
     }
-    for (const [map, { id, process }] of this.#maps) {
-      const stale = process.alive ? this.#staleKey(map, target) : undefined;
+    for (const [map, { id, process: simProcess }] of this.#maps) {
+      const stale = simProcess.alive ? this.#staleKey(map, target) : undefined;
       if (stale !== undefined) return `the map of ${id} to update ${stale}`;
     }
     return undefined;
