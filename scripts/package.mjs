@@ -23,6 +23,7 @@ const libraries = {
   quorate: ['quorate', 'index'],
   client: ['quorate', 'client'],
   grpc: ['quorate', 'grpc'],
+  testing: ['sim', 'testing'],
   ...Object.fromEntries(recipeNames().map((part) => [`parts/${part}`, ['recipes', part]])),
 };
 const libraryInputs = Object.fromEntries(

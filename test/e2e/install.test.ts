@@ -32,6 +32,7 @@ import { copyTemplate, linkPackages, recentNode, runReplicas, templates, testTem
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-install-'));
+const simulationExample = 'lost-update.test.mjs';
 /** Limits on what `npm install quorate` may add to `node_modules`. */
 const installedMax = { packages: 25, bytes: 30_000_000 };
 
@@ -50,6 +51,10 @@ const typedProgram = `
 import { open, type Quorate } from 'quorate';
 import { Client, type GetOptions } from 'quorate/client';
 import { type RateLimit, RateLimiter } from 'quorate/rate-limiter';
+import { simulate } from 'quorate/testing';
+
+export const simulated = () =>
+  simulate({ run: ({ spawn }) => spawn('app', ({ db }) => valueOf(db, 'a')), check: (_, value) => value?.length });
 
 export async function valueOf(db: Quorate | Client, key: string, options: GetOptions = {}): Promise<string | undefined> {
   const { kvs, header } = await db.kv.get(key, options);
@@ -343,10 +348,49 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   test('every program in examples/ works as described', async () => {
     cpSync(join(root, 'examples'), app, { recursive: true });
     const programs = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.mjs'));
-    expect(Object.keys(exampleStories).toSorted()).toEqual(programs.toSorted());
+    expect([...Object.keys(exampleStories), simulationExample].toSorted()).toEqual(programs.toSorted());
     await besideKvd(app, async (stage) => {
       await Promise.all(Object.values(exampleStories).map((story) => story(stage)));
     });
+  });
+
+  test('the simulation example fails with the same timeline twice, and passes with fencing', async () => {
+    const source = readFileSync(join(root, 'examples', simulationExample), 'utf8');
+    const page = readFileSync(join(root, 'docs', 'simulation.md'), 'utf8');
+    expect(page).toContain(source.slice(source.indexOf('import ')));
+    const outputOf = async (name: string, text: string): Promise<{ code?: number; stdout: string }> => {
+      const file = `${name.replace(' ', '-')}.test.mjs`;
+      writeFileSync(join(app, file), text);
+      const args = ['--test', '--test-reporter=tap', `--test-name-pattern=${name}`, file];
+      return run(process.execPath, args, { cwd: app }).catch((error) => error);
+    };
+    const failureIn = ({ stdout }: { stdout: string }): RegExpExecArray =>
+      /seed (\d+) failed with \d+ faults?: the counter is[\s\S]*? s \* [\s\S]*?Replay it with the option seed: \1\./.exec(
+        stdout,
+      )!;
+    const [broken, fixed] = await Promise.all([outputOf('without fencing', source), outputOf('with fencing', source)]);
+    expect(broken.code).toBe(1);
+    const [failure, seed] = failureIn(broken);
+    const replay = await outputOf('without fencing', source.replace(/seeds: \d+/, `seed: ${seed}`));
+    expect(failureIn(replay)[0]).toBe(failure);
+    expect(fixed.code).toBeUndefined();
+    expect(fixed.stdout).toMatch(/^ok \d - with fencing$/m);
+  });
+
+  test('quorate/testing works from CommonJS, and no other module loads it', () => {
+    const program = `
+      const run = ({ spawn }) => spawn('app', ({ db }) => db.text.put('a', 'b'));
+      const check = async ({ db }) => console.log(await db.text.get('a'));
+      require('quorate/testing').simulate({ seed: 0, run, check });`;
+    expect(node(app, '--no-experimental-require-module', '-e', program)).toMatchObject({ stderr: '', stdout: 'b\n' });
+    // The simulator is part of its entry point, and no module imports that.
+    const dist = join(app, 'node_modules', 'quorate', 'dist');
+    const files = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((file) => /\.c?js$/.test(file));
+    const filesWith = (pattern: RegExp): string[] =>
+      files.filter((file) => pattern.test(readFileSync(join(dist, file), 'utf8'))).sort();
+    expect(filesWith(/\bSim(?:Cluster|App|Network)\b/)).toEqual(['testing.cjs', 'testing.js']);
+    expect(filesWith(/\/testing\.c?js"/)).toEqual([]);
+    expect(filesWith(/\bRaftNode = class|class RaftNode\b/).filter((file) => file.startsWith('testing'))).toEqual([]);
   });
 
   describe('a copied template', needs('Node.js 24', recentNode !== undefined), () => {

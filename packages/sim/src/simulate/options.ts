@@ -1,0 +1,103 @@
+/** The options of `simulate`, and their validation. */
+import { inspect } from 'node:util';
+import type { Client } from '@quorate/client';
+import { checkOnly, type OptionTable } from '@quorate/client/internal';
+
+/** A kind of fault. Those that start with `process` or `connection` hit spawned processes. */
+export type FaultKind =
+  | 'process-crash'
+  | 'process-pause'
+  | 'process-partition'
+  | 'connection-reset'
+  | 'member-crash'
+  | 'member-pause'
+  | 'member-partition'
+  | 'slow-disk'
+  | 'leader-transfer'
+  | 'compaction';
+
+/** What code in a simulated process works with. */
+export interface ProcessContext {
+  /** This process's client, connected to all members. Do not share it with other processes. */
+  readonly db: Client;
+  /** Adds a line to the timeline of a failure. */
+  log(text: string): void;
+}
+
+/** The argument of `setup`, `run` and `check`, whose own process has no faults. */
+export interface RunContext extends ProcessContext {
+  /** The seed of this run. */
+  readonly seed: number;
+  /**
+   * Runs `main` in a new process, and again from the start after each crash. The process exits when
+   * `main` returns, and the promise resolves with its result. An error that it throws fails the
+   * simulation.
+   */
+  spawn<Result>(name: string, main: (context: ProcessContext) => Result | Promise<Result>): Promise<Result>;
+}
+
+/** Options of {@link simulate}. The functions run once per seed, and more often after a failure. */
+export interface SimulateOptions<Result = unknown> {
+  /** Number of members, from 1 to 9. Default: 3. */
+  readonly members?: number | undefined;
+  /** Number of seeds to run. Default: 50, or 1 if `seed` is set. */
+  readonly seeds?: number | undefined;
+  /** The first seed. Default: 1. Seed 0 has no faults. */
+  readonly seed?: number | undefined;
+  /** The kinds of faults from which each seed draws. Default: all. */
+  readonly faults?: readonly FaultKind[] | undefined;
+  /**
+   * Maximum duration of a fault of a process, in milliseconds. It should exceed the TTLs of your
+   * locks and sessions. Default: 30,000.
+   */
+  readonly longestFaultMs?: number | undefined;
+  /** Virtual time after which a seed fails as stuck, in milliseconds. Default: 600,000. */
+  readonly timeLimitMs?: number | undefined;
+  /** Prepares data before the faults start. */
+  readonly setup?: ((context: RunContext) => unknown) | undefined;
+  /** Runs while faults are injected. Its result is passed to `check`. */
+  readonly run: (context: RunContext) => Result | Promise<Result>;
+  /** Runs after the faults have ended and the cluster has recovered. Throws to fail the seed. */
+  readonly check?: ((context: RunContext, result: Result) => unknown) | undefined;
+}
+
+/** Valid options with their defaults. */
+export type Settings = { readonly [Name in keyof SimulateOptions]-?: Exclude<SimulateOptions[Name], undefined> };
+
+const optionNames: OptionTable<SimulateOptions> = {
+  members: true,
+  seeds: true,
+  seed: true,
+  faults: true,
+  longestFaultMs: true,
+  timeLimitMs: true,
+  setup: true,
+  run: true,
+  check: true,
+};
+
+/** Throws TypeError or RangeError for an invalid option. */
+export function settingsOf(options: SimulateOptions, faultKinds: readonly FaultKind[]): Settings {
+  checkOnly('simulate', options, optionNames);
+  const ignore = (): void => {};
+  const { members = 3, seed = 1, seeds = options.seed === undefined ? 50 : 1, faults = faultKinds } = options;
+  const { longestFaultMs = 30_000, timeLimitMs = 600_000, setup = ignore, run, check = ignore } = options;
+  checkInteger('members', members, 1, 9);
+  checkInteger('seeds', seeds, 1, 1e9);
+  checkInteger('seed', seed, 0, 1e15);
+  checkInteger('longestFaultMs', longestFaultMs, 1, 1e9);
+  checkInteger('timeLimitMs', timeLimitMs, 1, 1e12);
+  for (const [name, value] of Object.entries({ setup, run, check })) {
+    if (typeof value !== 'function') throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
+  }
+  if (!Array.isArray(faults) || [...faults].some((kind) => !faultKinds.includes(kind))) {
+    throw new TypeError(`faults must be a list of ${faultKinds.join(', ')}; got ${inspect(faults)}`);
+  }
+  return { members, seeds, seed, faults, longestFaultMs, timeLimitMs, setup, run, check };
+}
+
+function checkInteger(name: string, value: number, min: number, max: number): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
+  const Type = typeof value === 'number' ? RangeError : TypeError;
+  throw new Type(`${name} must be an integer from ${min} to ${max}, not ${inspect(value)}`);
+}

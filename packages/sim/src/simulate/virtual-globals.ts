@@ -1,0 +1,245 @@
+/**
+ * Puts the timers, clocks and random numbers of Node.js on virtual time and the seed. Only code in
+ * a simulated process is affected; all other code gets the original functions.
+ */
+import crypto from 'node:crypto';
+import { syncBuiltinESMExports } from 'node:module';
+import { performance } from 'node:perf_hooks';
+import nodeProcess from 'node:process';
+import timers from 'node:timers';
+import timerPromises from 'node:timers/promises';
+import { promisify } from 'node:util';
+import type { Clock, Timer } from '@quorate/base';
+import { randomFraction, system } from '@quorate/client/internal';
+import { type CurrentProcess, currentProcess } from './process-context.ts';
+
+type Callback = (...args: unknown[]) => void;
+type TimerOptions = { readonly signal?: AbortSignal } | undefined;
+type Replacement = (current: CurrentProcess, ...args: never[]) => unknown;
+
+/** Node.js replaces a longer delay with 1 ms. */
+const delayMsMax = 2 ** 31 - 1;
+
+/** Replaces the globals and module exports, and returns a function that restores them. */
+export function virtualizeGlobals(): () => void {
+  const patches = new Patches();
+  const active = new Map<number, VirtualTimer>();
+  let timerCount = 0;
+  const start = ({ clock }: CurrentProcess, kind: TimerKind, run: Callback, delayMs: number, args: unknown[]) => {
+    if (typeof run !== 'function') throw new TypeError('the callback of a timer must be a function');
+    return new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: () => run(...args) });
+  };
+  const clear = (_: CurrentProcess, timer: unknown): void => active.get(Number(timer))?.close();
+  for (const owner of [globalThis, timers]) {
+    patches.replace(owner, {
+      setTimeout: (current, run: Callback, ms: number, ...args: unknown[]) => start(current, 'timeout', run, ms, args),
+      setInterval: (current, run: Callback, ms: number, ...args: unknown[]) =>
+        start(current, 'interval', run, ms, args),
+      setImmediate: (current, run: Callback, ...args: unknown[]) => start(current, 'immediate', run, 0, args),
+      clearTimeout: clear,
+      clearInterval: clear,
+      clearImmediate: clear,
+    });
+  }
+  patches.replace(timerPromises, {
+    setTimeout: ({ clock }, ms: number, value: unknown, options: TimerOptions) => wait(clock, ms, value, options),
+    setImmediate: ({ clock }, value: unknown, options: TimerOptions) => wait(clock, 0, value, options),
+    setInterval: async function* ({ clock }, ms: number, value: unknown, options: TimerOptions) {
+      for (;;) yield await wait(clock, ms, value, options);
+    },
+  });
+  for (const owner of [globalThis, timers]) {
+    for (const name of ['setTimeout', 'setImmediate'] as const)
+      Object.assign(owner[name], { [promisify.custom]: timerPromises[name] });
+  }
+  patches.replace(AbortSignal, { timeout: timeoutSignal });
+  replaceClocks(patches);
+  replaceRandomness(patches);
+  // A test runner's console uses real timers and I/O, which must not count as the process's own.
+  for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
+    const original = Reflect.get(globalThis.console, name) as Callback;
+    patches.replace(globalThis.console, {
+      [name]: (_: CurrentProcess, ...args: unknown[]) =>
+        currentProcess.run(undefined, () => original.apply(globalThis.console, args)),
+    });
+  }
+  syncBuiltinESMExports();
+  return () => {
+    patches.restore();
+    syncBuiltinESMExports();
+  };
+}
+
+function replaceClocks(patches: Patches): void {
+  patches.replace(Date, { now: ({ clock }) => clock.wallMs() });
+  const argumentsOf = (args: unknown[]): unknown[] => (args.length === 0 ? [Date.now()] : args);
+  patches.set(
+    globalThis,
+    'Date',
+    new Proxy(Date, {
+      construct: (target, args, subclass) => Reflect.construct(target, argumentsOf(args), subclass),
+      apply: (target) => String(new target(Date.now())),
+    }),
+  );
+  patches.replace(performance, { now: ({ clock }) => clock.nowMs() });
+  const nanos = ({ clock }: CurrentProcess): number => Math.round(clock.nowMs() * 1e6);
+  const { bigint } = nodeProcess.hrtime;
+  patches.replace(nodeProcess, {
+    hrtime: (current, [seconds, rest]: [number, number] = [0, 0]) => {
+      const elapsed = nanos(current) - seconds * 1e9 - rest;
+      return [Math.floor(elapsed / 1e9), elapsed % 1e9];
+    },
+  });
+  patches.replace(Object.assign(nodeProcess.hrtime, { bigint }), { bigint: (current) => BigInt(nanos(current)) });
+}
+
+function replaceRandomness(patches: Patches): void {
+  const randomUUID = (): string => system().randomUuid();
+  /** Returns `value`, or passes it to a Node.js callback. */
+  const respond = ({ clock }: CurrentProcess, value: unknown, callback: unknown): unknown =>
+    typeof callback === 'function' ? clock.soon(() => callback(null, value)) : value;
+  patches.replace(Math, { random: randomFraction });
+  patches.replace(crypto, {
+    randomUUID,
+    randomBytes: (current, size: number, callback: unknown) => respond(current, system().randomBytes(size), callback),
+    randomInt: (current, ...args: unknown[]) => {
+      const [max, min = 0] = args.filter((argument) => typeof argument === 'number').reverse();
+      return respond(current, min + Math.floor(randomFraction() * (max! - min)), args.at(-1));
+    },
+  });
+  patches.replace(crypto.webcrypto, {
+    randomUUID,
+    getRandomValues: (_, view: ArrayBufferView) => {
+      new Uint8Array(view.buffer, view.byteOffset, view.byteLength).set(system().randomBytes(view.byteLength));
+      return view;
+    },
+  });
+}
+
+function timeoutSignal({ clock }: CurrentProcess, delayMs: number): AbortSignal {
+  const abort = new AbortController();
+  clock.after(delayMs, () => abort.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError')));
+  return abort.signal;
+}
+
+function wait(clock: Clock, delayMs: number, value: unknown, { signal }: TimerOptions = {}): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => {
+      timer.cancel();
+      const error = new Error('The operation was aborted', { cause: signal?.reason });
+      reject(Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' }));
+    };
+    const timer = clock.after(validDelayMs(delayMs), () => {
+      signal?.removeEventListener('abort', abort);
+      resolve(value);
+    });
+    if (signal?.aborted === true) abort();
+    else signal?.addEventListener('abort', abort, { once: true });
+  });
+}
+
+function validDelayMs(delayMs: number): number {
+  return delayMs >= 1 && delayMs <= delayMsMax ? Number(delayMs) : 1;
+}
+
+type TimerKind = 'timeout' | 'interval' | 'immediate';
+
+interface TimerParts {
+  readonly clock: Clock;
+  readonly kind: TimerKind;
+  readonly id: number;
+  /** The timers that can be cleared, by ID. */
+  readonly active: Map<number, VirtualTimer>;
+  readonly delayMs: number;
+  readonly run: () => void;
+}
+
+/** Has the methods of a Node.js `Timeout`. */
+class VirtualTimer {
+  readonly #parts: TimerParts;
+  #timer: Timer | undefined;
+  #hasRef = true;
+  #isClosed = false;
+
+  constructor(parts: TimerParts) {
+    this.#parts = parts;
+    this.refresh();
+  }
+
+  refresh(): this {
+    const { clock, kind, id, active, delayMs, run } = this.#parts;
+    if (this.#isClosed) return this;
+    const fire = (): void => {
+      if (this.#isClosed) return;
+      if (kind === 'interval') this.refresh();
+      else active.delete(id);
+      run();
+    };
+    this.#timer?.cancel();
+    active.set(id, this);
+    if (kind === 'immediate') clock.soon(fire);
+    else this.#timer = clock.after(validDelayMs(delayMs), fire);
+    return this;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#parts.active.delete(this.#parts.id);
+  }
+
+  ref(): this {
+    this.#hasRef = true;
+    return this;
+  }
+
+  unref(): this {
+    this.#hasRef = false;
+    return this;
+  }
+
+  hasRef(): boolean {
+    return this.#hasRef;
+  }
+
+  [Symbol.toPrimitive](): number {
+    return this.#parts.id;
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
+
+/** Property changes that can be undone. */
+export class Patches {
+  readonly #undo: (() => void)[] = [];
+
+  set(owner: object, name: string, value: unknown): void {
+    const original = Object.getOwnPropertyDescriptor(owner, name);
+    Object.defineProperty(owner, name, {
+      value,
+      configurable: true,
+      writable: true,
+      enumerable: original?.enumerable === true,
+    });
+    this.#undo.push(() =>
+      original === undefined ? Reflect.deleteProperty(owner, name) : Object.defineProperty(owner, name, original),
+    );
+  }
+
+  /** Replaces methods for the callers that run in a simulated process. */
+  replace(owner: object, replacements: Readonly<Record<string, Replacement>>): void {
+    for (const [name, replacement] of Object.entries(replacements)) {
+      const original = Reflect.get(owner, name) as Callback;
+      this.set(owner, name, (...args: never[]) => {
+        const current = currentProcess.getStore();
+        return current === undefined ? original.apply(owner, args) : replacement(current, ...args);
+      });
+    }
+  }
+
+  restore(): void {
+    for (const undo of this.#undo.splice(0).reverse()) undo();
+  }
+}
