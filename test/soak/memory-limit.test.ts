@@ -59,7 +59,7 @@ test('members with a 256 MB limit survive sustained writes', { timeout: 7_200_00
   }
 });
 
-/** Creates a cgroup with the limit and returns its directory, or undefined if that is not allowed. */
+/** Creates a limited cgroup. Returns its directory, or undefined if that is not allowed. */
 function limitedCgroup(name: string): string | undefined {
   let directory: string;
   try {
