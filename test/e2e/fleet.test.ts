@@ -116,6 +116,28 @@ test('four replicas share three seats through a restart, a handover and a replac
   expect(existsSync(join(fleet.dataDir(staying), 'db.replaced'))).toBe(true);
 });
 
+test('a voter that returns with an empty disk opens only when its seat is filled again', async () => {
+  const fleet = new Fleet(await freePorts(3), { voters: 3 });
+  const [first, , lost] = await Promise.all([0, 1, 2].map((i) => fleet.start(i)));
+  const { memberId } = lost!;
+  await first!.kv.put('k', 'v');
+  await fleet.stop(2);
+  rmSync(fleet.dataDir(2), { recursive: true });
+  const returned = await fleet.start(2);
+  expect([0n, memberId]).not.toContain(returned.memberId);
+  expect(await returned.text.get('k')).toBe('v');
+});
+
+test.each([
+  [{ voters: 2 }, 'cluster.voters must be an odd number'],
+  [{ voters: 3, bootstrapExpect: 5 }, 'omit cluster.bootstrapExpect'],
+  [{ voters: 3, voterGraceMs: 10 }, 'cluster.voterGraceMs must be at least'],
+  [{ voters: 3, rejoinAfterDataLoss: false }, 'cluster.voters implies cluster.rejoinAfterDataLoss'],
+  [{ voterGraceMs: 60_000 }, 'has no effect without cluster.voters'],
+])('rejects the options %o', async (options, message) => {
+  await expect(new Fleet(await freePorts(1), options).start(0)).rejects.toThrow(message);
+});
+
 test('the last voter keeps its seat until a successor starts, and its peer port serves no outsider', async () => {
   const fleet = new Fleet(await freePorts(2), { voters: 1 });
   const first = await fleet.start(0);

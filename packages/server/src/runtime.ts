@@ -89,8 +89,11 @@ export interface FleetHooks {
   readonly clusterId: bigint;
   /** Peer URLs of that cluster's voters. */
   readonly voterUrls: readonly string[];
-  /** Makes a replica without data report to the cluster that discovery found. */
-  found(cluster: RemoteInfo, own: BootstrapPeer): void;
+  /**
+   * Makes a replica without data report to the cluster that discovery found. `isNew` means that its
+   * directory has never belonged to a cluster.
+   */
+  found(cluster: RemoteInfo, own: BootstrapPeer, isNew: boolean): void;
   /**
    * Resolves after the next report, with the member ID that the leader assigned (0n for none), or
    * with the reason why no leader responded.

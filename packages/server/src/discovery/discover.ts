@@ -232,7 +232,7 @@ class Discovery {
   /** Waits until the leader assigns a member ID. Returns undefined if the leader is unreachable. */
   async #waitForSeat(fleet: FleetHooks, cluster: RemoteInfo): Promise<NewMember | undefined> {
     const { startSignal } = this.#runtime;
-    fleet.found(cluster, this.#own);
+    fleet.found(cluster, this.#own, this.#clusterId === 0n);
     for (;;) {
       const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
       if (typeof seat === 'string') {

@@ -20,7 +20,14 @@ import {
   unlessAborted,
 } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { BootstrapPeer, PeerSeatRequest, type PeerSeatResponse, Status, services } from '@quorate/proto';
+import {
+  BootstrapPeer,
+  type PeerMember,
+  PeerSeatRequest,
+  type PeerSeatResponse,
+  Status,
+  services,
+} from '@quorate/proto';
 import { type Reply, type ServerCall, type ServiceMethod, StatusError, serviceHandlers } from '@quorate/rpc';
 import type { FleetSettings, MemberConfig } from '../config.ts';
 import { PeerSearch } from '../discovery/peer-search.ts';
@@ -92,6 +99,8 @@ export class FleetReplica implements Replica {
   readonly #closed = new AbortController();
   readonly #opened = new Deferred<void>();
   #isOpen = false;
+  /** Whether it started with an empty directory. */
+  #isNew = false;
   #cycle: Cycle = { stop: new AbortController() };
   #running: Promise<void> = Promise.resolve();
   #clusterId = 0n;
@@ -206,7 +215,8 @@ export class FleetReplica implements Replica {
       get voterUrls() {
         return replica.#finder.memberUrls;
       },
-      found: (cluster, own) => {
+      found: (cluster, own, isNew) => {
+        this.#isNew ||= isNew;
         cycle.own = own;
         this.#clusterId = cluster.clusterId;
         this.#finder.learn(cluster);
@@ -319,7 +329,9 @@ export class FleetReplica implements Replica {
       cycle.stop.abort(new Error('the member was removed'));
     }
     // A voter opens when its own member is ready, as any member does.
-    if (seat === undefined || seat.isLearner) this.#open();
+    if (seat !== undefined && !seat.isLearner) return;
+    // A rolling deployment takes the open replica as its cue to stop the next voter.
+    if (!this.#isNew || !isRefillingSeat(members, replica)) this.#open();
   }
 
   #announceSeat(seat: bigint | string): void {
@@ -354,6 +366,13 @@ export class FleetReplica implements Replica {
     this.#isOpen = true;
     this.#opened.resolve();
   }
+}
+
+/** Whether a handover is in progress, or is due because `replica` has lost a member's disk. */
+function isRefillingSeat(members: readonly PeerMember[], replica: BootstrapPeer): boolean {
+  const isPredecessor = ({ peerUrls }: PeerMember): boolean => peerUrls.some((url) => replica.peerUrls.includes(url));
+  // The target is always odd.
+  return members.length % 2 === 0 || members.some((member) => member.isLearner || isPredecessor(member));
 }
 
 function closedError(): ClosedError {
