@@ -61,7 +61,9 @@ function drawWorkloads(seed: number, required: string | undefined): WorkloadType
   const drawn = workloadTypes
     .filter(({ testsClient = false }) => testsClient === isClientSeed)
     .filter(({ name, percent }) => chance(forkRandom(seed, `runs ${name}`), percent));
-  for (const type of shuffled(forkRandom(seed, 'workloads'), drawn)) {
+  // A workload with few companions goes first, or the others would nearly always rule it out.
+  const rankOf = ({ companions }: WorkloadType): number => (companions === undefined ? 1 : 0);
+  for (const type of shuffled(forkRandom(seed, 'workloads'), drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
     if (chosen.every((other) => areCompatible(type, other))) chosen.push(type);
   }
   return workloadTypes.filter((type) => chosen.includes(type));
