@@ -1,11 +1,20 @@
 import { ManualClock } from '@quorate/base/testing';
 import { type CallOptions, RpcError } from '@quorate/client';
-import { KvError, kvService, RangeResponse } from '@quorate/proto';
+import {
+  KvError,
+  kvService,
+  OpenSessionResponse,
+  openSessionMethod,
+  type PutRequest,
+  PutResponse,
+  RangeResponse,
+  type RequestId,
+} from '@quorate/proto';
 import type { Reply, ServiceMethod } from '@quorate/rpc';
 import { expect, test } from 'vitest';
 import { RetryingCaller } from './retrying-caller.ts';
 
-const { range } = kvService.methods;
+const { put, range } = kvService.methods;
 
 /** Creates a member that rejects reads with noLeader for the given time. */
 function reads(leaderlessMs: number) {
@@ -47,4 +56,30 @@ test('backs off between immediate rejections until the read times out', async ()
   expect(outcome).toBeInstanceOf(RpcError);
   expect(outcome).toMatchObject({ status: 4, message: expect.stringContaining('no leader') });
   expect(calls()).toBeLessThanOrEqual(5);
+});
+
+test('retries a write under its request ID, with the value that it had when it was called', async () => {
+  const clock = new ManualClock();
+  const seen: string[] = [];
+  const open = (_request: unknown, _call: unknown, reply: Reply<unknown>): void =>
+    reply.ok(OpenSessionResponse.create({ session: 5, ttlMs: 60_000 }));
+  const write = ({ value }: PutRequest, { requestId }: { requestId: RequestId }, reply: Reply<unknown>): void => {
+    seen.push(`${value} ${requestId.sequence}.${requestId.attempt}`);
+    if (requestId.attempt === 0) reply.fail(new KvError('timeout'));
+    else reply.ok(PutResponse.create());
+  };
+  const methods = [
+    { ...openSessionMethod, handler: open },
+    { ...put, handler: write },
+  ];
+  const caller = new RetryingCaller(clock, methods as unknown as ServiceMethod[], true);
+  for (const text of ['a', 'b']) {
+    const value = Buffer.from(text);
+    const response = caller.unary(put, { value });
+    value.fill('?');
+    await new Promise((resolve) => setImmediate(resolve));
+    clock.advance(50);
+    await response;
+  }
+  expect(seen).toEqual(['a 1.0', 'a 1.1', 'b 2.0', 'b 2.1']);
 });

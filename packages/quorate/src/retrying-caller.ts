@@ -75,30 +75,50 @@ export class RetryingCaller extends QueueingCaller {
     return mayRetry ? this.#withRetries(method, request, options) : super.unary(method, request, options);
   }
 
-  async #write<Request, Response>(
+  /** Not async, so that a write in flight does not retain its decoded request. */
+  #write<Request, Response>(
     session: WriteSession,
     method: Unary<Request, Response>,
-    first: Request,
+    request: Request,
     options: CallOptions | undefined,
   ): Promise<Response> {
+    try {
+      if (options !== undefined) checkNames('a call', options, callNames);
+      // The caller may modify its buffers as soon as the call returns.
+      const bytes = method.request.encode(request);
+      const write = new RetriableWrite(options);
+      const nowMs = this.clock.nowMs();
+      const sent = write.begin(session, nowMs) ? undefined : super.unary(method, request, options, write.send(session));
+      return this.#retryWrite(method, bytes, options, write, nowMs, sent);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** `sent` is the first attempt, unless that has to wait for a session. */
+  async #retryWrite<Request, Response>(
+    method: Unary<Request, Response>,
+    bytes: Buffer,
+    options: CallOptions | undefined,
+    write: RetriableWrite,
+    startedMs: number,
+    sent: Promise<Response> | undefined,
+  ): Promise<Response> {
     const { clock } = this;
-    if (options !== undefined) checkNames('a call', options, callNames);
+    const session = this.#session!;
     const { signal, timeoutMs, retry: mode = 'safe' } = options ?? noOptions;
-    // The caller may modify its buffers as soon as the call returns.
-    const bytes = method.request.encode(first);
-    const write = new RetriableWrite(options);
-    const startedMs = clock.nowMs();
     const untilMs = startedMs + Number(timeoutMs ?? Number.POSITIVE_INFINITY);
     let failure: unknown;
     try {
-      for (let request = first, limits = options, nowMs = startedMs, retries = 0; ; retries += 1) {
+      for (let attempt = sent, nowMs = startedMs, retries = 0; ; retries += 1) {
         try {
-          if (write.begin(session, nowMs)) {
-            await this.#openSession(session, limits ?? noOptions);
-            request = method.request.decode(bytes);
-            limits = this.#until(options, untilMs);
+          if (attempt === undefined) {
+            if (write.begin(session, nowMs))
+              await this.#openSession(session, this.#until(options, untilMs) ?? noOptions);
+            const request = method.request.decode(bytes);
+            attempt = super.unary(method, request, this.#until(options, untilMs), write.send(session));
           }
-          const response = await super.unary(method, request, limits, write.send(session));
+          const response = await attempt;
           write.succeeded(nowMs);
           return response;
         } catch (error) {
@@ -111,8 +131,7 @@ export class RetryingCaller extends QueueingCaller {
           }
         }
         nowMs = clock.nowMs();
-        request = method.request.decode(bytes);
-        limits = this.#until(options, untilMs);
+        attempt = undefined;
       }
     } catch (error) {
       // The member may have been closed between two attempts.
