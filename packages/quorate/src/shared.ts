@@ -8,7 +8,7 @@ import type { ReplicaContext } from './embedded-member.ts';
 import { type DurableOptions, memberConfigOf } from './options.ts';
 import { startReplica } from './start-replica.ts';
 
-/** A process that differs in one of these could not run the member, or would lock the others out. */
+/** A process that differs in these could not run the member, or would lock the others out. */
 const requiredSettings = ['name', 'cluster', 'the user id'];
 
 /** Becomes the owner of the directory, or attaches to the process that is. */

@@ -13,6 +13,9 @@ import type { ClientPort } from './client-port.ts';
 import { Pipe, type Route } from './pipe.ts';
 import { ServedCall } from './served-call.ts';
 
+/** What a connection needs from the process that accepts it. */
+export type ListeningPort = Pick<ClientPort, 'process' | 'clock' | 'deathListeners' | 'methodOf'>;
+
 /** Both ends of a connection and the network between them. */
 export interface Link {
   readonly scheduler: Scheduler;
@@ -26,7 +29,7 @@ export interface Link {
   /** The application's open connections. */
   readonly connections: Set<SimConnection>;
   /** Returns the member's port, `starting` if it does not serve yet, or undefined if it is down. */
-  port(): ClientPort | 'starting' | undefined;
+  port(): ListeningPort | 'starting' | undefined;
   /** Decides whether the connection is reset around the message that is being sent. */
   isFlaky(): boolean;
 }
@@ -35,7 +38,7 @@ type CallOptions = Parameters<ChannelConnection['open']>[2];
 type FailCall = (status: RpcStatus, end: Parameters<CallListener['onEnd']>[1]) => void;
 
 interface Established {
-  readonly port: ClientPort;
+  readonly port: ListeningPort;
   readonly up: Pipe;
   readonly down: Pipe;
 }
@@ -184,7 +187,7 @@ export class SimConnection implements ChannelConnection {
     else this.#accept(port);
   }
 
-  #accept(port: ClientPort): void {
+  #accept(port: ListeningPort): void {
     const up = new Pipe(this.#link.up, port.process);
     const down = new Pipe(this.#link.down, this.#link.process);
     this.#established = { port, up, down };

@@ -117,6 +117,8 @@ export class SimMember {
   /** Normal disk latency in milliseconds. */
   diskDelayMs: number = normalDiskMs;
   crashCount = 0;
+  /** If set, the member starts only in the existing process that this returns. */
+  launcher: (() => SimProcess | undefined) | undefined;
   readonly #options: SimMemberOptions;
   readonly #diskStall: Gate;
   /** Armed crash points and their remaining hits. They stay armed across restarts. */
@@ -197,8 +199,9 @@ export class SimMember {
   /** Starts a new process on the existing disks. */
   start(): void {
     const { scheduler, config } = this.#options;
-    if (this.alive) return;
-    const simProcess: SimProcess = new SimProcess(scheduler, (error) => this.fail(error, simProcess));
+    const launched = this.launcher?.();
+    if (this.alive || (this.launcher !== undefined && launched === undefined)) return;
+    const simProcess: SimProcess = launched ?? new SimProcess(scheduler, (error) => this.fail(error, simProcess));
     simProcess.setPaused(this.conditions.isPaused);
     this.#process = simProcess;
     this.#member = undefined;

@@ -17,6 +17,7 @@ import { kvWorkload } from './kv.ts';
 import { leaseWorkload, longLeaseWorkload } from './leases.ts';
 import { membershipWorkload } from './membership.ts';
 import { quotaWorkload } from './quota.ts';
+import { sharedDirectoryWorkload } from './shared/shared-directory.ts';
 import { transactionWorkload } from './transactions.ts';
 import { watchWorkload } from './watches.ts';
 import type { WorkloadType } from './workload.ts';
@@ -44,4 +45,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   clientWatchWorkload,
   fleetWorkload,
   exactlyOnceWorkload,
+  sharedDirectoryWorkload,
 ];
