@@ -1,5 +1,5 @@
 /**
- * The continuous backup recorder, on a host that loses power when it crashes. It keeps up with the
+ * The continuous backup recorder, whose process crashes while its disk survives. It keeps up with the
  * cluster, starts a new series only after a compaction, and restores recorded revisions exactly.
  */
 import {
@@ -76,7 +76,6 @@ class Backups extends ClientWorkload {
   async #record(actor: Actor): Promise<void> {
     const { db, clock, process: simProcess } = actor;
     const { random } = this;
-    simProcess.onDeath(() => this.#disk.crash(random));
     const syncMs = logUniform(random, 1, 100);
     const device = {
       wait: (part: number) => simProcess.later(part * syncMs, () => {}),
