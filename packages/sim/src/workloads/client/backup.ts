@@ -1,5 +1,5 @@
 /**
- * The continuous backup recorder, whose process crashes while its disk survives. It keeps up with the
+ * The continuous backup recorder, whose process crashes but keeps its disk. It keeps up with the
  * cluster, starts a new series only after a compaction, and restores recorded revisions exactly.
  */
 import {
