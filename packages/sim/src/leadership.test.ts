@@ -219,3 +219,17 @@ test('a single-member cluster elects its leader without waiting for an election 
   cluster.start();
   await cluster.runUntil('a leader', () => cluster.leader() !== undefined, config.heartbeatMs);
 });
+
+test('replaces a leader whose disk hangs while it reaches only one of two healthy followers', async () => {
+  const cluster = await startedCluster(17);
+  const hung = cluster.leader()!;
+  const [near, far] = cluster.members.filter((member) => member !== hung) as [SimMember, SimMember];
+  cluster.network.cut(hung.id!, far.id!);
+  cluster.network.cut(far.id!, hung.id!);
+  hung.hangDisk(1_000 * electionMs);
+  put(near, 'first', () => {});
+  await successionOf(hung, cluster, 13 * electionMs);
+  let written = 0;
+  put(far, 'second', () => written++);
+  await cluster.runUntil('a write', () => written === 1, electionMs);
+});

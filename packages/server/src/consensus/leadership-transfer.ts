@@ -5,6 +5,7 @@
  * On shared storage, all members' disks may stall together. A new leader would then do no better,
  * and each change would cost an election. A leader with a stalled disk therefore probes the other
  * disks with an empty entry on every tick, and transfers only if a quorum is writing without it.
+ * After a long stall, one writing voter is enough: it may reach voters that the leader cannot.
  */
 import { type Clock, formatId, type Logger, type MemberId, noMember } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
@@ -28,13 +29,15 @@ interface Stall {
   readonly forMs: number;
   /** The last durable index of each voter. */
   readonly matches: ReadonlyMap<MemberId, number>;
-  /** Whether a quorum made progress since the previous tick. */
+  /** Whether a quorum, or in a long stall any voter, made progress since the previous tick. */
   readonly isQuorumWriting: boolean;
   readonly isTransferring: boolean;
 }
 
 /** Interval between checks that the transferee is still connected. */
 const pollMs = 50;
+/** Number of election timeouts after which a stall counts as long. */
+const longStallTimeouts = 10;
 
 export class LeadershipTransfer {
   readonly #options: LeadershipTransferOptions;
@@ -96,7 +99,8 @@ export class LeadershipTransfer {
     const before = this.#stall !== undefined && forMs > this.#stall.forMs ? this.#stall : undefined;
     const matches = new Map(all.map((id) => [id, this.#matchOf(id)]));
     const writing = all.filter((id) => id !== memberId && matches.get(id)! > (before?.matches.get(id) ?? Infinity));
-    const isQuorumWriting = writing.length > all.length / 2;
+    const isLong = forMs > longStallTimeouts * electionMs && all.length > 2;
+    const isQuorumWriting = writing.length > (isLong ? 0 : all.length / 2);
     const isLate = forMs > electionMs && before?.isTransferring !== true;
     // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
     const isBehind = isQuorumWriting && before?.isQuorumWriting === true;

@@ -15,8 +15,14 @@ const ack = (from: bigint, index: number): Step => ({ type: MSG_APP_RESP, from, 
 const elected = [vote(2n, 1n, 2), append(1n, 2, { index: 5, logTerm: 1, commit: 3 })];
 const committed = [...elected, ack(2n, 6), append(1n, 2, { commit: 6 })];
 
-function run(steps: readonly Step[]): { checker: RaftChecker; violations: string[] } {
-  const checker = new RaftChecker({ initialVoters: [1n, 2n, 3n], nameOf: (id) => `m${id}`, onLeader: () => {} });
+function run(steps: readonly Step[], preVote = false): { checker: RaftChecker; violations: string[] } {
+  const checker = new RaftChecker({
+    initialVoters: [1n, 2n, 3n],
+    preVote,
+    statusOf: () => undefined,
+    nameOf: (id) => `m${id}`,
+    onLeader: () => {},
+  });
   const violations = steps.flatMap((step) => checker.sent(identityOf(step.from!), Message.create(step)) ?? []);
   return { checker, violations };
 }
@@ -42,6 +48,17 @@ test.each<[string, Step[]]>([
   ],
 ])('reports that %s', (violation, steps) => {
   expect(run(steps).violations).toEqual([violation]);
+});
+
+test('requires a pre-vote or a leadership transfer before a campaign', () => {
+  const campaign = { type: MSG_VOTE, from: 2n, to: 3n, term: 3 };
+  const granted = { type: MessageType.MSG_PRE_VOTE_RESP, from: 3n, to: 2n, term: 3 };
+  const transfer = { type: MessageType.MSG_TIMEOUT_NOW, from: 1n, to: 2n, term: 2 };
+  expect([[], [granted], [transfer]].map((before) => run([...before, campaign], true).violations)).toEqual([
+    ['m2 campaigned in term 3 without a pre-vote'],
+    [],
+    [],
+  ]);
 });
 
 test.each<[bigint, Partial<RaftStatus>, string | undefined]>([

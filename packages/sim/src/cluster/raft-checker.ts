@@ -24,6 +24,10 @@ interface Leadership {
   commit: number;
   /** Highest acknowledged index by follower. */
   readonly acks: Map<MemberId, number>;
+  /** The voters when it last advanced its commit index. */
+  voters: readonly MemberId[];
+  /** Index of the last membership change that it appended. */
+  changeIndex: number;
 }
 
 interface Term {
@@ -32,10 +36,17 @@ interface Term {
   readonly candidates: Map<MemberId, { readonly term: number; readonly index: number }>;
   /** Candidates by voter. */
   readonly votes: Map<MemberId, MemberId>;
+  /**
+   * Members that may campaign in this term, because they got a pre-vote or a leadership transfer.
+   */
+  readonly admitted: Set<MemberId>;
 }
 
 export interface RaftCheckerOptions {
   readonly initialVoters: readonly MemberId[];
+  readonly preVote: boolean;
+  /** Returns the status of a running member. */
+  readonly statusOf: (id: MemberId) => Pick<RaftStatus, 'committed' | 'confState'> | undefined;
   readonly nameOf: (id: MemberId) => string;
   readonly onLeader: (leader: MemberId, term: number) => void;
 }
@@ -71,9 +82,16 @@ export class RaftChecker {
         // A response without an index only tells a deposed leader the term.
         if (!reject && message.index > 0) this.#acknowledged(sender, term, message.index);
         return undefined;
-      case MessageType.MSG_VOTE:
-        this.#term(term).candidates.set(message.from, { term: message.logTerm, index: message.index });
+      case MessageType.MSG_PRE_VOTE:
+        return this.#preCampaigned(message);
+      case MessageType.MSG_PRE_VOTE_RESP:
+        if (!reject) this.#term(term).admitted.add(message.to);
         return undefined;
+      case MessageType.MSG_TIMEOUT_NOW:
+        this.#term(term + 1).admitted.add(message.to);
+        return undefined;
+      case MessageType.MSG_VOTE:
+        return this.#campaigned(message);
       case MessageType.MSG_VOTE_RESP:
         return reject ? undefined : this.#voted(sender, message);
       default:
@@ -103,6 +121,20 @@ export class RaftChecker {
     return undefined;
   }
 
+  #preCampaigned({ from, term }: Message): string | undefined {
+    // A new cluster starts in term 1.
+    const isInflated = this.#quorum !== undefined && term > Math.max(this.highestTerm, 1) + 1;
+    return isInflated ? `${this.#options.nameOf(from)} raised its term to ${term - 1} without an election` : undefined;
+  }
+
+  #campaigned({ from, term, logTerm, index }: Message): string | undefined {
+    const { preVote, nameOf } = this.#options;
+    const { candidates, admitted } = this.#term(term);
+    candidates.set(from, { term: logTerm, index });
+    const hasSkipped = preVote && this.#quorum !== undefined && !admitted.has(from);
+    return hasSkipped ? `${nameOf(from)} campaigned in term ${term} without a pre-vote` : undefined;
+  }
+
   #led(sender: PeerIdentity, message: Message): string | undefined {
     const { nameOf } = this.#options;
     const { from, term, entries, commit } = message;
@@ -111,21 +143,50 @@ export class RaftChecker {
     if (leadership === undefined) return this.#elected(message);
     if (leadership.leader !== from)
       return `two leaders in term ${term}: ${nameOf(leadership.leader)} and ${nameOf(from)}`;
-    if (commit <= leadership.commit || this.#quorum === undefined) return undefined;
+    for (const { type, index, term: entryTerm } of entries) {
+      if (type === EntryType.ENTRY_NORMAL || entryTerm !== term || index <= leadership.changeIndex) continue;
+      if (commit < leadership.changeIndex) return `${nameOf(from)} has two uncommitted membership changes`;
+      leadership.changeIndex = index;
+    }
+    return commit > leadership.commit ? this.#committed(sender, leadership, message) : undefined;
+  }
+
+  #committed(sender: PeerIdentity, leadership: Leadership, { from, term, commit }: Message): string | undefined {
+    const { nameOf, statusOf } = this.#options;
+    const previous = leadership.voters;
     leadership.commit = commit;
+    const countAcks = (voters: readonly MemberId[]): number =>
+      voters.filter((id) => id === from || (leadership.acks.get(id) ?? 0) >= commit).length;
+    if (this.#quorum === undefined) {
+      // The leader may have applied a membership change since it advanced the index.
+      leadership.voters = statusOf(from)?.confState.voters ?? [];
+      const hasQuorum = [previous, leadership.voters].some(
+        (all) => all.length === 0 || countAcks(all) > all.length / 2,
+      );
+      return hasQuorum ? undefined : `${nameOf(from)} committed index ${commit} without a quorum of its voters`;
+    }
     if (commit < leadership.firstIndex)
       return `${nameOf(from)} committed index ${commit} before an entry of its term ${term}`;
-    const followers = [...leadership.acks].filter(([id, index]) => id !== from && index >= commit).length;
-    if (followers + 1 < this.#quorum) return `${nameOf(from)} committed index ${commit} without a quorum`;
-    if (followers < this.#quorum) this.#acknowledged(sender, term, commit);
+    const count = countAcks(previous);
+    if (count < this.#quorum) return `${nameOf(from)} committed index ${commit} without a quorum`;
+    // The leader has counted its own copy.
+    if (count === this.#quorum) this.#acknowledged(sender, term, commit);
     return undefined;
   }
 
   /** Handles a leader's first message, which is an append that follows its last entry. */
   #elected({ from, term, index, logTerm, commit }: Message): string | undefined {
-    const { nameOf, onLeader } = this.#options;
+    const { nameOf, onLeader, statusOf, initialVoters } = this.#options;
     const current = this.#term(term);
-    current.leadership = { leader: from, firstIndex: index + 1, commit, acks: new Map() };
+    const status = this.#quorum === undefined ? statusOf(from) : undefined;
+    current.leadership = {
+      leader: from,
+      firstIndex: index + 1,
+      commit: status?.committed ?? commit,
+      acks: new Map(),
+      voters: this.#quorum === undefined ? (status?.confState.voters ?? []) : initialVoters,
+      changeIndex: 0,
+    };
     onLeader(from, term);
     if (this.#quorum === undefined) return undefined;
     const votes = [...current.votes.values()].filter((candidate) => candidate === from).length;
@@ -172,7 +233,7 @@ export class RaftChecker {
   #term(number: number): Term {
     let term = this.#terms.get(number);
     if (term === undefined) {
-      term = { leadership: undefined, candidates: new Map(), votes: new Map() };
+      term = { leadership: undefined, candidates: new Map(), votes: new Map(), admitted: new Set() };
       this.#terms.set(number, term);
     }
     return term;

@@ -28,6 +28,8 @@ export interface SimClusterOptions {
   readonly seed: number;
   readonly size: number;
   readonly config: SimConfig;
+  /** Whether disk latencies differ between hosts, between log and store, and between operations. */
+  readonly variesDisks?: boolean;
 }
 
 export class SimCluster {
@@ -51,14 +53,15 @@ export class SimCluster {
   /** IDs of the initial members. */
   readonly ids: readonly MemberId[];
   readonly #seed: number;
+  readonly #variesDisks: boolean;
   #createdCount = 0;
 
   constructor(options: SimClusterOptions) {
     this.#seed = options.seed;
+    this.#variesDisks = options.variesDisks ?? false;
     this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
     this.trace = new Trace(this.scheduler);
-    this.network = new SimNetwork(this.scheduler, this.fork('network'), this.trace);
     const initialCluster: InitialMember[] = Array.from({ length: options.size }, (_, i) => ({
       name: `m${i + 1}`,
       peerUrls: [`http://m${i + 1}:2380`],
@@ -72,7 +75,11 @@ export class SimCluster {
       }),
     );
     this.ids = [...initialMemberIds(configs[0]!).values()];
-    this.network.initialVoters = this.ids;
+    this.network = new SimNetwork(this.scheduler, this.fork('network'), this.trace, {
+      initialVoters: this.ids,
+      preVote: this.config.preVote,
+      statusOf: (id) => this.members.find((member) => member.id === id)?.running?.raftStatus,
+    });
     this.members = configs.map((config) => this.createMember(config));
   }
 
@@ -88,7 +95,17 @@ export class SimCluster {
   ): SimMember {
     const { scheduler, network, trace, truth, hits } = this;
     const random = this.fork(`member ${this.#createdCount++}`);
-    const member = new SimMember({ ...options, config, scheduler, random, network, trace, truth, hits });
+    const member = new SimMember({
+      ...options,
+      config,
+      scheduler,
+      random,
+      network,
+      trace,
+      truth,
+      hits,
+      variesDisk: this.#variesDisks,
+    });
     member.diskDelayMs = this.normalDiskMs;
     return member;
   }

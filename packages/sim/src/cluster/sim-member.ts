@@ -21,6 +21,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
 import { SimProcess } from './process.ts';
+import { logUniform } from './random.ts';
 import { checkKeys } from './replica-checks.ts';
 import { injectedError, isInjected, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
@@ -38,6 +39,8 @@ export interface SimMemberOptions {
   readonly logger?: Logger;
   /** Counts how often each crash point is reached. */
   readonly hits?: Map<string, number>;
+  /** Whether to draw the disk's latencies instead of using one for everything. */
+  readonly variesDisk?: boolean;
   /** Peer discovery for automatic bootstrap. */
   readonly findPeers?: Runtime['findPeers'];
   /** Runs in each process instead of a single member. */
@@ -340,24 +343,34 @@ export class SimMember {
   }
 
   /** Runs `run` after a fraction of the disk's latency, and after any stall has ended. */
-  #afterDisk(simProcess: SimProcess, fraction: number, run: () => void): void {
+  #afterDisk(simProcess: SimProcess, fraction: number, run: () => void, normalFactor: number): void {
     const { scheduler } = this.#options;
-    const delayMs = Math.max(this.diskDelayMs, this.conditions.diskDelayMs, this.#diskHangsUntilMs - scheduler.nowMs);
+    const delayMs = Math.max(
+      normalFactor * this.diskDelayMs,
+      this.conditions.diskDelayMs,
+      this.#diskHangsUntilMs - scheduler.nowMs,
+    );
     scheduler.after(fraction * delayMs, () => this.#diskStall.pass(simProcess.guard(run)));
   }
 
   #runtime(simProcess: SimProcess): Runtime {
     const { scheduler, random, network, truth, logger } = this.#options;
+    const vary = (max: number): number => (this.#options.variesDisk === true ? logUniform(random, 1, max) : 1);
+    // A store that syncs more slowly than the log exposes any missing wait for it.
+    const storeFactor = vary(50);
     const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
     return {
       clock: this.clock.forProcess(simProcess.guard),
       random,
       disk: new SimDisk(this.disk, {
-        wait: (fraction) => new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve)),
+        wait: (fraction) => new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve, vary(8))),
         isFull: () => this.conditions.isDiskFull,
         failsSyncs: () => this.conditions.failsSyncs,
       }),
-      backends: this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run) }),
+      backends: this.backends.forProcess({
+        crash,
+        schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor),
+      }),
       peers: new SimPeers(network, simProcess, this.url),
       findPeers: this.#options.findPeers,
       logger: logger ?? silentLogger,

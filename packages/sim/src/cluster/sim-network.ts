@@ -32,7 +32,7 @@ import type {
 } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
 import type { SimProcess } from './process.ts';
-import { RaftChecker } from './raft-checker.ts';
+import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts';
 import { SentEntries } from './sent-entries.ts';
 import type { Trace } from './trace.ts';
 
@@ -100,6 +100,9 @@ interface RequestPath<Target> extends RequestLimits {
   readonly back: () => boolean;
 }
 
+/** What the Raft checks need to know about the members. */
+type RaftFacts = Pick<RaftCheckerOptions, 'initialVoters' | 'preVote' | 'statusOf'>;
+
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...normalNetwork };
   /** Network conditions in the absence of faults. */
@@ -116,12 +119,13 @@ export class SimNetwork {
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
   readonly sentEntries: SentEntries = new SentEntries();
-  /** The IDs of the initial members, from which the Raft checks know the quorum. */
-  initialVoters: readonly MemberId[] = [];
   /** Checkers by cluster ID. */
   readonly #checkers = new Map<bigint, RaftChecker>();
 
-  constructor(scheduler: Scheduler, random: Random, trace: Trace) {
+  readonly #raft: RaftFacts;
+
+  constructor(scheduler: Scheduler, random: Random, trace: Trace, raft: RaftFacts) {
+    this.#raft = raft;
     this.#scheduler = scheduler;
     this.#random = random;
     this.#trace = trace;
@@ -131,7 +135,7 @@ export class SimNetwork {
     let checker = this.#checkers.get(clusterId);
     if (checker === undefined) {
       checker = new RaftChecker({
-        initialVoters: this.initialVoters,
+        ...this.#raft,
         nameOf: (id) => this.#nameOf(id),
         onLeader: (id, term) => this.#trace.add(`${this.#nameOf(id)} leads term ${term}`),
       });
@@ -337,14 +341,24 @@ export class SimNetwork {
       throw new Error('peer is not reachable');
     }
     if (!target.handler.isMember(own.memberId)) throw new Error('not a member of the cluster');
-    const { message, chunks } = await target.handler.state();
+    // A dead sender sends nothing more, so the caller sees a closed connection.
+    const silenced = new Promise<never>((_resolve, reject) => {
+      target.process.onDeath(() => void caller.later(this.#delay(), () => reject(new Error('state stream broke'))));
+    });
+    const { message, chunks } = await Promise.race([target.handler.state(), silenced]);
     this.#trace.add(`${this.#nameOf(peer)} sends a snapshot to rebuild ${this.#nameOf(own.memberId)}`);
     const self = this;
     async function* delayed(): AsyncGenerator<Buffer> {
-      for await (const chunk of chunks) {
-        await caller.later(self.#delay(), () => undefined);
-        if (!target!.process.alive) throw new Error('state stream broke');
-        yield Buffer.from(chunk);
+      const all = chunks[Symbol.asyncIterator]();
+      try {
+        for (;;) {
+          const next = await Promise.race([all.next(), silenced]);
+          if (next.done === true) return;
+          await caller.later(self.#delay(), () => undefined);
+          yield Buffer.from(next.value);
+        }
+      } finally {
+        all.return?.(undefined).catch(() => {});
       }
     }
     return { message: Message.decode(Message.encode(message)), chunks: delayed() };

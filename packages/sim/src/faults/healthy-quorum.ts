@@ -50,11 +50,7 @@ export class HealthyQuorum {
       if (current !== known) [known, sinceMs] = [current, scheduler.nowMs];
       return known !== undefined && scheduler.nowMs - sinceMs >= 2 * config.electionMs ? undefined : 'a stable leader';
     });
-    const leader = cluster.leaderOf(this.#members)!;
-    const { highestTerm } = cluster.network.raftCheckerOf(leader.running!.identity);
-    const isRebuilding = this.#members.some(({ volume }) => volume.defect !== undefined);
-    if (highestTerm <= leader.term && !this.#changesMembers && !isRebuilding)
-      this.#kept = { leader, term: leader.term };
+    this.#keepLeader();
   }
 
   /** Requires that every member of the quorum serves, and that deposed leaders step down. */
@@ -85,10 +81,49 @@ export class HealthyQuorum {
     this.#heal();
   }
 
+  /**
+   * Cuts links of a minority in the converged cluster, and restores them. Its logs are current, so
+   * only pre-vote and the leader's lease keep it from deposing the leader.
+   */
+  async disturbMinority(random: Random): Promise<void> {
+    const cluster = this.#cluster;
+    const { members, network, config } = cluster;
+    this.#keepLeader();
+    const leader = this.#kept?.leader;
+    if (leader === undefined || !config.preVote || members.length < 3) return;
+    const followers = members.filter((member) => member !== leader);
+    const minority = shuffled(random, followers).slice(0, Math.floor((members.length - 1) / 2));
+    const links = minority.flatMap((one) =>
+      members.flatMap((other) => {
+        const percent = other === leader ? 80 : 25;
+        return other === one
+          ? []
+          : [[one, other] as const, [other, one] as const].filter(() => chance(random, percent));
+      }),
+    );
+    const forMs = 3 * config.electionMs;
+    const apply = (): void => {
+      for (const [from, to] of links) network.disturbLink(from.url, to.url, { isCut: true });
+    };
+    cluster.trace.addFault(
+      `the links ${links.map(([from, to]) => `${from.name}→${to.name}`).join(', ')} are cut for ${forMs} ms`,
+    );
+    this.#injector.hold({ members: minority, apply }, forMs);
+    await cluster.scheduler.sleep(forMs + config.electionMs);
+    await cluster.converge();
+  }
+
   /** Allows leader changes again. */
   release(): void {
     this.#checkLeader();
     this.#isWatching = false;
+  }
+
+  #keepLeader(): void {
+    const leader = this.#cluster.leaderOf(this.#members)!;
+    const { highestTerm } = this.#cluster.network.raftCheckerOf(leader.running!.identity);
+    const isIntact = this.#members.every(({ volume }) => volume.defect === undefined);
+    if (highestTerm <= leader.term && isIntact && !this.#changesMembers) this.#kept ??= { leader, term: leader.term };
   }
 
   #heal(): void {

@@ -105,7 +105,7 @@ class SeedRun {
 
   constructor(seed: number, settings: SeedSettings) {
     this.#settings = settings;
-    this.cluster = new SimCluster({ seed, size: settings.size, config: settings.config });
+    this.cluster = new SimCluster({ ...settings, seed });
     if (settings.isLowLatency) this.cluster.useLowLatency();
     this.#injector = new FaultInjector(this.cluster);
   }
@@ -135,6 +135,7 @@ class SeedRun {
     await this.#waitForWorkloads();
     await cluster.waitFor(() => cluster.requests.unanswered);
     await cluster.converge();
+    if (chance(random, 35)) await quorum.disturbMinority(random);
     quorum.release();
     await this.#checkMembers();
 

@@ -15,6 +15,7 @@ export interface SeedSettings {
   readonly size: number;
   readonly config: SimConfig;
   readonly isLowLatency: boolean;
+  readonly variesDisks: boolean;
   readonly workloads: readonly WorkloadType[];
   readonly faultsMs: number;
   readonly plan: readonly PlannedFault[];
@@ -39,7 +40,7 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   const types = drawFaultTypes(random, allowed);
   const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
   const plan = planFaults(random, { types: balanced(types, own), count, durationMs: faultsMs });
-  return { size, config, isLowLatency: chance(random, 25), workloads, faultsMs, plan };
+  return { size, config, isLowLatency: chance(random, 20), variesDisks: chance(random, 60), workloads, faultsMs, plan };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */

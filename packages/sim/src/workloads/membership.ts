@@ -10,7 +10,7 @@ import type { Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
-const { memberAdd, memberPromote, memberRemove, memberList } = services.cluster.methods;
+const { memberAdd, memberPromote, memberRemove, memberUpdate, memberList } = services.cluster.methods;
 const sizeMax = 5;
 const retryMs = 200;
 
@@ -78,7 +78,7 @@ class Operator implements Workload {
   async #run(): Promise<void> {
     const { cluster, scheduler, random } = this.#context;
     const { members } = cluster;
-    const restMs = logUniform(random, 20, 2_000);
+    const restMs = logUniform(random, 200, 3_000);
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
     // The last change starts after the faults, and shows that no earlier one blocks it.
     for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
@@ -169,6 +169,10 @@ class Operator implements Workload {
     request: Partial<Request>,
   ): Promise<Result<Response>> {
     const { cluster, random } = this.#context;
+    // An update that changes nothing competes with the real change.
+    const { id, url } = pick(random, cluster.members);
+    if (id !== undefined && chance(random, 15))
+      void cluster.requests.send(pick(random, cluster.members), memberUpdate, { id, peerURLs: [url] });
     return cluster.within(2_000, cluster.requests.send(pick(random, cluster.members), method, request));
   }
 }

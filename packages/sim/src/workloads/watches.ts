@@ -147,9 +147,11 @@ class WatchClient {
   }
 
   #connect(): void {
-    const host = pick(this.#options.random, this.#hosts);
+    const { random } = this.#options;
+    const host = pick(random, this.#hosts);
     const member = host.serving;
     if (member === undefined) return;
+    if (!this.#isCalm && chance(random, 30)) this.#next = drawStart(random, member);
     this.#isCreated = false;
     const connection = this.#open(host, member);
     this.#connection = connection;
@@ -305,6 +307,12 @@ class WatchClient {
     const host = this.#connection?.host.name ?? 'nowhere';
     scheduler.fail(new Error(`${name} (${JSON.stringify(this.#shape)}, next ${this.#next}, on ${host}) ${text}`));
   }
+}
+
+/** Draws a start revision around the ends of the member's history, or anywhere before its end. */
+function drawStart(random: Random, { state: { store } }: Member): number {
+  const near = pick(random, [store.compactRevision, store.currentRevision, random.below(store.currentRevision)]);
+  return Math.max(1, near + pick(random, [-1, 0, 0, 1, 20]));
 }
 
 function isEventOf({ type, kv }: Event, change: Change): boolean {
