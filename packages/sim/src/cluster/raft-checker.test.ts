@@ -19,7 +19,6 @@ function run(steps: readonly Step[], preVote = false): { checker: RaftChecker; v
   const checker = new RaftChecker({
     initialVoters: [1n, 2n, 3n],
     preVote,
-    statusOf: () => undefined,
     nameOf: (id) => `m${id}`,
     onLeader: () => {},
   });

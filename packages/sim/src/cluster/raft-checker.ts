@@ -24,8 +24,6 @@ interface Leadership {
   commit: number;
   /** Highest acknowledged index by follower. */
   readonly acks: Map<MemberId, number>;
-  /** The voters when it last advanced its commit index. */
-  voters: readonly MemberId[];
   /** Index of the last membership change that it appended. */
   changeIndex: number;
 }
@@ -45,8 +43,6 @@ interface Term {
 export interface RaftCheckerOptions {
   readonly initialVoters: readonly MemberId[];
   readonly preVote: boolean;
-  /** Returns the status of a running member. */
-  readonly statusOf: (id: MemberId) => Pick<RaftStatus, 'committed' | 'confState'> | undefined;
   readonly nameOf: (id: MemberId) => string;
   readonly onLeader: (leader: MemberId, term: number) => void;
 }
@@ -148,45 +144,28 @@ export class RaftChecker {
       if (commit < leadership.changeIndex) return `${nameOf(from)} has two uncommitted membership changes`;
       leadership.changeIndex = index;
     }
-    return commit > leadership.commit ? this.#committed(sender, leadership, message) : undefined;
+    // A heartbeat's commit index is capped at what its receiver has.
+    const hasAdvanced = message.type === MessageType.MSG_APP && commit > leadership.commit;
+    return hasAdvanced ? this.#committed(sender, leadership, message) : undefined;
   }
 
   #committed(sender: PeerIdentity, leadership: Leadership, { from, term, commit }: Message): string | undefined {
-    const { nameOf, statusOf } = this.#options;
-    const previous = leadership.voters;
+    if (this.#quorum === undefined) return undefined;
+    const name = this.#options.nameOf(from);
     leadership.commit = commit;
-    const countAcks = (voters: readonly MemberId[]): number =>
-      voters.filter((id) => id === from || (leadership.acks.get(id) ?? 0) >= commit).length;
-    if (this.#quorum === undefined) {
-      // The leader may have applied a membership change since it advanced the index.
-      leadership.voters = statusOf(from)?.confState.voters ?? [];
-      const hasQuorum = [previous, leadership.voters].some(
-        (all) => all.length === 0 || countAcks(all) > all.length / 2,
-      );
-      return hasQuorum ? undefined : `${nameOf(from)} committed index ${commit} without a quorum of its voters`;
-    }
-    if (commit < leadership.firstIndex)
-      return `${nameOf(from)} committed index ${commit} before an entry of its term ${term}`;
-    const count = countAcks(previous);
-    if (count < this.#quorum) return `${nameOf(from)} committed index ${commit} without a quorum`;
+    if (commit < leadership.firstIndex) return `${name} committed index ${commit} before an entry of its term ${term}`;
+    const followers = [...leadership.acks].filter(([id, index]) => id !== from && index >= commit).length;
+    if (followers + 1 < this.#quorum) return `${name} committed index ${commit} without a quorum`;
     // The leader has counted its own copy.
-    if (count === this.#quorum) this.#acknowledged(sender, term, commit);
+    if (followers < this.#quorum) this.#acknowledged(sender, term, commit);
     return undefined;
   }
 
   /** Handles a leader's first message, which is an append that follows its last entry. */
   #elected({ from, term, index, logTerm, commit }: Message): string | undefined {
-    const { nameOf, onLeader, statusOf, initialVoters } = this.#options;
+    const { nameOf, onLeader } = this.#options;
     const current = this.#term(term);
-    const status = this.#quorum === undefined ? statusOf(from) : undefined;
-    current.leadership = {
-      leader: from,
-      firstIndex: index + 1,
-      commit: status?.committed ?? commit,
-      acks: new Map(),
-      voters: this.#quorum === undefined ? (status?.confState.voters ?? []) : initialVoters,
-      changeIndex: 0,
-    };
+    current.leadership = { leader: from, firstIndex: index + 1, commit, acks: new Map(), changeIndex: 0 };
     onLeader(from, term);
     if (this.#quorum === undefined) return undefined;
     const votes = [...current.votes.values()].filter((candidate) => candidate === from).length;

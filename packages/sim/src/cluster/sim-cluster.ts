@@ -78,7 +78,6 @@ export class SimCluster {
     this.network = new SimNetwork(this.scheduler, this.fork('network'), this.trace, {
       initialVoters: this.ids,
       preVote: this.config.preVote,
-      statusOf: (id) => this.members.find((member) => member.id === id)?.running?.raftStatus,
     });
     this.members = configs.map((config) => this.createMember(config));
   }

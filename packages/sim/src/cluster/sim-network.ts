@@ -101,7 +101,7 @@ interface RequestPath<Target> extends RequestLimits {
 }
 
 /** What the Raft checks need to know about the members. */
-type RaftFacts = Pick<RaftCheckerOptions, 'initialVoters' | 'preVote' | 'statusOf'>;
+type RaftFacts = Pick<RaftCheckerOptions, 'initialVoters' | 'preVote'>;
 
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...normalNetwork };

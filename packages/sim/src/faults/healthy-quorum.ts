@@ -5,7 +5,7 @@
  */
 import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
-import { chance, shuffled } from '../cluster/random.ts';
+import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultInjector } from './injector.ts';
@@ -30,6 +30,7 @@ export class HealthyQuorum {
     this.#changesMembers = changesMembers;
     // Without pre-vote, Raft does not protect a quorum from a partially connected member.
     this.#members = changesMembers || !cluster.config.preVote ? cluster.members : drawQuorum(cluster, random);
+    this.#cutOutsiders(random);
     this.#heal();
     cluster.spawn(this.#watch());
   }
@@ -117,6 +118,26 @@ export class HealthyQuorum {
   release(): void {
     this.#checkLeader();
     this.#isWatching = false;
+  }
+
+  /** Gives some members outside the quorum a lasting partition, since most faults end quickly. */
+  #cutOutsiders(random: Random): void {
+    const { members, network, trace } = this.#cluster;
+    for (const outsider of members.filter((member) => !this.#members.includes(member) && chance(random, 60))) {
+      const [outbound, inbound] = [pick(random, [0, 50, 100]), pick(random, [0, 50, 100])];
+      const others = members.filter((member) => member !== outsider);
+      const links = [
+        ...others.filter(() => chance(random, outbound)).map((other) => [outsider, other] as const),
+        ...others.filter(() => chance(random, inbound)).map((other) => [other, outsider] as const),
+      ];
+      if (links.length === 0) continue;
+      const apply = (): void => {
+        for (const [from, to] of links) network.disturbLink(from.url, to.url, { isCut: true });
+      };
+      trace.addFault(`the links ${links.map(([from, to]) => `${from.name}→${to.name}`).join(', ')} are cut`);
+      // Healing the quorum makes the condition permanent.
+      this.#injector.hold({ members: [outsider], apply }, 1);
+    }
   }
 
   #keepLeader(): void {

@@ -164,7 +164,8 @@ class Users implements Workload {
   async #logIn(user: User): Promise<void> {
     const { name } = user;
     const isWrong = chance(this.#context.random, 10);
-    const { response } = await this.#send(auth.authenticate, { name, password: isWrong ? 'wrong' : name }, anonymous);
+    const sent = this.#send(auth.authenticate, { name, password: isWrong ? 'wrong' : name }, anonymous);
+    const { response } = await this.#context.cluster.within(1_000, sent);
     if (response === undefined) return;
     if (isWrong) throw new Error(`${name} logged in with the wrong password`);
     user.metadata = { get: (field) => (field === 'token' ? response.token : undefined) };

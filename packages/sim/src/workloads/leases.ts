@@ -27,7 +27,7 @@ export const leaseWorkload: WorkloadType = {
 
 export const longLeaseWorkload: WorkloadType = {
   name: 'long-leases',
-  percent: 10,
+  percent: 15,
   needsFixedMembers: true,
   start: (context) => new LongLeases(context),
 };
@@ -266,10 +266,10 @@ class LongLeases implements Workload {
   }
 
   async #age(): Promise<void> {
-    const { scheduler, random } = this.#context;
+    const { cluster, scheduler, random } = this.#context;
     for (let id = 1_000_000n; this.#leases.length < 2; id++) {
       const lease = new Lease(this.#context, id, 400 + random.below(10_000));
-      if (await lease.grant(this.#host())) this.#leases.push(lease);
+      if ((await cluster.within(1_000, lease.grant(this.#host()))) === true) this.#leases.push(lease);
       else await scheduler.sleep(200);
     }
     while (!this.#isHealed) await scheduler.sleep(200);
