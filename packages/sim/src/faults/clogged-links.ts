@@ -1,6 +1,6 @@
 /**
- * Clogs the links of one member one by one, like FoundationDB's swizzle clogging. Unlike a partition,
- * this loses nothing: messages arrive late, possibly after an election.
+ * Clogs the links of one member one by one, like FoundationDB's swizzle clogging. Unlike a
+ * partition, this loses nothing: messages arrive late, possibly after an election.
  */
 import { logUniform } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
