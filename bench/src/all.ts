@@ -55,10 +55,8 @@ const steps: Readonly<Record<StepName, Step>> = {
   growth: { commands: ['growth --rounds 1'] },
   memory: { commands: ['memory --starts 1'] },
   restarts: { commands: ['restarts'] },
-  services: {
-    commands: ['services'],
-    missing: () => (findRedis() === undefined ? 'redis-server: apt-get install redis-server' : undefined),
-  },
+  recipes: { commands: ['recipes'], missing: missingRedis },
+  services: { commands: ['services'], missing: missingRedis },
   clients: { commands: ['clients --rounds 3'] },
   tls: { commands: ['--tls --members 3 --callers 100 --rounds 1'] },
   kubernetes: { commands: ['--operations kubernetes --values 6144 --watchers 200 --callers 100 --rounds 1'] },
@@ -91,6 +89,10 @@ for (const name of names) {
   process.stderr.write(`${name}: ${((performance.now() - startedMs) / 60_000).toFixed(1)} min\n`);
 }
 process.stdout.write(`written to ${values.output}\n`);
+
+function missingRedis(): string | undefined {
+  return findRedis() === undefined ? 'redis-server: apt-get install redis-server' : undefined;
+}
 
 function selectedSteps(): StepName[] {
   const known = Object.keys(steps);

@@ -5,6 +5,7 @@ import type { EmbeddedRow } from './embedded.ts';
 import type { GoalRow } from './goals-report.ts';
 import type { NetworkRow } from './network-report.ts';
 import type { PauseRow } from './pauses-report.ts';
+import type { RecipesRow } from './recipes-report.ts';
 import type { Row } from './report.ts';
 import type { Restart } from './restarts-report.ts';
 import type { FanOutRow } from './scale-watches.ts';
@@ -21,6 +22,7 @@ export interface StepRows {
   readonly growth: GrowthRow;
   readonly memory: MemoryRow;
   readonly restarts: Restart;
+  readonly recipes: RecipesRow;
   readonly services: ServicesRow;
   readonly clients: ClientRow;
   readonly tls: Row;

@@ -9,6 +9,7 @@ import { count, millis, seconds, times } from './format.ts';
 import { formatGoals } from './goals-report.ts';
 import { othersShareMax } from './host-load.ts';
 import { formatNetwork } from './network-report.ts';
+import { formatRecipes } from './recipes-report.ts';
 import { groupBy, markdownTable, median, type Row } from './report.ts';
 import { formatRestarts } from './restarts-report.ts';
 import type { Kind } from './servers.ts';
@@ -27,6 +28,7 @@ const tables: { readonly [Name in StepName]: (rows: readonly StepRows[Name][]) =
   growth: growthTable,
   memory: memoryTable,
   restarts: formatRestarts,
+  recipes: formatRecipes,
   services: formatServiceRates,
   clients: formatClients,
   tls: loadTable,

@@ -8,10 +8,8 @@ export interface Rate {
   readonly cpuMicros: number;
 }
 
-/** Throughput of each of the four services. */
+/** Throughput of each service. */
 export interface Measured {
-  readonly lock: Rate;
-  readonly queue: Rate;
   readonly sessions: Rate;
   readonly settings: Rate;
 }
@@ -54,8 +52,6 @@ export interface ServicesFindings {
 }
 
 const rateTitles: Readonly<Record<keyof Measured, string>> = {
-  lock: 'locks acquired and released/s',
-  queue: 'jobs added and completed/s',
   sessions: 'sessions read and written/s',
   settings: 'settings changed/s',
 };

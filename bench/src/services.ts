@@ -1,8 +1,8 @@
 /**
- * Compares small services written with ioredis, etcd3 and quorate: lines of code, installed size,
- * throughput, and what callers observe when the store's leader is killed.
+ * Compares a session store and live settings written with ioredis, etcd3 and quorate: lines of
+ * code, installed size, throughput, and what callers observe when the store's leader is killed.
  *
- *   npm run bench -- services [--rounds 3] [--only etcd3,quorate] [--speed queue,sessions]
+ *   npm run bench -- services [--rounds 3] [--only etcd3,quorate] [--speed sessions]
  *
  * It needs `redis-server` and etcd. Each library runs against three local replicas of its store.
  * `--speed=` skips the throughput measurements, which are meaningless on a busy host.
@@ -25,13 +25,13 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     only: { type: 'string' },
-    speed: { type: 'string', default: 'lock,queue,sessions,settings' },
+    speed: { type: 'string', default: 'sessions,settings' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-services') },
     output: { type: 'string', default: resultsDirectory },
   },
 });
 const basePort = 27_900;
-const services = ['lock', 'queue', 'sessions', 'settings'] as const;
+const services = ['sessions', 'settings'] as const;
 
 interface Setup {
   readonly library: string;

@@ -31,8 +31,11 @@ export function findRedis(): { readonly path: string; readonly version: string }
   return { path: stdout.split('\n')[0]!, version: /v=(\S+)/.exec(stdout)![1]! };
 }
 
-/** Starts a Redis primary, two replicas and three sentinels. */
-export async function startRedis(directory: string, port: number): Promise<Cluster> {
+/**
+ * Starts a Redis primary, two replicas and three sentinels. `appendfsync` enables the append-only
+ * file with that policy.
+ */
+export async function startRedis(directory: string, port: number, appendfsync?: string): Promise<Cluster> {
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
   const run = (name: string, ...args: string[]): ChildProcess => {
@@ -44,7 +47,8 @@ export async function startRedis(directory: string, port: number): Promise<Clust
   };
   const servers = [0, 1, 2].map((i) => {
     const follows = i === 0 ? [] : ['--replicaof', `127.0.0.1 ${port}`];
-    return run(`redis-${i}`, '--port', String(port + i), ...follows);
+    const aof = appendfsync ? ['--appendonly', 'yes', '--appendfsync', appendfsync, '--appenddirname', `aof-${i}`] : [];
+    return run(`redis-${i}`, '--port', String(port + i), ...follows, ...aof);
   });
   const sentinelPorts = [3, 4, 5].map((i) => port + i);
   const sentinels = sentinelPorts.map((sentinelPort) => {
