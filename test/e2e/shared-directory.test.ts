@@ -98,3 +98,26 @@ test('another user cannot connect to the socket', needs('root', process.getuid?.
     net.connect(process.argv[1], () => process.exit()).on('error', ({ code }) => console.log(code));`;
   expect(spawnSync(process.execPath, ['-e', connect, socket], { encoding: 'utf8' }).stdout).toBe('EACCES\n');
 });
+
+test('handles keep working through an owner that gives up its seat, and then closes', async () => {
+  const directory = newDirectory();
+  const ports = await freePorts(4);
+  const addresses = ports.map((port) => `127.0.0.1:${port}`);
+  const start = async (host: number): Promise<Quorate> => {
+    const cluster = { join: addresses.slice(0, 3), voters: 3, listenPeerUrls: [`http://${addresses[host]}`] };
+    const db = await open({ name: `h${host}`, dataDir: join(directory, `h${host}`), shared: true, cluster });
+    onTestFinished(() => db.close());
+    return db;
+  };
+  const increment = (db: Quorate): Promise<number> => db.json.update<number>('count', (count = 0) => count + 1);
+  const [owner] = await Promise.all([start(0), start(1), start(2)]);
+  await start(3);
+  const [leaving, promoted] = await Promise.all([start(0), start(3)]);
+  expect([await increment(promoted), promoted.memberId]).toEqual([1, 0n]);
+
+  await Promise.all([leaving.leave(), increment(leaving)]);
+  await vi.waitFor(() => expect([leaving.memberId, promoted.memberId === 0n]).toEqual([0n, false]), 30_000);
+  await Promise.all([owner.close(), increment(leaving)]);
+
+  expect([await increment(leaving), leaving.isOwner]).toEqual([4, true]);
+});
