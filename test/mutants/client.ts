@@ -3,6 +3,7 @@ import { faultsIn, type Mutant } from './mutant.ts';
 
 const watchTest = 'packages/client/src/watch.test.ts';
 const leaseTest = 'packages/client/src/lease.test.ts';
+const ticketTest = 'packages/client/src/lock-ticket.test.ts';
 const mutexTest = 'packages/client/src/mutex.test.ts';
 
 export const client: readonly Mutant[] = [
@@ -76,6 +77,55 @@ export const client: readonly Mutant[] = [
       fault: 'A waiter checks only the first key in the queue and overtakes the waiters ahead of it.',
       from: 'isFirst: owner === undefined || owner.createRevision === revision,',
       to: 'isFirst: owner === undefined || owner.createRevision <= revision,',
+    },
+  ]),
+  ...faultsIn('packages/client/src/lock-ticket.ts', ticketTest, [
+    {
+      id: 'callers-share-a-lock-key',
+      fault: 'Concurrent calls of one client use the same key, so the first release frees the lock for all.',
+      from: 'queue.freeSlots.pop() ?? queue.slotCount++',
+      to: '0 * queue.slotCount++',
+    },
+    {
+      id: 'ticket-after-its-lease',
+      fault: 'A waiter that was suspended runs although its lease may have expired.',
+      from: 'if (!lease.isAlive) throw new SessionExpiredError();',
+      to: '',
+    },
+  ]),
+  ...faultsIn('packages/client/src/lock-lease.ts', ticketTest, [
+    {
+      id: 'tickets-share-a-revision',
+      fault: 'Two keys of one lock are created in one revision, so both callers hold it with the same token.',
+      from: 'this.#batcher.run(queueId, txn, limits)',
+      to: 'this.#batcher.run(String(key), txn, limits)',
+    },
+    {
+      id: 'delayed-put-keeps-lock',
+      fault: 'A key that a delayed put creates blocks its lock for as long as the shared lease lives.',
+      from: 'if (!isRejection(error)) this.#orphan(key);',
+      to: 'if (!isRejection(error)) throw error;',
+    },
+    {
+      id: 'failed-release-keeps-lock',
+      fault: 'A lock whose release failed lives on with the shared lease.',
+      from: `} catch {
+      this.#orphan(key);`,
+      to: '} catch {',
+    },
+    {
+      id: 'broken-lock-unnoticed',
+      fault: 'A holder whose key was deleted is never told.',
+      from: 'void this.#checkKey(user, user.held);',
+      to: 'continue;',
+    },
+  ]),
+  ...faultsIn('packages/client/src/lock-waiters.ts', ticketTest, [
+    {
+      id: 'waiter-past-the-queue',
+      fault: 'A waiter takes the lock as soon as it sees its own key.',
+      from: 'else if (own === front) turn.resolve();',
+      to: 'else if (front !== undefined) turn.resolve();',
     },
   ]),
   ...faultsIn('packages/client/src/endpoint-pool.ts', 'packages/client/src/endpoint-pool.test.ts', [

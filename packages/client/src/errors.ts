@@ -112,9 +112,9 @@ export class WatchCanceledError extends Error {
 export class LeaseLostError extends Error {
   readonly lease: bigint;
   /**
-   * `gone` if a member reported that the lease does not exist. `expired` if no renewal was
-   * acknowledged within the TTL by the local clock; `cause` is then the error that renewals were
-   * rejected with, if any.
+   * `gone` if a member reported that the lease, or the key of a `withLock` call, does not exist.
+   * `expired` if no renewal was acknowledged within the TTL by the local clock; `cause` is then the
+   * error that renewals were rejected with, if any.
    */
   readonly kind: 'gone' | 'expired';
   /** @deprecated Use {@link kind}. */

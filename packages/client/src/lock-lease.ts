@@ -4,13 +4,17 @@
  *
  * A lock's key is reused by later calls, which is safe as long as every write of it has a known
  * outcome. After any other write, the lease is retired: it accepts no new users, the key is deleted
- * repeatedly in case a delayed put recreates it, and the last user revokes the lease.
+ * whenever a delayed put recreates it, and the last user revokes the lease.
+ *
+ * Revoking the lease ends all of its locks, so an operator breaks a single one by deleting its key.
+ * Holders' keys are therefore checked as often as the lease is renewed.
  */
 import type { Timer } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import { isRejection } from './error-kinds.ts';
 import { LeaseLostError } from './errors.ts';
 import type { KeepAlive } from './keep-alive.ts';
+import type { QueuePosition } from './lock-queue.ts';
 import { grantLease, SessionClosedError } from './session.ts';
 import type { Space } from './space.ts';
 import type { Transaction } from './txn.ts';
@@ -18,13 +22,15 @@ import { type BatchedTxnResult, TxnBatcher } from './txn-batcher.ts';
 
 /** A caller that holds or waits for a lock. */
 export interface LeaseUser {
-  /** Called when the lease is lost. */
+  /** Set while the user holds its lock. */
+  readonly held: QueuePosition | undefined;
+  /** Called when the lease or the held key is lost. */
   abort(reason: unknown): void;
 }
 
-/** Timeout of a write, and of a whole release. */
+/** Timeout of a request, and of a whole release. */
 const timeoutMs = 5_000;
-const writeLimits = { timeoutMs };
+const limits = { timeoutMs };
 /** Limits the keys that one revocation or expiry deletes. */
 const usersMax = 1_000;
 /** Renewals continue this long after the last user, so that a loop does not restart them each time. */
@@ -49,6 +55,7 @@ export class LockLease {
   #idle: { readonly validUntilMs: number; readonly validUntilWallMs: number } | undefined;
   #linger: Timer | undefined;
   #sweep: Timer | undefined;
+  #check: Timer | undefined;
 
   /** If `isKept`, the lease outlives its last user, for reuse until it expires. */
   constructor(space: Space, ttl: number, isKept: boolean) {
@@ -58,7 +65,8 @@ export class LockLease {
     this.#batcher = new TxnBatcher(space, { signal });
     this.granted = grantLease(space, ttl, { timeoutMs: Number.POSITIVE_INFINITY, signal }).then((lease) => {
       this.id = lease.id;
-      this.#ttlMs = lease.validUntilMs - space.clock.nowMs();
+      // The server may raise a short TTL, and a slow grant has used up part of it.
+      this.#ttlMs = Math.max(ttl * 1_000, lease.validUntilMs - space.clock.nowMs());
       if (!signal.aborted) this.#renew(lease.validUntilMs);
     });
     this.granted.catch((error: unknown) => this.#end(error));
@@ -96,7 +104,7 @@ export class LockLease {
    */
   async enqueue(queueId: string, key: Buffer, txn: Transaction): Promise<BatchedTxnResult> {
     try {
-      return await this.#batcher.run(queueId, txn, writeLimits);
+      return await this.#batcher.run(queueId, txn, limits);
     } catch (error) {
       if (!isRejection(error)) this.#orphan(key);
       else if (isLeaseNotFound(error)) this.#end(new LeaseLostError(this.id, 'gone'));
@@ -127,7 +135,7 @@ export class LockLease {
 
   async #delete(key: Buffer, deadlineMs: number): Promise<boolean> {
     try {
-      return await this.#batcher.delete(key, writeLimits);
+      return await this.#batcher.delete(key, limits);
     } catch {
       this.#orphan(key);
     }
@@ -149,13 +157,33 @@ export class LockLease {
         // Only the end of the lease can remove a key that this client may not delete.
         if (isRejection(cause)) this.#end(new LeaseLostError(this.id, 'expired', { cause }));
       };
-      await Promise.all(this.#orphans.map((key) => this.#batcher.delete(key, writeLimits).catch(failed)));
+      // Reading first keeps the sweep out of the log, however long the other locks are held.
+      const sweep = async (key: Buffer): Promise<void> => {
+        const { kvs } = await this.#batcher.get(key, limits);
+        if (kvs.length > 0) await this.#batcher.delete(key, limits);
+      };
+      await Promise.all(this.#orphans.map((key) => sweep(key).catch(failed)));
       if (!this.#done.signal.aborted) this.#scheduleSweep();
     });
   }
 
+  #scheduleCheck(): void {
+    this.#check = this.#space.clock.after(this.#ttlMs / 3, () => {
+      this.#scheduleCheck();
+      for (const user of this.#users) if (user.held !== undefined) void this.#checkKey(user, user.held);
+    });
+  }
+
+  /** Aborts a holder whose key was deleted. A failed read proves nothing, so it is ignored. */
+  async #checkKey(user: LeaseUser, { key, revision }: QueuePosition): Promise<void> {
+    const read = await this.#batcher.get(key, limits).catch(() => undefined);
+    if (read === undefined || read.kvs[0]?.createRevision === revision) return;
+    user.abort(new LeaseLostError(this.id, 'gone', { cause: new Error('the key of the lock was deleted') }));
+  }
+
   #renew(validUntilMs: number): void {
     this.#idle = undefined;
+    this.#scheduleCheck();
     this.#keepAlive = this.#space.lease.keepAlive(this.id, { validUntilMs });
     const { lost } = this.#keepAlive;
     if (lost.aborted) this.#end(lost.reason);
@@ -167,6 +195,7 @@ export class LockLease {
     const validUntilMs = this.isAlive ? this.#keepAlive!.validUntilMs! : Number.NEGATIVE_INFINITY;
     this.#idle = { validUntilMs, validUntilWallMs: clock.wallMs() + validUntilMs - clock.nowMs() };
     this.#keepAlive!.stop();
+    this.#check?.cancel();
   }
 
   /** Revokes the lease. If that fails, it expires. */
@@ -185,6 +214,7 @@ export class LockLease {
     this.#keepAlive?.stop();
     this.#linger?.cancel();
     this.#sweep?.cancel();
+    this.#check?.cancel();
     for (const user of this.#users) user.abort(reason);
   }
 }

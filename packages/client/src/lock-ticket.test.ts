@@ -1,7 +1,7 @@
 import { Deferred, SeededRandom, sleep } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { Client } from './client.ts';
 import { LeaseLostError } from './errors.ts';
 import { Mutex } from './mutex.ts';
@@ -115,6 +115,60 @@ describe('the shared lease', () => {
     expect([names(), other.isHeld(), later.isHeld()]).toEqual([['other', 'lock'], true, true]);
   });
 
+  test('writes nothing while it waits for a delayed request', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const [, lock] = [await hold(client, 'other'), await hold(client, 'lock')];
+    cluster.fault = () => 'after';
+    await lock.release();
+    cluster.fault = () => 'none';
+    await clock.run(6_000);
+    const txn = vi.spyOn(client.kv, 'txn');
+    await clock.run(5_000);
+    const operations = txn.mock.calls.flatMap(([{ success = [] }]) => success);
+    expect(new Set(operations.map(({ requestRange }) => requestRange !== undefined))).toEqual(new Set([true]));
+  });
+
+  test('is not reused with little time left after a slow grant', async () => {
+    const { clock, client, calls } = setUp();
+    await clock.settle(client.withLock('lock', () => {}));
+    const grant = client.lease.grant.bind(client.lease);
+    vi.spyOn(client.lease, 'grant').mockImplementationOnce((...args) => sleep(clock, 7_000).then(() => grant(...args)));
+    await clock.settle(client.withLock('lock', () => {}));
+    await clock.run(7_000);
+    calls();
+    await clock.settle(client.withLock('lock', () => {}));
+    expect(calls()).toContain('LeaseGrant');
+  });
+
+  test('aborts all of its holders when it is revoked', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const locks = [await hold(client, 'a'), await hold(client, 'b')];
+    cluster.endLease([...cluster.leases.keys()][0]!);
+    client.kv.txn = () => Promise.reject(new KvError('noLeader'));
+    await clock.run(3_400);
+    expect(locks.map(({ isHeld }) => isHeld())).toEqual([false, false]);
+  });
+
+  test('aborts only the holder whose key is deleted, within a third of the TTL', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const [broken, other, next] = [await hold(client, 'a'), await hold(client, 'b'), await hold(client, 'a')];
+    await clock.run(20_000);
+    await cluster.client().kv.delete(Object.keys(cluster.state)[0]!);
+    await clock.run(3_334);
+    expect([broken, other, next].map(({ isHeld }) => isHeld())).toEqual([false, true, true]);
+    expect(await broken.release()).toMatchObject({ reason: { name: 'LeaseLostError', kind: 'gone' } });
+    await clock.run(20_000);
+    expect([other.isHeld(), next.isHeld()]).toEqual([true, true]);
+  });
+
+  test('keeps its holders while their keys cannot be read', async () => {
+    const { clock, client, hold } = setUp();
+    const lock = await hold(client, 'lock');
+    client.kv.txn = () => Promise.reject(new KvError('noLeader'));
+    await clock.run(30_000);
+    expect(lock.isHeld()).toBe(true);
+  });
+
   test('is given up if a key may not be deleted', async () => {
     const { cluster, clock, client, hold } = setUp();
     const [other, lock] = [await hold(client, 'other'), await hold(client, 'lock')];
@@ -187,6 +241,26 @@ describe('waiters', () => {
     await third.release();
     await clock.run(0);
     expect(second.isHeld()).toBe(true);
+  });
+
+  test('do not run if their lease may have expired by the time they reach the front', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const holder = await hold(cluster.client(), 'lock');
+    const waiter = await hold(client, 'lock');
+    const [, staleKey] = Object.keys(cluster.state);
+    // The host was suspended, which only the wall clock shows.
+    const wallMs = clock.wallMs.bind(clock);
+    clock.wallMs = () => wallMs() + 60_000;
+    await holder.release();
+    await clock.run(0);
+    expect([waiter.isHeld(), staleKey! in cluster.state]).toEqual([true, false]);
+  });
+
+  test('that call at the same time get rising tokens', async () => {
+    const { clock, client } = setUp();
+    const all = Array.from({ length: 5 }, () => client.withLock('lock', ({ token }) => token));
+    const tokens = await clock.settle(Promise.all(all));
+    expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
   });
 
   test('wait for the holder of a nested name, but not the reverse', async () => {

@@ -122,6 +122,7 @@ const slash = Buffer.from('/');
 export class Ticket implements LeaseUser {
   /** Set once the ticket is in the queue. */
   position: QueuePosition | undefined;
+  held: QueuePosition | undefined;
   readonly #locks: Locks;
   readonly #queue: LocalQueue;
   readonly #lease: LockLease;
@@ -153,6 +154,7 @@ export class Ticket implements LeaseUser {
   abort(reason: unknown): void {
     if (this.#aborted !== undefined) return;
     this.#aborted = { reason };
+    this.held = undefined;
     if (this.#key !== undefined) this.#queue.waiters?.cancel(this.#key, reason);
     this.#controller?.abort(reason);
   }
@@ -175,6 +177,7 @@ export class Ticket implements LeaseUser {
     }
     // A process that was paused may get here after its lease has expired.
     if (!lease.isAlive) throw new SessionExpiredError();
+    this.held = this.position;
     return true;
   }
 
