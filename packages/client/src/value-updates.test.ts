@@ -3,6 +3,8 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Client } from './client.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
+import { jsonCodec } from './value-codec.ts';
+import { ValueUpdates } from './value-updates.ts';
 
 function setUp() {
   const cluster = new MiniCluster();
@@ -42,6 +44,17 @@ describe('Values.update', () => {
     await client.json.update('n', plusOne, { timeoutMs: 60_000, ttl: 60 });
     // The read, the lease grant and the transaction.
     expect(given).toEqual([60_000, 60_000, 60_000]);
+  });
+
+  test('batching across keys does not replace the timeout of the client with that of another key', async () => {
+    const { cluster } = setUp();
+    const updates = new ValueUpdates(cluster.client({ timeoutMs: 500 }), jsonCodec, { batchesKeys: true });
+    cluster.network.isUnanswered = () => true;
+    const failed: string[] = [];
+    updates.update('patient', () => 1, { timeoutMs: 60_000 }).catch(() => failed.push('patient'));
+    updates.update('default', () => 1, {}).catch(() => failed.push('default'));
+    await cluster.clock.run(1_000);
+    expect(failed).toEqual(['default']);
   });
 
   test('a short timeout of one update does not apply to the others in its batch', async () => {

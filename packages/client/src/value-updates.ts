@@ -61,6 +61,11 @@ interface Batch<Base> {
   changes: PendingUpdate<Base>[];
 }
 
+interface Batchers {
+  readonly reads: TxnBatcher;
+  readonly writes: TxnBatcher;
+}
+
 /** A retry adds newer updates to its batch only below this size, because it reruns all of them. */
 const refillBelow = 1_000;
 
@@ -72,14 +77,16 @@ export class ValueUpdates<Base> {
   readonly #codec: ValueCodec<Base>;
   /** Queued updates by key. An entry exists only while the key is being updated. */
   readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
-  readonly #batchers: { readonly reads: TxnBatcher; readonly writes: TxnBatcher } | undefined;
+  /** Calls that rely on the client's timeout are kept apart, so that other keys cannot extend it. */
+  readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
 
   /**
    * With `batchesKeys`, concurrent updates of different keys share requests and revisions too. That
    * suits only small values, because etcd does not apply its quota to nested transactions.
    */
   constructor(space: Space, codec: ValueCodec<Base>, { batchesKeys = false }: { batchesKeys?: boolean } = {}) {
-    this.#batchers = batchesKeys ? { reads: new TxnBatcher(space), writes: new TxnBatcher(space) } : undefined;
+    const batchers = (): Batchers => ({ reads: new TxnBatcher(space), writes: new TxnBatcher(space) });
+    this.#batchers = batchesKeys ? { timed: batchers(), untimed: batchers() } : undefined;
     this.#space = space;
     this.#codec = codec;
   }
@@ -197,13 +204,18 @@ export class ValueUpdates<Base> {
     return { outcomes, value: isChanged ? value : undefined };
   }
 
+  #batchersOf({ timeoutMs }: CallOptions): Batchers | undefined {
+    return this.#batchers?.[timeoutMs === undefined ? 'untimed' : 'timed'];
+  }
+
   async #read(key: Buffer, call: CallOptions): Promise<KeyState> {
-    const { kvs } = await (this.#batchers?.reads.get(key, call) ?? this.#space.kv.get(key, {}, call));
+    const { kvs } = await (this.#batchersOf(call)?.reads.get(key, call) ?? this.#space.kv.get(key, {}, call));
     return stateOf(kvs);
   }
 
   async #txn(key: Buffer, txn: Transaction, call: CallOptions): Promise<BatchedTxnResult> {
-    if (this.#batchers !== undefined) return this.#batchers.writes.run(keyFromBytes(key), txn, call);
+    const batchers = this.#batchersOf(call);
+    if (batchers !== undefined) return batchers.writes.run(keyFromBytes(key), txn, call);
     const { succeeded, responses, header } = await this.#space.kv.txn(txn, call);
     return { succeeded, responses, revision: header.revision };
   }
