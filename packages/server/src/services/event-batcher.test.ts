@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { delayMsMax, EventBatcher } from './event-batcher.ts';
 
 /** A stream whose watchers all receive one event per revision. The event is its revision. */
-function stream(watcherCount: number) {
+function stream(watcherCount: number, keyOf = (_id: number) => 'key') {
   const clock = new ManualClock();
   const responses: { watchId: bigint; revision: number; events: number[] }[] = [];
   const state = { revision: 0, isFull: false };
@@ -16,7 +16,8 @@ function stream(watcherCount: number) {
     const event = Buffer.alloc(eventBytes);
     event.writeUInt32BE(++state.revision);
     const batch = { revision: state.revision, events: [event] };
-    return Array.from({ length: watcherCount }, (_, id) => batcher.add(BigInt(id), batch)).every(Boolean);
+    const add = (_: unknown, id: number): boolean => batcher.add({ id: BigInt(id), key: keyOf(id) }, batch);
+    return Array.from({ length: watcherCount }, add).every(Boolean);
   };
   const eventsOf = (id: number): number[][] =>
     responses.filter(({ watchId }) => watchId === BigInt(id)).map(({ events }) => events);
@@ -35,6 +36,12 @@ test('sends each revision immediately below 2,500 responses/s', () => {
 test('never delays a stream on which each revision has one watcher', () => {
   const { write, responses } = stream(1);
   for (let i = 0; i < 1_000; i++) write();
+  expect(responses).toHaveLength(1_000);
+});
+
+test('never delays transactions that reach the watchers of different keys', () => {
+  const { write, responses } = stream(100, (id) => `lock-${id}`);
+  for (let i = 0; i < 10; i++) write();
   expect(responses).toHaveLength(1_000);
 });
 

@@ -1,12 +1,13 @@
 /**
  * Combines consecutive revisions into one response per watcher on a stream with a high fan-out. A
  * response costs both ends several times as much as an additional event in it, so a client with
- * many watchers of the same keys would otherwise spend most of its time on responses. Only a
- * revision's second and later responses count, and nothing is delayed below 2,500 of them per
- * second.
+ * many watchers of the same keys would otherwise spend most of its time on responses. Only the
+ * responses for a key's second and later watchers count, and nothing is delayed below 2,500 of them
+ * per second. A transaction that wakes the watchers of many different keys, such as a batch of lock
+ * releases, is therefore never a reason to delay.
  */
-import type { Clock, Timer } from '@quorate/base';
-import type { WatchBatch } from '@quorate/mvcc';
+import type { Clock, Key, Timer } from '@quorate/base';
+import type { WatchBatch, Watcher } from '@quorate/mvcc';
 
 /** Sends a response, and returns whether the stream accepts more. */
 export type SendEvents = (watchId: bigint, batch: WatchBatch) => boolean;
@@ -32,7 +33,9 @@ export class EventBatcher {
   #delayedBytes = 0;
   #hasCombined = false;
   #timer: Timer | undefined;
+  /** The revision and the watched key of the latest events. */
   #revision = 0;
+  #key: Key | undefined;
   /** The number of counted responses since `#countedFromMs`. */
   #responses = 0;
   #countedFromMs = Number.NEGATIVE_INFINITY;
@@ -44,9 +47,10 @@ export class EventBatcher {
   }
 
   /** Sends or delays a watcher's events. Returns whether the stream accepts more. */
-  add(watchId: bigint, batch: WatchBatch): boolean {
-    const isFanOut = batch.revision === this.#revision;
-    if (!isFanOut) {
+  add({ id: watchId, key }: Pick<Watcher, 'id' | 'key'>, batch: WatchBatch): boolean {
+    const isFanOut = batch.revision === this.#revision && key === this.#key;
+    this.#key = key;
+    if (batch.revision !== this.#revision) {
       this.#revision = batch.revision;
       if (this.#responses >= checkResponses && this.#delayed === undefined) this.#checkRate();
     }

@@ -223,7 +223,7 @@ class WatchSession implements WatchSink {
 
   events(watcher: Watcher, batch: WatchBatch): boolean {
     const settings = this.#settings.get(watcher);
-    if (settings?.fragment !== true) return this.#batcher.add(watcher.id, batch);
+    if (settings?.fragment !== true) return this.#batcher.add(watcher, batch);
     const pieces = splitEvents(batch.events, this.#options.maxRequestBytes + grpcOverheadBytes);
     let takesMore = true;
     pieces.forEach((events, i) => {
