@@ -1,13 +1,13 @@
 import { type MemberId, noMember, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { ConfState } from '@quorate/proto';
-import type { ProgressView } from '@quorate/raft';
+import { ProgressState, type ProgressView } from '@quorate/raft';
 import { describe, expect, test } from 'vitest';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { LeadershipTransfer } from './leadership-transfer.ts';
 
 /** Member 1 in a cluster of voters 1, 2 and 3 and learner 4. All are connected, 3 the longest. */
-function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {}) {
+function setUp({ voters = [1n, 2n, 3n], second = {} }: { voters?: MemberId[]; second?: Partial<ProgressView> } = {}) {
   const clock = new ManualClock();
   clock.advance(10_000);
   const connected = new Map<MemberId, number>([
@@ -20,6 +20,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
   const done: string[] = [];
   /** The last durable index of each member. */
   const matches = new Map<MemberId, number>([2n, 3n, 4n].map((id) => [id, 10]));
+  const replicating = { state: ProgressState.replicate, recentActive: true };
   const leadershipTransfer = new LeadershipTransfer({
     memberId: 1n,
     clock,
@@ -29,7 +30,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
     peers: { connectedSinceMs },
     rawNode: {
       confState: () => ConfState.create({ voters: [...voters] }),
-      progress: (id) => ({ match: matches.get(id) }) as ProgressView,
+      progress: (id) => ({ ...replicating, match: matches.get(id), ...(id === 2n ? second : {}) }) as ProgressView,
       propose: () => Boolean(done.push('append')),
       transferLeader: (to) => Boolean(done.push(`transfer to ${to}`)),
       stepDown: () => done.push('step down'),
@@ -112,9 +113,10 @@ describe('a leader with a stalled disk', () => {
     fromMs?: number;
     untilMs?: number;
     voters?: MemberId[];
+    second?: Partial<ProgressView>;
   }) {
-    const { forMs, writes, fromMs = 0, untilMs = forMs, voters } = options;
-    const all = setUp(voters === undefined ? {} : { voters });
+    const { forMs, writes, fromMs = 0, untilMs = forMs } = options;
+    const all = setUp(options);
     all.leadership.changed(1n);
     for (let ms = 600; ms <= forMs; ms += 100) {
       all.leadershipTransfer.onDiskStall(ms);
@@ -141,6 +143,16 @@ describe('a leader with a stalled disk', () => {
   test('a leader with a stalled disk keeps leading when all disks resume together and the others finish first', () => {
     expect(hanging({ forMs: 1_300, writes: [2n, 3n], fromMs: 1_200 }).did()).toEqual([]);
     expect(hanging({ forMs: 1_400, writes: [2n, 3n], fromMs: 1_200 }).did()).toEqual(['transfer to 3']);
+  });
+
+  test('counts a voter that it cannot probe after a long stall, but never one that is stalled too', () => {
+    for (const second of [{ recentActive: false }, { state: ProgressState.snapshot }]) {
+      expect(hanging({ forMs: 10_000, writes: [3n], second }).did()).toEqual([]);
+      expect(hanging({ forMs: 10_500, writes: [3n], second }).did()).toEqual(['transfer to 3']);
+      expect(hanging({ forMs: 30_000, writes: [], second }).did()).toEqual([]);
+    }
+    expect(hanging({ forMs: 30_000, writes: [3n] }).did()).toEqual([]);
+    expect(hanging({ forMs: 30_000, writes: [2n], voters: [1n, 2n] }).did()).toEqual([]);
   });
 
   test('a leader with a stalled disk keeps leading if no quorum is writing or it is the only voter', () => {

@@ -5,10 +5,12 @@
  * On shared storage, all members' disks may stall together. A new leader would then do no better,
  * and each change would cost an election. A leader with a stalled disk therefore probes the other
  * disks with an empty entry on every tick, and transfers only if a quorum is writing without it.
- * After a long stall, one writing voter is enough: it may reach voters that the leader cannot.
+ * After a long stall, voters that it cannot probe count too, because the transferee may reach them.
+ * Those that are known to be stalled never count: the transfer would leave the cluster without a
+ * leader, which still serves reads and renews leases.
  */
 import { type Clock, formatId, type Logger, type MemberId, noMember } from '@quorate/base';
-import type { RawNode } from '@quorate/raft';
+import { ProgressState, type RawNode } from '@quorate/raft';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import type { Leadership } from './leadership.ts';
 import type { RaftNode } from './raft-node.ts';
@@ -29,7 +31,9 @@ interface Stall {
   readonly forMs: number;
   /** The last durable index of each voter. */
   readonly matches: ReadonlyMap<MemberId, number>;
-  /** Whether a quorum, or in a long stall any voter, made progress since the previous tick. */
+  /** The value of `forMs` when each voter last made progress. */
+  readonly wroteAtMs: Map<MemberId, number>;
+  /** Whether a quorum made progress since the previous tick, or in a long stall may have. */
   readonly isQuorumWriting: boolean;
   readonly isTransferring: boolean;
 }
@@ -99,14 +103,18 @@ export class LeadershipTransfer {
     const before = this.#stall !== undefined && forMs > this.#stall.forMs ? this.#stall : undefined;
     const matches = new Map(all.map((id) => [id, this.#matchOf(id)]));
     const writing = all.filter((id) => id !== memberId && matches.get(id)! > (before?.matches.get(id) ?? Infinity));
-    const isLong = forMs > longStallTimeouts * electionMs && all.length > 2;
-    const isQuorumWriting = writing.length > (isLong ? 0 : all.length / 2);
+    const wroteAtMs = before?.wroteAtMs ?? new Map<MemberId, number>();
+    for (const id of writing) wroteAtMs.set(id, forMs);
+    const mayBeWriting = (id: MemberId): boolean =>
+      id !== memberId && (!this.#isReplicating(id) || forMs - (wroteAtMs.get(id) ?? 0) <= electionMs);
+    const isLong = forMs > longStallTimeouts * electionMs && writing.length > 0;
+    const isQuorumWriting = (isLong ? all.filter(mayBeWriting) : writing).length > all.length / 2;
     const isLate = forMs > electionMs && before?.isTransferring !== true;
     // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
     const isBehind = isQuorumWriting && before?.isQuorumWriting === true;
     const transferee = isLate && isBehind ? this.#pickTransferee(writing) : undefined;
     const isTransferring = transferee !== undefined || before?.isTransferring === true;
-    this.#stall = { forMs, matches, isQuorumWriting, isTransferring };
+    this.#stall = { forMs, matches, wroteAtMs, isQuorumWriting, isTransferring };
     if (transferee === undefined) node.call(() => rawNode.propose(Buffer.alloc(0)));
     else this.#transferOnStall(transferee, forMs);
   }
@@ -141,6 +149,12 @@ export class LeadershipTransfer {
 
   get #voters(): readonly MemberId[] {
     return this.#options.rawNode.confState().voters;
+  }
+
+  /** Whether the voter responds and is sent new entries, so that only its disk can hold it up. */
+  #isReplicating(id: MemberId): boolean {
+    const progress = this.#options.rawNode.progress(id);
+    return progress?.recentActive === true && progress.state === ProgressState.replicate;
   }
 
   #matchOf(id: MemberId): number {
