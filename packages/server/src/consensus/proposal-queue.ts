@@ -63,6 +63,12 @@ export class ProposalQueue {
     this.#proposeChange();
   }
 
+  /** Proposes nothing, but still drops the requests whose callers have given up. */
+  postpone(): void {
+    this.#own = this.#own.filter((proposal) => proposal.waiting);
+    this.#keepForwarded();
+  }
+
   /**
    * Proposes all queued requests in one batch. If Raft rejects them (no leader, or a transfer in
    * progress) or the leader is unreachable, they are retried by the next tick at the latest.

@@ -288,6 +288,27 @@ test('a leader stops appending while its apply backlog exceeds the budget', asyn
   expect(applied.map(({ data }) => data.toString()[0])).toEqual(['a', 'b', 'c', 'd']);
 });
 
+test('a leader with a long apply backlog drops forwarded requests instead of applying them late', async () => {
+  const { node, callers, settle, applied } = leader(1_500);
+  await settle();
+  callers.takeLong = true;
+  applied.length = 0;
+  for (const letter of 'ab') {
+    node.propose(proposal(letter.repeat(1_000)));
+    await settle();
+  }
+  const forward = (text: string): void => {
+    const entries = [{ type: EntryType.ENTRY_NORMAL, term: 0, index: 0, data: Buffer.from(text) }];
+    node.receive([Message.create({ type: MessageType.MSG_PROP, from: 2n, to: 1n, entries })]);
+  };
+  forward('old');
+  await settle(4_000);
+  forward('new');
+  callers.takeLong = false;
+  await settle();
+  expect(applied.map(({ data }) => data.toString()[0])).toEqual(['a', 'b', 'n']);
+});
+
 test('a follower withholds acknowledgments while its apply backlog exceeds the budget', async () => {
   const clock = new ManualClock();
   const sent: Message[] = [];

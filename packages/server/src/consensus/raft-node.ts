@@ -252,7 +252,8 @@ export class RaftNode {
     this.#stepInbox();
     this.#stepOffers();
     const wasBacklogged = this.#isBacklogged;
-    if (!wasBacklogged) this.#queue.propose();
+    if (wasBacklogged) this.#queue.postpone();
+    else this.#queue.propose();
     this.proposals.turn();
     this.reads.turn();
     if (this.#unapplied.length > 0) this.#apply();
