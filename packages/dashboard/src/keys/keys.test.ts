@@ -74,6 +74,7 @@ test('distinguishes elections from locks by their values', () => {
       version: { key: 'q/1f', value, revision: 1, created: 1, number: 1, lease: '31' },
       lease: undefined,
       others: [],
+      sharesLease: false,
     })),
   });
   expect(isElection(queue('web-1, process 4711', ''))).toBe(false);

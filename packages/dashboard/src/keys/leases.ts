@@ -1,7 +1,8 @@
 /** Reads leases with their keys, and finds the locks and elections among those keys. */
 import { call } from '../api/gateway.ts';
-import { type LeaseResponse, numberOf, type RangeResponse } from '../api/messages.ts';
+import { type LeaseResponse, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange } from '../text/bytes.ts';
+import type { RangeReader } from './children.ts';
 import { type Version, versionOf } from './version.ts';
 
 export interface Lease {
@@ -49,6 +50,8 @@ export interface Contender {
   readonly lease: Lease | undefined;
   /** Other keys attached to the same lease, which may identify the client. */
   readonly others: readonly ByteString[];
+  /** True if other holders or waiters depend on the same lease. */
+  readonly sharesLease: boolean;
 }
 
 /** A lock or an election. Each contender has a key under its name, and the oldest key wins. */
@@ -72,15 +75,18 @@ export function isElection({ contenders }: WaitQueue): boolean {
   return contenders.some(({ version: { value } }) => value !== '' && !isProcessName(value));
 }
 
+/** Maximum number of locks and elections to read. One lease may have a thousand. */
+export const queuesMax = 1_000;
+
 /**
  * Finds locks and elections by their keys. With any etcd client, such a key ends with the ID of its
  * lease.
  */
-export async function waitQueuesOf(leases: readonly Lease[], signal: AbortSignal): Promise<readonly WaitQueue[]> {
+export async function waitQueuesOf(leases: readonly Lease[], readRange: RangeReader): Promise<readonly WaitQueue[]> {
   const names = new Set(leases.flatMap((lease) => lease.keys.flatMap((key) => contendedName(key, lease.id) ?? [])));
-  const byId = new Map(leases.map((lease) => [lease.id, lease]));
+  const byId = new Map(leases.map((lease) => [lease.id, usageOf(lease)]));
   const queues: WaitQueue[] = [];
-  for (const name of [...names].toSorted()) {
+  for (const name of [...names].toSorted().slice(0, queuesMax)) {
     const request = {
       ...prefixRange(`${name}/`),
       limit: 100,
@@ -88,11 +94,11 @@ export async function waitQueuesOf(leases: readonly Lease[], signal: AbortSignal
       sort_order: 'ASCEND',
       serializable: true,
     };
-    const { kvs = [] } = await call<RangeResponse>('kv/range', request, { signal });
+    const { kvs = [] } = await readRange(request);
     const contenders = kvs
       .map(versionOf)
       .filter(({ key, lease }) => contendedName(key, lease) === name)
-      .map((version) => contenderOf(version, byId.get(version.lease)));
+      .map((version) => ({ version, ...(byId.get(version.lease) ?? unknownUsage) }));
     if (contenders.length > 0) queues.push({ name, contenders });
   }
   return queues;
@@ -105,8 +111,12 @@ export function contendedName(key: ByteString, lease: string): ByteString | unde
   return lease !== '0' && ending !== null && ending.index > 0 ? key.slice(0, ending.index) : undefined;
 }
 
-function contenderOf(version: Version, lease: Lease | undefined): Contender {
+type LeaseUsage = Omit<Contender, 'version'>;
+
+const unknownUsage: LeaseUsage = { lease: undefined, others: [], sharesLease: false };
+
+function usageOf(lease: Lease): LeaseUsage {
   // Keys of other locks and elections do not help to identify the client.
-  const others = (lease?.keys ?? []).filter((key) => contendedName(key, version.lease) === undefined);
-  return { version, lease, others };
+  const others = lease.keys.filter((key) => contendedName(key, lease.id) === undefined);
+  return { lease, others, sharesLease: lease.keys.length - others.length > 1 };
 }

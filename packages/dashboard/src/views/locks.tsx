@@ -1,6 +1,7 @@
 /** The view of locks and elections, with their holders, leaders and waiters. */
 import type { VNode } from 'preact';
-import { idText } from '../api/messages.ts';
+import { call } from '../api/gateway.ts';
+import { idText, type RangeResponse } from '../api/messages.ts';
 import { ActionButton } from '../components/action.tsx';
 import { usePolling, useRequest } from '../components/hooks.ts';
 import { Loaded, Tag } from '../components/layout.tsx';
@@ -11,13 +12,14 @@ import {
   isElection,
   isProcessName,
   leaseIds,
+  queuesMax,
   readLeases,
   type WaitQueue,
   waitQueuesOf,
 } from '../keys/leases.ts';
 import { count, counted, span } from '../text/format.ts';
 import { keyUrl } from './key-url.ts';
-import { revocation } from './lease-actions.tsx';
+import { eviction, revocation } from './lease-actions.tsx';
 
 /** Maximum number of leases to inspect. A cluster may have a million. */
 const leasesMax = 1_000;
@@ -50,6 +52,7 @@ export function LocksView(): VNode {
               <p class="muted">To identify an unnamed client, search your application logs for its lease ID.</p>
             )}
             {queues.length > 0 && <TimeZone />}
+            {queues.length === queuesMax && <p class="muted">Only the first {count(queuesMax)} names are shown.</p>}
             {leases > leasesMax && (
               <p class="muted">
                 Only {count(leasesMax)} of {counted(leases, 'lease')} were inspected.
@@ -64,7 +67,9 @@ export function LocksView(): VNode {
 
 async function find(signal: AbortSignal): Promise<Found> {
   const ids = await leaseIds(signal);
-  return { queues: await waitQueuesOf(await readLeases(ids.slice(0, leasesMax), signal), signal), leases: ids.length };
+  const leases = await readLeases(ids.slice(0, leasesMax), signal);
+  const queues = await waitQueuesOf(leases, (request) => call<RangeResponse>('kv/range', request, { signal }));
+  return { queues, leases: ids.length };
 }
 
 /** Checks for contenders from other etcd clients, which store no name in a lock. */
@@ -107,7 +112,7 @@ interface ContenderProps {
 }
 
 function ContenderDetails({ contender, position, isElectionQueue, onDone }: ContenderProps): VNode {
-  const { version, lease, others } = contender;
+  const { version, lease, others, sharesLease } = contender;
   const state = isElectionQueue ? 'leader' : 'holder';
   return (
     <>
@@ -125,6 +130,7 @@ function ContenderDetails({ contender, position, isElectionQueue, onDone }: Cont
         <div>
           Lease <code>{idText(version.lease)}</code>
           {lease !== undefined && <span class="muted">, expires in {span(lease.left)} unless renewed</span>}
+          {sharesLease && <span class="muted">, shared with other holders or waiters</span>}
         </div>
         <div class="muted">
           Requested at revision {count(version.created)}
@@ -134,6 +140,7 @@ function ContenderDetails({ contender, position, isElectionQueue, onDone }: Cont
           </a>
         </div>
       </div>
+      {sharesLease && <ActionButton action={eviction(version)} onDone={onDone} isSmall />}
       {lease !== undefined && <ActionButton action={revocation(lease)} onDone={onDone} isSmall />}
     </>
   );
