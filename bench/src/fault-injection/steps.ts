@@ -55,7 +55,8 @@ export const steps: readonly Step[] = [
   {
     id: 'simulator',
     name: 'simulated clusters',
-    detects: 'lost, duplicated or reordered writes; stale reads; replica divergence; a healthy quorum that makes no progress',
+    detects:
+      'lost, duplicated or reordered writes; stale reads; replica divergence; a healthy quorum that makes no progress',
     unit: 'seeds',
     size: 500,
     runs: 'parallel',

@@ -39,7 +39,7 @@ export interface Session extends SessionRecord {
   readonly slots: Map<number, Slot>;
 }
 
-/** The latest write of a slot. Its `result` is always empty, because results stay in the backend. */
+/** The latest write of a slot. Its `result` is empty, because results stay in the backend. */
 export interface Slot extends WriteRecord {
   readonly key: Key;
   /** The outcome of a write with a result, until it is staged. */

@@ -44,7 +44,7 @@ export function isRetryable(failure: unknown, call: { mode: RetryMode; isRead: b
   return isUnsent || call.isRead || call.mode === 'always';
 }
 
-/** Returns true for a failure of the connection or the cluster, which says nothing about the request. */
+/** Returns true if the connection or the cluster failed, rather than the request itself. */
 export function isTransient(failure: unknown): boolean {
   if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
   if (failure.status === Status.UNAVAILABLE || kvCodeOf(failure) === 'proposalDropped') return true;

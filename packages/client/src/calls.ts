@@ -213,7 +213,7 @@ export class Calls implements Caller {
     }
   }
 
-  /** Returns the promise that a write has to await before it is sent, or undefined if there is none. */
+  /** Returns the promise, if any, that a write must await before it is sent. */
   #openSession(slot: Slot, call: Call, credentials: Credentials, nowMs: number): Promise<void> | undefined {
     if (call.write === undefined) return undefined;
     slot.session ??= new WriteSession(this.clock, slot.endpoint.text);

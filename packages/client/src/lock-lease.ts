@@ -33,7 +33,7 @@ const timeoutMs = 5_000;
 const limits = { timeoutMs };
 /** Limits the keys that one revocation or expiry deletes. */
 const usersMax = 1_000;
-/** Renewals continue this long after the last user, so that a loop does not restart them each time. */
+/** Renewals continue this long after the last user, so that a loop does not restart them. */
 const lingerMs = 20;
 const sweepIntervalMs = 1_000;
 

@@ -38,7 +38,7 @@ interface LocalQueue {
 }
 
 const retryPauseMs = 100;
-/** The abort reason of released locks. It is shared because a stack trace costs as much as a lock. */
+/** The abort reason of all released locks: a new stack trace would cost as much as a lock. */
 const released = new SessionClosedError();
 
 /** The locks of one client, embedded member or namespace. */

@@ -1,6 +1,6 @@
 /**
- * Sends concurrent small transactions, reads and deletes as the operations of one request. Each still
- * succeeds or fails independently. The batcher never resends a write whose outcome is unknown.
+ * Sends concurrent small transactions, reads and deletes as the operations of one request. Each
+ * still succeeds or fails independently. It never resends a write whose outcome is unknown.
  *
  * The first operation is sent right away. While a request is in flight, the operations of a whole
  * event loop iteration are collected, so batches grow with the load and never wait for a timer.
@@ -120,7 +120,7 @@ export class TxnBatcher {
       if (admit !== undefined) await admit(batch.length, putBytes);
       await this.#send(batch);
     } catch (error) {
-      // In an outage, the operations that wait for a request would time out one batch after another.
+      // In an outage, the waiting operations would time out one batch after another.
       const isBlocking = isTransient(error) && this.#inFlight === this.#options.inFlightMax;
       for (const { result } of [...batch, ...(isBlocking ? this.#pending.splice(0) : [])]) result.reject(error);
     } finally {

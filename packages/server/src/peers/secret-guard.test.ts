@@ -8,6 +8,7 @@ import { gzipSync } from 'node:zlib';
 import { silentLogger as logger } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
 import { Status, services } from '@quorate/proto';
+import { serviceHandlers } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { PeerSecrets } from './peer-secrets.ts';
 import { PeerServer } from './peer-server.ts';
@@ -30,7 +31,9 @@ async function connectToPeerPort(secrets?: PeerSecrets): Promise<ClientHttp2Sess
   await once(placeholder, 'listening');
   const url = `http://127.0.0.1:${(placeholder.address() as AddressInfo).port}`;
   await new Promise((resolve) => placeholder.close(resolve));
-  const server = new PeerServer({ clock, logger, secrets });
+  // Only members with `voters` add this method.
+  const methods = serviceHandlers(services.peer, { seat: () => expect.unreachable() });
+  const server = new PeerServer({ clock, logger, secrets, methods });
   await server.listen(url);
   const session = connect(url);
   onTestFinished(async () => {
