@@ -2,7 +2,7 @@ import { SeededRandom, UnsupportedError } from '@quorate/base';
 import { applyEdits, edits, randomRuns } from '@quorate/base/testing';
 import type { KeyValue } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { BackupError } from '../backup-error.ts';
 import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
@@ -255,4 +255,20 @@ test('every exported state is one that the cluster had, whatever happens to it, 
     },
   );
   await fc.assert(property, { numRuns: randomRuns(100) });
+});
+
+test('a single run gives up with an explanation when its connection keeps breaking', async () => {
+  const backup = new TestBackup();
+  const { cluster } = backup;
+  const watch = cluster.watch.bind(cluster);
+  vi.spyOn(cluster, 'watch').mockImplementation((key, options) => {
+    const watcher = watch(key, options);
+    cluster.cutStreams();
+    cluster.reconnect();
+    return watcher;
+  });
+  await expect(backup.once()).rejects.toMatchObject({
+    name: 'BackupError',
+    message: 'the connection to the cluster broke 10 times',
+  });
 });

@@ -1,10 +1,12 @@
+import { SeededRandom } from '@quorate/base';
 import { expect, test } from 'vitest';
 import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { listSeries } from './catalog.ts';
+import { verifyBackup } from './verify.ts';
 
 /** Takes full backups at revisions 2 to 5, ten seconds apart, which all expire in the end. */
 async function withExpiredFulls(): Promise<TestBackup> {
-  const backup = new TestBackup({ fullEveryMs: 1, keepMs: 60_000 });
+  const backup = new TestBackup({ fullEveryMs: 1, keepMs: 60_000, limits: { sizeBytes: 1, ageMs: 3_600_000 } });
   for (const value of ['1', '2', '3', '4']) {
     backup.cluster.write([{ key: 'k', value }]);
     await backup.once();
@@ -35,4 +37,21 @@ test('the last intact full backup is not deleted in favor of a corrupt one', asy
   await backup.once();
   expect(await fullsOf(backup)).toMatchObject([{ revision: 4 }, { revision: 5 }, { revision: 6 }]);
   expect(await backup.restored({ series: 1, revision: 5 })).toMatchObject({ kvs: backup.cluster.stateAt(5) });
+});
+
+test('a power failure during the deletion leaves no gap', async () => {
+  for (let seed = 1; seed <= 12; seed++) {
+    const backup = await withExpiredFulls();
+    const { disk } = backup;
+    const remove = disk.remove.bind(disk);
+    let left = 1 + (seed % 6);
+    disk.remove = async (name) => {
+      await remove(name);
+      if (name.endsWith('.part') || --left > 0) return;
+      disk.crash(new SeededRandom(seed));
+      throw new Error('power failure');
+    };
+    await expect(backup.once()).rejects.toThrow('power failure');
+    expect((await verifyBackup(disk)).problems, `seed ${seed}`).toEqual([]);
+  }
 });

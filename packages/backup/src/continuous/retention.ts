@@ -19,8 +19,11 @@ export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderO
     const names = filesBefore(all, base).map(({ name }) => name);
     if (names.length === 0) return;
     if (!(await isIntact(disk, base))) continue;
-    for (const name of names) await disk.remove(name);
-    await syncDirectory(disk);
+    for (const name of names) {
+      await disk.remove(name);
+      // A power failure may keep any subset of unsynced deletions, regardless of their order.
+      await syncDirectory(disk);
+    }
     onEvent({ kind: 'removed', names });
     return;
   }

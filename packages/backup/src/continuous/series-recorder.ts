@@ -119,8 +119,9 @@ export class SeriesRecorder {
       } catch (error) {
         const isLeaderless = error instanceof KvError && error.code === 'noLeader';
         const isDisconnected = error instanceof DisconnectedError;
-        if (isOnce ? !isDisconnected || connections >= onceConnectionsMax : !isDisconnected && !isLeaderless) {
-          throw error;
+        if (!isDisconnected && (isOnce || !isLeaderless)) throw error;
+        if (isOnce && connections >= onceConnectionsMax) {
+          throw new BackupError(`the connection to the cluster broke ${connections} times`, { cause: error });
         }
         if (isLeaderless) delayMs = leaderlessDelayMs;
       } finally {
