@@ -74,8 +74,8 @@ export class ServedCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     else this.#requests.onMessage((request) => handler(request, this, this));
   }
 
-  receive(bytes: Buffer): void {
-    this.#requests.push(this.#method.request.decode(bytes) as never);
+  receive(request: unknown): void {
+    this.#requests.push(request as never);
   }
 
   halfClose(): void {

@@ -7,8 +7,10 @@ import { Client, type ClientOptions } from '@quorate/client';
 import { type Channel, type ConnectionEvents, type Endpoint, Http2Channel } from '@quorate/client/internal';
 import { clockOf } from '../cluster/host-clock.ts';
 import { SimProcess } from '../cluster/process.ts';
+import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
+import { type MessageFaults, noMessageFaults, strikes } from './message-faults.ts';
 import { type Link, SimConnection } from './sim-connection.ts';
 
 /** What the code of one process works with. */
@@ -55,11 +57,16 @@ interface Cut {
 }
 
 const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
+/** Longest outage after a reset. */
+const outageMsMax = 2_500;
 
 export class SimApp {
   readonly name: string;
   /** The end of the latest pause, or 0 if there was none. */
   pausedUntilMs = 0;
+  messageFaults: MessageFaults = noMessageFaults;
+  /** Called with each of its requests, decoded, when it reaches a member. */
+  onRequest: ((path: string, request: unknown) => void) | undefined;
   readonly #options: AppOptions;
   readonly #network: AppNetwork;
   readonly #connections = new Set<SimConnection>();
@@ -151,6 +158,7 @@ export class SimApp {
   heal(): void {
     this.#cuts = [];
     this.#flaky = [];
+    this.messageFaults = noMessageFaults;
     this.start();
   }
 
@@ -169,6 +177,11 @@ export class SimApp {
       port: () => this.#network.portOf(member),
       isFlaky: () =>
         this.#flaky.some(({ perMille, untilMs }) => scheduler.nowMs < untilMs && random.below(1000) < perMille),
+      faults: () => this.messageFaults,
+      onReset: () => {
+        if (strikes(random, 10 * this.messageFaults.outagePercent)) this.cut(logUniform(random, 30, outageMsMax));
+      },
+      onRequest: (path, request) => this.onRequest?.(path, request),
     };
     const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
     return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });

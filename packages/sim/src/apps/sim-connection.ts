@@ -3,13 +3,15 @@
  * calls have metadata, deadlines and flow control, and a connection can be refused, stall, miss its
  * keepalive or be reset with requests and responses in flight.
  */
-import type { Clock, Random, Timer } from '@quorate/base';
+import { type Clock, type Random, silentLogger, type Timer } from '@quorate/base';
 import type { ChannelConnection, ConnectionEvents } from '@quorate/client/internal';
-import { Status } from '@quorate/proto';
-import type { CallListener, RpcCall, RpcStatus } from '@quorate/rpc';
+import { KvError, Status } from '@quorate/proto';
+import { type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
 import type { SimProcess } from '../cluster/process.ts';
+import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
+import { type MessageFaults, noMessageFaults, strikes } from './message-faults.ts';
 import { Pipe, type Route } from './pipe.ts';
 import { ServedCall } from './served-call.ts';
 
@@ -32,6 +34,12 @@ export interface Link {
   port(): ListeningPort | 'starting' | undefined;
   /** Decides whether the connection is reset around the message that is being sent. */
   isFlaky(): boolean;
+  /** Returns the current faults of single messages. Default: none. */
+  faults?(): MessageFaults;
+  /** Called when the connection is reset. */
+  onReset?(): void;
+  /** Called with each decoded request when it reaches the member. */
+  onRequest?(path: string, request: unknown): void;
 }
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
@@ -76,14 +84,23 @@ export class SimConnection implements ChannelConnection {
     /** Deliveries that wait while the reader has paused the call. */
     const unread: (() => void)[] = [];
     let isPaused = false;
+    let isDelayed = false;
     const read = (): void => {
-      while (!isPaused && unread.length > 0 && this.#calls.has(finish)) unread.shift()!();
+      while (!isPaused && !isDelayed && unread.length > 0 && this.#calls.has(finish)) unread.shift()!();
     };
+    const timesOut = method.kind === 'unary' && strikes(this.#link.random, this.#faults.timeoutPerMille);
     const respond = (deliver: () => void): void =>
       this.#send(down, () => {
         this.#lastReadMs = this.#link.clock.nowMs();
         unread.push(deliver);
-        read();
+        // Only this call waits, so the responses of others overtake it.
+        const delayMs = isDelayed ? 0 : this.#drawDelayMs();
+        if (delayMs === 0) return read();
+        isDelayed = true;
+        this.#link.clock.after(delayMs, () => {
+          isDelayed = false;
+          read();
+        });
       });
     const finish: FailCall = (status, end) => {
       if (!this.#calls.delete(finish)) return;
@@ -98,14 +115,17 @@ export class SimConnection implements ChannelConnection {
       {
         windowBytes: this.#windowBytes,
         splitsEvents: this.#link.random.below(2) === 0,
-        message: (bytes) =>
+        message: (bytes) => {
+          if (timesOut) return;
           respond(() => {
             if (served.consumed(bytes.length)) up.send(() => served.drain());
             listener.onMessage(bytes);
-          }),
+          });
+        },
         end: (status) => {
           this.#served.delete(served);
-          respond(() => finish(status, 'completed'));
+          const isLost = timesOut && status.code === Status.OK;
+          respond(() => finish(isLost ? toStatus(new KvError('timeout'), path, silentLogger) : status, 'completed'));
         },
       },
     );
@@ -120,7 +140,13 @@ export class SimConnection implements ChannelConnection {
       queuedBytes: 0,
       send: (message) => {
         const bytes = Buffer.from(message);
-        if (this.#calls.has(finish)) this.#send(up, () => served.receive(bytes));
+        if (!this.#calls.has(finish)) return true;
+        up.hold(this.#drawDelayMs());
+        this.#send(up, () => {
+          const request = method.request.decode(bytes);
+          this.#link.onRequest?.(path, request);
+          served.receive(request);
+        });
         return true;
       },
       end: () => up.send(() => served.halfClose()),
@@ -161,6 +187,7 @@ export class SimConnection implements ChannelConnection {
     down.clear();
     down.hold(Number.MAX_SAFE_INTEGER);
     clock.soon(() => this.close('read ECONNRESET'));
+    this.#link.onReset?.();
   }
 
   /** Closes the client's end. The member finds out after the requests in flight. */
@@ -176,6 +203,15 @@ export class SimConnection implements ChannelConnection {
     if (!this.#link.process.alive) return;
     this.#events.onClosed(reason, undefined);
     for (const fail of [...this.#calls]) fail(dropped, 'lost');
+  }
+
+  get #faults(): MessageFaults {
+    return this.#link.faults?.() ?? noMessageFaults;
+  }
+
+  #drawDelayMs(): number {
+    const { delayPerMille, delayMsMax } = this.#faults;
+    return strikes(this.#link.random, delayPerMille) ? logUniform(this.#link.random, delayMsMax / 30, delayMsMax) : 0;
   }
 
   #dial(): void {
@@ -236,7 +272,7 @@ export class SimConnection implements ChannelConnection {
 
   /** A flaky connection is reset while the message is in flight, or right after it has arrived. */
   #send(pipe: Pipe, deliver: () => void): void {
-    if (!this.#link.isFlaky()) pipe.send(deliver);
+    if (!this.#link.isFlaky() && !strikes(this.#link.random, this.#faults.resetPerMille)) pipe.send(deliver);
     else if (this.#link.random.below(2) === 0) {
       pipe.send(deliver);
       this.reset();

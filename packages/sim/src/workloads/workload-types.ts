@@ -1,10 +1,12 @@
 /** The table of all workloads, from which each seed draws a subset. */
 import { authWorkload } from './auth.ts';
 import { backupWorkload } from './client/backup.ts';
+import { cacheWorkload } from './client/cache.ts';
 import { callWorkload } from './client/calls.ts';
 import { electionWorkload } from './client/elections.ts';
 import { lockWorkload } from './client/locks.ts';
 import { queueWorkload } from './client/queue.ts';
+import { restoreWorkload } from './client/restores.ts';
 import { schedulerWorkload } from './client/scheduler.ts';
 import { sessionWorkload } from './client/sessions.ts';
 import { updateWorkload } from './client/updates.ts';
@@ -35,10 +37,12 @@ export const workloadTypes: readonly WorkloadType[] = [
   membershipWorkload,
   discoveryWorkload,
   backupWorkload,
+  cacheWorkload,
   callWorkload,
   electionWorkload,
   lockWorkload,
   queueWorkload,
+  restoreWorkload,
   schedulerWorkload,
   sessionWorkload,
   updateWorkload,

@@ -1,5 +1,5 @@
 /**
- * The continuous backup recorder, whose process crashes but keeps its disk. It keeps up with the
+ * The continuous backup recorder, whose process crashes and host loses power. It keeps up with the
  * cluster, starts a new series only after a compaction, and restores recorded revisions exactly.
  */
 import {
@@ -14,13 +14,19 @@ import {
 import { MemoryDisk } from '@quorate/base';
 import { op } from '@quorate/client';
 import { KeyValue } from '@quorate/proto';
+import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { SimDisk } from '../../cluster/sim-disk.ts';
+import type { Truth } from '../../cluster/truth.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
 
+type Series = Awaited<ReturnType<typeof selectSeries>>[number];
+
 class Backups extends ClientWorkload {
   readonly #disk = new MemoryDisk();
+  /** The files in which a power failure left a hole. */
+  readonly #holed = new Set<string>();
   #stop = new AbortController();
   #hasCaughtUp = false;
   /** The revision that the final, single run reported. */
@@ -28,6 +34,7 @@ class Backups extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
+    this.compactOften(15);
     this.spawn(
       'source',
       1,
@@ -52,11 +59,14 @@ class Backups extends ClientWorkload {
 
   async check(): Promise<string[]> {
     const all = await selectSeries(this.#disk, undefined);
-    const violations = (await verifyBackup(this.#disk)).problems.map(({ file, reason }) => `${file}: ${reason}`);
+    const excuses = all.flatMap((series) => this.#excuseOf(series) ?? []);
+    const violations = (await verifyBackup(this.#disk)).problems
+      .map(({ file, reason }) => `${file} ${reason}`)
+      .filter((problem) => !excuses.some((excuse) => problem.startsWith(excuse)));
     violations.push(...(await this.#compare(all.at(-1)!.number, this.#finalRevision!)));
     for (const series of all.filter(({ fulls }) => fulls.length > 0)) {
       const first = series.fulls[0]!.revision;
-      const last = Math.max(first, await this.#lastChange([series]));
+      const last = Math.max(first, await lastChangeOf(this.#disk, series, this.#excuseOf(series)));
       for (const revision of new Set([first, last, first + this.random.below(last - first + 1)])) {
         violations.push(...(await this.#compare(series.number, revision)));
       }
@@ -76,16 +86,14 @@ class Backups extends ClientWorkload {
   async #record(actor: Actor): Promise<void> {
     const { db, clock, process: simProcess } = actor;
     const { random } = this;
-    const syncMs = logUniform(random, 1, 100);
-    const device = {
-      wait: (part: number) => simProcess.later(part * syncMs, () => {}),
-      isFull: () => false,
-      failsSyncs: () => false,
+    if (chance(random, 70)) simProcess.onDeath(() => this.#losePower());
+    const onAccess = (): void => {
+      if (chance(random, 10)) this.disturb(actor);
     };
     const options = {
       cluster: db,
       clock,
-      disk: new SimDisk(this.#disk, device),
+      disk: recorderDisk(this.#disk, simProcess, logUniform(random, 1, 100), onAccess),
       fullEveryMs: pick(random, [1_000, 3_600_000]),
       keepMs: pick(random, [0, 0, 3_000]),
       limits: { sizeBytes: logUniform(random, 300, 30_000), ageMs: 3_600_000 },
@@ -126,35 +134,79 @@ class Backups extends ClientWorkload {
     while (!this.#hasCaughtUp) {
       await this.rest(actor, 1_000);
       if (this.phase === 'faults') continue;
-      this.#hasCaughtUp = (await this.#lastChange(await selectSeries(this.#disk, undefined))) > this.healedRevision;
+      const series = (await selectSeries(this.#disk, undefined)).at(-1);
+      if (series === undefined) continue;
+      this.#hasCaughtUp = (await lastChangeOf(this.#disk, series, this.#excuseOf(series))) > this.healedRevision;
     }
   }
 
-  async #lastChange(series: Awaited<ReturnType<typeof selectSeries>>): Promise<number> {
-    let last = 0;
-    await listChanges(this.#disk, { series, prefix: '' }, (changes) => {
-      last = Math.max(last, changes.at(-1)?.revision ?? 0);
-    });
-    return last;
+  /** A power failure can keep a file's new size, but not all of the sectors that were unsynced. */
+  #losePower(): void {
+    const before = this.#disk.contents();
+    this.#disk.crash(this.random);
+    this.context.trace.addFault('the host of the recorder loses power');
+    for (const [name, bytes] of this.#disk.contents()) {
+      if (before.get(name)?.subarray(0, bytes.length).equals(bytes) === false) this.#holed.add(name);
+    }
+  }
+
+  /**
+   * Returns the start of the one complaint that a power failure explains. A hole in the newest file
+   * cannot be told from the corruption of synced changes, so it is reported, as documented.
+   */
+  #excuseOf({ changes }: Series): string | undefined {
+    const name = changes.at(-1)?.name;
+    return name !== undefined && this.#holed.has(name) ? `${name} is corrupt at byte ` : undefined;
   }
 
   async #compare(series: number, revision: number): Promise<string[]> {
-    const { truth } = this.context.cluster;
-    const { state } = await openState(this.#disk, { series, revision });
-    const restored: string[] = [];
-    for await (const versions of state.versions()) {
-      for (const { key, main, record } of versions)
-        restored.push(`${key} ${main} ${KeyValue.decode(record).value.toString('latin1')}`);
-    }
-    await state.close();
-    const expected = truth
-      .under('', revision)
-      .map(([key, value]) => `${key} ${truth.at(key, revision)!.modRevision} ${value}`);
+    const restored = await restoredKeys(this.#disk, series, revision);
     this.context.tally('restored revisions');
-    return restored.sort().join() === expected.sort().join()
-      ? []
-      : [`series ${series} restores a wrong revision ${revision}`];
+    const isTrue = restored === trueKeys(this.context.cluster.truth, revision);
+    return isTrue ? [] : [`series ${series} restores a wrong revision ${revision}`];
   }
+}
+
+/** Returns the view of `disk` from one process. `onAccess` is called before each operation. */
+export function recorderDisk(disk: MemoryDisk, simProcess: SimProcess, syncMs: number, onAccess?: () => void): SimDisk {
+  const wait = (part: number): Promise<void> => {
+    if (simProcess.alive) onAccess?.();
+    return simProcess.later(part * syncMs, () => {});
+  };
+  return new SimDisk(disk, { wait, isFull: () => false, failsSyncs: () => false });
+}
+
+/** Returns the revision of the last change, or 0. Ignores an error that starts with `excuse`. */
+export async function lastChangeOf(disk: MemoryDisk, series: Series, excuse?: string): Promise<number> {
+  let last = 0;
+  try {
+    await listChanges(disk, { series: [series], prefix: '' }, (changes) => {
+      last = Math.max(last, changes.at(-1)?.revision ?? 0);
+    });
+  } catch (error) {
+    if (excuse === undefined || !(error instanceof BackupError && error.message.startsWith(excuse))) throw error;
+  }
+  return last;
+}
+
+/** Describes the keys that a series restores, in the form of {@link trueKeys}. */
+export async function restoredKeys(disk: MemoryDisk, series: number, revision: number): Promise<string> {
+  const { state } = await openState(disk, { series, revision });
+  const restored: string[] = [];
+  for await (const versions of state.versions()) {
+    for (const { key, main, record } of versions)
+      restored.push(`${key} ${main} ${KeyValue.decode(record).value.toString('latin1')}`);
+  }
+  await state.close();
+  return restored.sort().join();
+}
+
+export function trueKeys(truth: Truth, revision: number): string {
+  return truth
+    .under('', revision)
+    .map(([key, value]) => `${key} ${truth.at(key, revision)!.modRevision} ${value}`)
+    .sort()
+    .join();
 }
 
 export const backupWorkload: WorkloadType = clientWorkload('client-backup', 20, Backups);

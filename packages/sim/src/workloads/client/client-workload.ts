@@ -4,8 +4,10 @@
  */
 import { type Random, sleep } from '@quorate/base';
 import { KvError, LeaseLostError, type Limits, type Namespace, RpcError, StatusCode } from '@quorate/client';
+import { services } from '@quorate/proto';
 import { memberDefaults } from '@quorate/server';
 import { appFaults } from '../../apps/app-faults.ts';
+import { describeMessageFaults, drawMessageFaults, jitter, type MessageFaults } from '../../apps/message-faults.ts';
 import type { AppContext, SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
@@ -44,7 +46,7 @@ export function clientWorkload(
     name,
     percent,
     testsClient: true,
-    sizes: [1, 1, 2, 3, 3, 3],
+    sizes: [1, 1, 1, 2, 3, 3],
     settings: (random) => ({
       exactlyOnce: chance(random, 50) ? 'off' : memberDefaults.exactlyOnce,
       // The members' rare paths cost CPU time, and other workloads cover them.
@@ -72,8 +74,12 @@ export abstract class ClientWorkload implements Workload {
   readonly #name: string;
   readonly #apps: SimApp[] = [];
   readonly #loops: Loop[] = [];
-  /** Share of the messages that reset their connection throughout the fault phase. */
-  readonly #resetPerMille: number;
+  /** These last throughout the fault phase. */
+  readonly #messageFaults: MessageFaults;
+  /** Share of the critical sections in which {@link disturb} injects a fault. */
+  readonly #disturbPercent: number;
+  /** Whether a process has yet to crash after the quorum was healed. */
+  #hasLastCrash: boolean;
   #idCount = 0;
 
   constructor(context: WorkloadContext, name: string) {
@@ -81,14 +87,17 @@ export abstract class ClientWorkload implements Workload {
     this.random = context.random;
     this.history = new KeyHistory(context.cluster.truth, `app/${name}/`);
     this.#name = name;
-    this.#resetPerMille = pick(this.random, [0, 10, 30, 80]);
-    if (this.#resetPerMille > 0)
-      context.trace.addFault(`${this.#resetPerMille / 10}% of the messages of ${name} reset their connection`);
+    this.#messageFaults = drawMessageFaults(this.random);
+    this.#disturbPercent = pick(this.random, [0, 5, 20]);
+    this.#hasLastCrash = chance(this.random, 60);
+    context.trace.addFault(`of the messages of ${name}, ${describeMessageFaults(this.#messageFaults)}`);
+    this.compactOften(10);
   }
 
   /**
    * Also makes the members outside the quorum unreachable, so that clients must fail over. A watch
-   * on a reachable member without a leader waits, as documented.
+   * on a reachable member without a leader waits, as documented. Short delays continue: a race
+   * that leaves a client stuck now is not hidden by a later fault.
    */
   healed(members: readonly SimMember[]): void {
     this.phase = 'healed';
@@ -96,6 +105,7 @@ export abstract class ClientWorkload implements Workload {
     const others = this.context.cluster.members.filter((member) => !members.includes(member)).map(({ name }) => name);
     for (const app of this.#apps) {
       app.heal();
+      if (app.isTarget) app.messageFaults = jitter;
       app.cut(Number.POSITIVE_INFINITY, others);
       if (others.length > 0 && chance(this.random, 85)) app.resetConnections();
     }
@@ -138,7 +148,7 @@ export abstract class ClientWorkload implements Workload {
           await new Promise(() => {});
         },
       });
-      if (!isReliable) app.makeFlaky(this.#resetPerMille, Number.POSITIVE_INFINITY);
+      if (!isReliable) app.messageFaults = this.#messageFaults;
       this.#apps.push(app);
     }
   }
@@ -160,6 +170,43 @@ export abstract class ClientWorkload implements Workload {
         loop.hasSucceeded ||= isHealed && isSuccess === true;
       }
       loop.hasEnded = true;
+    });
+  }
+
+  /**
+   * Marks the start of a critical section, in which the process sometimes crashes, pauses or is
+   * partitioned. One crash may follow the healing, so that no later fault triggers the takeover.
+   */
+  protected disturb({ app, id }: Actor): void {
+    const { random } = this;
+    const { scheduler, trace } = this.context;
+    const isLastCrash = this.phase === 'healed' && this.#hasLastCrash;
+    if (!isLastCrash && !(this.phase === 'faults' && chance(random, this.#disturbPercent))) return;
+    if (isLastCrash) this.#hasLastCrash = false;
+    const fault = isLastCrash ? 'crashes' : pick(random, ['crashes', 'pauses', 'is partitioned'] as const);
+    const forMs = fault === 'crashes' ? logUniform(random, 1, 1_000) : 1 + random.below(4_000);
+    trace.addFault(`${id} ${fault} for ${forMs} ms`);
+    // The process must first finish its current turn.
+    scheduler.after(0, () => {
+      if (fault === 'pauses') app.pause(forMs);
+      else if (fault === 'crashes') app.crash();
+      else if (this.phase === 'faults') app.cut(forMs);
+    });
+    if (fault === 'crashes') scheduler.after(forMs, () => app.start());
+  }
+
+  /** In this share of the seeds, keeps compacting nearly all history during the fault phase. */
+  protected compactOften(percent: number): void {
+    const { random } = this;
+    const { cluster, scheduler, trace } = this.context;
+    if (!chance(random, percent)) return;
+    trace.addFault('the history is compacted several times per second');
+    this.background(async () => {
+      for (; this.phase === 'faults'; await scheduler.sleep(logUniform(random, 50, 1_000))) {
+        const revision = cluster.truth.lastRevision - random.below(2);
+        if (revision > 1)
+          void cluster.requests.send(pick(random, cluster.members), services.kv.methods.compact, { revision });
+      }
     });
   }
 

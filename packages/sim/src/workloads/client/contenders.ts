@@ -39,7 +39,7 @@ export abstract class Contenders extends ClientWorkload {
         this.expect(!isStale, () => `${key} was written with token ${value} after token ${previous?.value}`);
       }
     });
-    if (chance(this.random, 40)) this.spawn('operator', 1, (actor) => this.#evictWaiters(actor), true);
+    if (chance(this.random, 60)) this.spawn('operator', 1, (actor) => this.#evictWaiters(actor), true);
   }
 
   protected override missing(): string | undefined {
@@ -53,9 +53,10 @@ export abstract class Contenders extends ClientWorkload {
     this.log(actor, `holds ${name} with token ${token}`);
     this.#checkAcquired(hold);
     this.#holds.add(hold);
+    this.disturb(actor);
     try {
       do {
-        await this.rest(actor, this.phase === 'faults' && chance(this.random, 25) ? 5_000 : 200);
+        await this.rest(actor, this.phase === 'faults' && chance(this.random, 15) ? 5_000 : 200);
         const write = { compare: [hold.isOwner], success: [op.put(`fenced/${name}`, String(token))] };
         const response = await actor.space.kv.txn(write, { timeoutMs: 1_000 }).catch((error) => this.tolerate(error));
         if (response?.succeeded === false)

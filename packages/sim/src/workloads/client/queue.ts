@@ -137,6 +137,7 @@ class Jobs extends ClientWorkload {
     this.log(actor, `runs job ${job.data}, attempt ${job.attempt}, token ${job.token}`);
     this.#checkStart(tracked, run);
     tracked.runs.push(run);
+    this.disturb(actor);
     await this.rest(actor, this.phase === 'faults' && chance(this.random, 20) ? 5_000 : 100);
     const dice = this.random.below(10);
     if (dice < 2) {

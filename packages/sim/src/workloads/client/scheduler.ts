@@ -66,6 +66,7 @@ class Schedules extends ClientWorkload {
       this.expectSoonNot(() => this.#isOwner(other) && this.#isOwner(run), `runs of ${id} and ${actor.id} overlap`);
     }
     this.#running.set(run, actor);
+    this.disturb(actor);
     await this.rest(actor, this.phase === 'faults' && chance(this.random, 25) ? 4_000 : 100);
     this.#running.delete(run);
     if (chance(this.random, 10)) throw new Error('the run failed');

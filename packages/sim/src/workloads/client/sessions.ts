@@ -1,23 +1,33 @@
 /**
  * Sessions that share a client's keep-alive stream. One that claims to be alive has its lease, a
- * lost one aborts its signal, and one on a healthy cluster survives a broken connection.
+ * lost one aborts its signal, and one on a healthy cluster survives a broken connection. The
+ * client's deadline is never more than a TTL after a member last received a grant or renewal.
  */
 import { sleep } from '@quorate/base';
 import { Session } from '@quorate/client';
+import { type LeaseKeepAliveRequest, services } from '@quorate/proto';
 import { chance } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
 
+const { leaseGrant, leaseKeepAlive } = services.lease.methods;
+
 class Sessions extends ClientWorkload {
   /** Sessions by the key that is attached to their lease. */
   readonly #sessions = new Map<string, { readonly actor: Actor; readonly session: Session }>();
+  /** When a member last received a grant or renewal of each lease. */
+  readonly #renewedMs = new Map<bigint, number>();
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
     this.history.onRevision((changes) => {
       for (const { key, value } of changes) if (value === undefined) this.#checkEnded(key);
     });
-    this.spawn('tenant', 3, (actor) => {
+    this.spawn('tenant', 2, (actor) => {
+      actor.app.onRequest = (path, request) => {
+        if (path === leaseGrant.path || path === leaseKeepAlive.path)
+          this.#renewedMs.set((request as LeaseKeepAliveRequest).id, this.nowMs);
+      };
       for (let i = 0; i < 2; i++) this.repeat(actor, 'keeping a session alive', () => this.#use(actor, i === 0));
     });
   }
@@ -33,8 +43,10 @@ class Sessions extends ClientWorkload {
     const session = await Session.open(space, { ...this.limits(actor), ttl });
     const key = this.newId(actor);
     this.#sessions.set(key, { actor, session });
+    if (!session.done.aborted) this.background(() => this.#checkDeadlines(actor, session, ttl));
     try {
       await space.kv.put(key, '', { lease: session.lease }, { retry: 'always', signal: session.done });
+      this.disturb(actor);
       const endMs = this.nowMs + ttl * 1_000 * (this.phase === 'faults' ? this.random.below(4) : 1.2);
       if (this.phase === 'healed' && breaksConnections) clock.after(ttl * 400, () => app.resetConnections());
       while (this.nowMs < endMs && !session.done.aborted && this.phase !== 'stopped') await sleep(clock, 100);
@@ -46,6 +58,23 @@ class Sessions extends ClientWorkload {
         await session.close();
         this.expect(!this.history.live.has(key), () => `${key} outlived its closed session`);
       }
+    }
+  }
+
+  /** Shares the session's renewals to read its deadline. */
+  async #checkDeadlines({ space, clock, id }: Actor, { lease, done }: Session, ttl: number): Promise<void> {
+    const keepAlive = space.lease.keepAlive(lease, { signal: done });
+    const check = (): void => {
+      const untilMs = this.nowMs + keepAlive.validUntilMs! - clock.nowMs();
+      // A grant with a request ID is not observed.
+      const lateMs = untilMs - (this.#renewedMs.get(lease) ?? Number.POSITIVE_INFINITY) - ttl * 1_000;
+      this.expect(!(lateMs > 1e-3), () => `${id} expects a lease to last ${lateMs.toFixed(1)} ms beyond its TTL`);
+    };
+    try {
+      check();
+      for await (const _ of keepAlive) check();
+    } catch (error) {
+      if (error !== done.reason) this.tolerate(error);
     }
   }
 

@@ -34,6 +34,7 @@ class Watches extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
+    this.compactOften(50);
     this.spawn('writer', 1, (actor) => this.repeat(actor, 'a write', () => this.#write(actor), 700), true);
     this.spawn('watcher', 2, (actor) => {
       for (let i = 0; i < 3; i++) this.background(() => this.#keepWatching(actor));
@@ -96,7 +97,7 @@ class Watches extends ClientWorkload {
     const readMsMax = pick(random, [0, 0, 300]);
     const watcher = actor.space.watch(key, options);
     this.#watches.add(watch);
-    actor.clock.after(logUniform(random, 500, 40_000), () => {
+    actor.clock.after(logUniform(random, 200, 15_000), () => {
       if (this.phase === 'faults') abort.abort(new Aborted());
     });
     try {

@@ -1,0 +1,56 @@
+/**
+ * Faults of single requests and responses. They are dense enough to hit the short window between
+ * two steps of a client, which a fault at a random time almost never does.
+ */
+import type { Random } from '@quorate/base';
+import { pick } from '../cluster/random.ts';
+
+export interface MessageFaults {
+  /** Share of the messages that reset their connection. */
+  readonly resetPerMille: number;
+  /** Share of the resets after which no member is reachable for a while. */
+  readonly outagePercent: number;
+  /** Share of the messages that are delayed, each by up to `delayMsMax`. */
+  readonly delayPerMille: number;
+  readonly delayMsMax: number;
+  /** Share of the unary calls that take effect, but for which the member reports a timeout. */
+  readonly timeoutPerMille: number;
+}
+
+export const noMessageFaults: MessageFaults = {
+  resetPerMille: 0,
+  outagePercent: 0,
+  delayPerMille: 0,
+  delayMsMax: 1,
+  timeoutPerMille: 0,
+};
+
+/** Delays that open race windows but cause no timeout, so they cannot excuse a lack of progress. */
+export const jitter: MessageFaults = { ...noMessageFaults, delayPerMille: 250, delayMsMax: 150 };
+
+export function drawMessageFaults(random: Random): MessageFaults {
+  const [delayPerMille, delayMsMax] = pick(random, [
+    [250, 30],
+    [200, 200],
+    [100, 700],
+    [40, 3_000],
+  ] as const);
+  return {
+    resetPerMille: pick(random, [0, 10, 30, 60]),
+    outagePercent: pick(random, [0, 20, 50]),
+    delayPerMille,
+    delayMsMax,
+    timeoutPerMille: pick(random, [0, 0, 30, 100]),
+  };
+}
+
+export function describeMessageFaults(faults: MessageFaults): string {
+  const { resetPerMille, delayPerMille, delayMsMax, timeoutPerMille } = faults;
+  const delays = `${delayPerMille / 10}% are delayed by up to ${delayMsMax} ms`;
+  return `${resetPerMille / 10}% reset their connection, ${delays}, ${timeoutPerMille / 10}% time out`;
+}
+
+/** Draws no number for a share of 0, so that a fault that is off does not affect a seed. */
+export function strikes(random: Random, perMille: number): boolean {
+  return perMille > 0 && random.below(1000) < perMille;
+}
