@@ -77,7 +77,7 @@ export class ValueUpdates<Base> {
   readonly #codec: ValueCodec<Base>;
   /** Queued updates by key. An entry exists only while the key is being updated. */
   readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
-  /** Calls that rely on the client's timeout are kept apart, so that other keys cannot extend it. */
+  /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
   readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
 
   /**
