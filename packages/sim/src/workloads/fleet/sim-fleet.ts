@@ -37,8 +37,8 @@ export class SimFleet implements HostFleet {
   readonly #removed = new Set<MemberId>();
   /** The members that may lose their seat without a successor being promoted first. */
   readonly #replaceable = new Set<MemberId>();
-  /** When each member was last running and connected to all hosts. */
-  readonly #healthyAtMs = new Map<MemberId, number>();
+  /** For how long in total each member has been down or cut off from any host. */
+  readonly #absentMs = new Map<MemberId, number>();
 
   constructor({ cluster, tally }: WorkloadContext, random: Random, settings: FleetSettings) {
     this.cluster = cluster;
@@ -119,6 +119,8 @@ export class SimFleet implements HostFleet {
       this.#fail(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
     }
     this.#incarnations.set(memberId, incarnation);
+    // The leader can see an outage that falls between two polls.
+    this.#countAbsence(memberId, 4 * pollMs);
   }
 
   retiring({ sim }: ReplicaHost, { identity }: Member): void {
@@ -132,6 +134,9 @@ export class SimFleet implements HostFleet {
     const { scheduler, trace } = this.cluster;
     scheduler.after(pollMs, () => this.#poll());
     this.#observe();
+    const connected = this.hosts.filter((host) => this.#isConnected(host));
+    const healthy = connected.map(({ sim }) => sim.running?.identity.memberId);
+    for (const { id } of this.#latest.members) if (!healthy.includes(id)) this.#countAbsence(id, pollMs);
     for (const host of this.hosts.filter(({ hasLeft }) => hasLeft)) {
       const { name, url } = host.sim;
       if (
@@ -152,21 +157,20 @@ export class SimFleet implements HostFleet {
     for (const { sim } of this.hosts) sim.start();
   }
 
-  /** Records the member lists and the health of the members. */
+  #countAbsence(id: MemberId, forMs: number): void {
+    const absentMs = (this.#absentMs.get(id) ?? 0) + forMs;
+    this.#absentMs.set(id, absentMs);
+    // The margin covers clock drift and the polling intervals.
+    if (absentMs >= 0.7 * this.settings.graceMs) this.#replaceable.add(id);
+  }
+
+  /** Records the most recent member list. */
   #observe(): void {
-    const { nowMs } = this.cluster.scheduler;
-    for (const host of this.hosts) {
-      const member = host.sim.running;
-      if (member === undefined) continue;
-      if (this.#isConnected(host)) this.#healthyAtMs.set(member.identity.memberId, nowMs);
-      if (!member.isServing || member.appliedIndex <= this.#latest.index) continue;
+    for (const { sim } of this.hosts) {
+      const member = sim.running;
+      if (member?.isServing !== true || member.appliedIndex <= this.#latest.index) continue;
       for (const id of member.state.members.removedIds()) this.#removed.add(id);
       this.#advance(member.appliedIndex, member.state.members.records());
-    }
-    for (const { id } of this.#latest.members) {
-      // The margin covers clock drift and the polling intervals.
-      const absentMs = nowMs - (this.#healthyAtMs.get(id) ?? 0);
-      if (absentMs >= 0.7 * this.settings.graceMs) this.#replaceable.add(id);
     }
   }
 
