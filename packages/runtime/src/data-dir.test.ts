@@ -1,11 +1,14 @@
 import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { symlinkSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import { acquireDataDir, type DataDir } from './data-dir.ts';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { acquireDataDir, type DataDir, tryLock } from './data-dir.ts';
 import { claimName } from './owner-name.ts';
 import { lockFileName } from './owner-record.ts';
 
@@ -38,6 +41,25 @@ test('accepts a directory that other users can access, and reports it', async ()
   await mkdir(path);
   await chmod(path, 0o755);
   expect((await acquire(path)).isOpenToOthers).toBe(true);
+});
+
+test('gives up quickly on a shared directory that a contender has won', async () => {
+  const sockets = join(base, 'lock.tmp');
+  const winner = createServer((connection) => connection.destroy());
+  onTestFinished(() => void winner.close());
+  await once(winner.listen(join(base, 'winner')), 'listening');
+  await mkdir(sockets);
+  // The winner appears after the first look, under a name that sorts last.
+  const listen = Server.prototype.listen;
+  vi.spyOn(Server.prototype, 'listen').mockImplementationOnce(function (this: Server, ...args) {
+    symlinkSync(join(base, 'winner'), join(sockets, 'z'));
+    return listen.apply(this, args);
+  });
+  const after = vi.spyOn(nodeClock, 'after');
+  onTestFinished(() => void vi.restoreAllMocks());
+
+  expect(await tryLock(base, nodeClock, { isShared: true })).toBeUndefined();
+  expect(after.mock.calls.reduce((sum, [delayMs]) => sum + delayMs, 0)).toBe(60);
 });
 
 test('explains when the file system cannot sync directories', async () => {

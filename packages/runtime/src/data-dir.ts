@@ -43,6 +43,11 @@ export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socket
 /** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
 export const lockTimeoutMs = 1_000;
 const retryMs = 100;
+/**
+ * The processes of a shared directory all contend at a takeover, and keep retrying. A loser must
+ * give up quickly, because its calls wait until it has attached to the winner.
+ */
+const sharedProbesMax = 3;
 /** Open files never resolve their path again, so only polling detects a replacement promptly. */
 const replacementPollMs = 500;
 
@@ -151,7 +156,7 @@ export async function tryLock(real: string, clock: Clock, mode: LockMode = {}): 
 async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: LockMode): Promise<DataDir | undefined> {
   const stats = await stat(root);
   const lockFile = join(root, lockFileName);
-  const { claim: claimed, isHostWide } = await claimIn(root, clock);
+  const { claim: claimed, isHostWide } = await claimIn(root, clock, mode);
   if (claimed === undefined) return undefined;
   try {
     if (await hasUnseenOwner(root, isHostWide)) {
@@ -216,10 +221,10 @@ interface Claimant {
   readonly isHostWide: boolean;
 }
 
-async function claimIn(real: string, clock: Clock): Promise<Claimant> {
+async function claimIn(real: string, clock: Clock, { isShared }: LockMode): Promise<Claimant> {
   const sockets = join(real, socketsName);
   try {
-    return { claim: await claim(sockets, clock), isHostWide: true };
+    return { claim: await claim(sockets, clock, isShared === true ? sharedProbesMax : undefined), isHostWide: true };
   } catch (error) {
     if (error instanceof NoSocketsError) return { claim: await claimName(real, clock), isHostWide: isNameHostWide() };
     if (!hasCode(error, 'ENOTDIR') && !hasCode(error, 'EEXIST')) throw error;

@@ -29,7 +29,7 @@ const unnamedSuffix = '.new';
  * How many times the smallest name checks whether the others have withdrawn. A socket that remains
  * belongs to the owner.
  */
-const probesMax = 50;
+const probesDefault = 50;
 const retryIntervalMs = 20;
 /** Error codes of file systems that do not support socket files. */
 const unsupportedCodes = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL'];
@@ -47,9 +47,14 @@ export class NoSocketsError extends Error {}
 /**
  * Acquires the lock represented by `directory`, a directory that holds only these sockets. It is
  * created on demand and removed with the last socket. Returns undefined if another process holds
- * the lock. Rejects with NoSocketsError or a node:fs error.
+ * the lock, or still contends for it after `probesMax` probes. Rejects with NoSocketsError or a
+ * node:fs error.
  */
-export async function claim(directory: string, clock: Clock): Promise<Claim | undefined> {
+export async function claim(
+  directory: string,
+  clock: Clock,
+  probesMax: number = probesDefault,
+): Promise<Claim | undefined> {
   if ((await liveSockets(directory)).length > 0) return undefined;
   const mine = await listen(directory);
   if (mine === undefined) return undefined;
