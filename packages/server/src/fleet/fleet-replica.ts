@@ -75,6 +75,8 @@ interface Cycle {
   member?: SeatedMember;
   /** The member, once it is published. */
   published?: Replica;
+  /** Whether the leader's last confirmed response listed this replica, even as a learner. */
+  isListed?: boolean;
   /** When the leader last confirmed that the member has its seat. */
   seatedAtMs?: number;
   isRemoved?: boolean;
@@ -268,6 +270,7 @@ export class FleetReplica implements Replica {
     for (let failures = 0; !this.#closed.signal.aborted; ) {
       this.#wakeup = new Deferred();
       const isConfirmed = this.#clusterId !== 0n && (await this.#report());
+      if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) await this.#search();
       this.#route();
@@ -300,7 +303,8 @@ export class FleetReplica implements Replica {
     if (this.#closed.signal.aborted) return false;
     if (typeof response === 'string') this.#unconfirmed(response, cycle);
     else this.#actOn(response, request, cycle);
-    if (leaving && cycle.member === undefined) this.#left?.resolve();
+    // A replica that is listed may be starting its member, and the next leader could promote it.
+    if (leaving && cycle.member === undefined && cycle.isListed !== true) this.#left?.resolve();
     return typeof response !== 'string';
   }
 
@@ -322,6 +326,7 @@ export class FleetReplica implements Replica {
     const seat = members.find(({ id, incarnation }) =>
       incarnation === 0n ? id === memberId : incarnation === replica.incarnation,
     );
+    cycle.isListed = seat !== undefined;
     if (memberId === noMember) this.#announceSeat(this.#left === undefined ? (seat?.id ?? noMember) : noMember);
     else if (seat?.id === memberId) cycle.seatedAtMs = this.#options.clock.nowMs();
     else {
