@@ -4,6 +4,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
+import { Queue } from '@quorate/recipes/queue';
 import { open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { runKvctl, runModule } from '../support/kvctl.ts';
@@ -120,4 +121,24 @@ test('handles keep working through an owner that gives up its seat, and then clo
   await Promise.all([owner.close(), increment(leaving)]);
 
   expect([await increment(leaving), leaving.isOwner]).toEqual([4, true]);
+});
+
+test('a queue worker and its running job continue while the owners close', async () => {
+  const options = { dataDir: join(newDirectory(), 'data'), shared: true };
+  await using first = await open(options);
+  await using second = await open(options);
+  await using last = await open(options);
+  const queue = new Queue<number>(last, 'jobs');
+  const attempts: object[] = [];
+  const worker = queue.work(async ({ data, attempt, signal }) => {
+    await [first, second][data]?.close();
+    attempts.push({ data, attempt, isAborted: signal.aborted });
+    return data;
+  });
+
+  for (const data of [0, 1, 2]) expect(await queue.result(await queue.add(data, { keepResultMs: 60_000 }))).toBe(data);
+  await worker.close();
+
+  expect(attempts).toEqual([0, 1, 2].map((data) => ({ data, attempt: 1, isAborted: false })));
+  expect(last.isOwner).toBe(true);
 });
