@@ -86,6 +86,8 @@ interface Cycle {
 const reportBackoff = { initialMs: 100, maxMs: reportIntervalMs };
 /** Failed reports after which a member also searches the addresses in `join`. */
 const failuresBeforeSearch = 4;
+/** Interval at which the leader contacts the addresses in `join`. */
+const announceIntervalMs = 10_000;
 /** A removal this soon after a confirmed seat is part of the history that the member followed. */
 const handoverMs = 5_000;
 
@@ -267,12 +269,18 @@ export class FleetReplica implements Replica {
 
   async #runReports(): Promise<void> {
     const { clock } = this.#options;
+    let announcedAtMs = clock.nowMs();
     for (let failures = 0; !this.#closed.signal.aborted; ) {
       this.#wakeup = new Deferred();
       const isConfirmed = this.#clusterId !== 0n && (await this.#report());
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) await this.#search();
+      else if (this.#isLeader() && clock.nowMs() - announcedAtMs >= announceIntervalMs) {
+        // `join` may list only clients, which forget the voters when they restart.
+        announcedAtMs = clock.nowMs();
+        this.#search().catch((error: unknown) => this.#fail(error));
+      }
       this.#route();
       const isUrgent = !isConfirmed || this.#isChangingRole();
       const timer = clock.after(isUrgent ? backoffDelayMs(reportBackoff, failures) : reportIntervalMs, () =>
@@ -281,6 +289,10 @@ export class FleetReplica implements Replica {
       await this.#wakeup.promise;
       timer.cancel();
     }
+  }
+
+  #isLeader(): boolean {
+    return this.#leader === this.#cycle.member?.identity.memberId;
   }
 
   #isChangingRole(): boolean {
@@ -345,7 +357,10 @@ export class FleetReplica implements Replica {
     waiting.resolve(seat);
   }
 
-  /** Looks for the cluster on behalf of a member, whose known peers may all have been replaced. */
+  /**
+   * Polls the addresses in `join` on behalf of a member, whose known peers may all have been
+   * replaced. The replicas without a seat that it reaches learn the member's address.
+   */
   async #search(): Promise<void> {
     const { own, member, runtime } = this.#cycle;
     const peers = runtime?.peers.discovery;
