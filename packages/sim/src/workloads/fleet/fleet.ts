@@ -1,27 +1,31 @@
 /**
  * Runs a fleet of identical replicas that scales up and down and loses hosts and disks, without an
- * operator. When the faults end, it must have exactly the target number of voters, the other
- * replicas must hold no data, and every replica must serve calls.
+ * operator. When the faults end, one more voter leaves. The fleet must then have exactly the target
+ * number of voters, the other replicas must hold no data, and every replica must serve calls.
  */
 import type { Random } from '@quorate/base';
-import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { FaultContext, FaultType } from '../../faults/injector.ts';
+import { networkFaults } from '../../faults/network-faults.ts';
+import { processFaults } from '../../faults/process-faults.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import type { OpenReplica, ReplicaHost } from './replica-host.ts';
 import { SimFleet } from './sim-fleet.ts';
 
 const prefix = 'fleet/';
-const sparesMax = 4;
+const sparesMax = 3;
+const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
+const crashFault = processFaults.find(({ name }) => name === 'crash')!;
 const fleets = new WeakMap<SimCluster, SimFleet>();
 
 export const fleetWorkload: WorkloadType = {
   name: 'fleet',
-  percent: 10,
+  percent: 14,
   changesMembers: true,
-  companions: ['kv'],
-  sizes: [3, 3, 3, 3, 3, 5],
-  faultsMsMin: 12_000,
+  companions: [],
+  sizes: [3, 3, 3, 3, 3, 3, 3, 5],
+  faultsMsMin: 8_000,
   faults: [
     fleetFault('scale-up', 4, scaleUp),
     fleetFault('leave', 8, leave),
@@ -34,14 +38,16 @@ export const fleetWorkload: WorkloadType = {
     const voters = cluster.members.length;
     const fleet = new SimFleet(context, random, { voters, graceMs: logUniform(random, 2_000, 5_000) });
     fleets.set(cluster, fleet);
-    const spreadMs = pick(random, [1, 500, 3_000]);
+    const spreadMs = pick(random, [1, 1, 500, 2_000]);
     fleet.addHost();
     for (let i = voters + random.below(sparesMax); i > 1; i--)
       scheduler.after(random.below(spreadMs), () => fleet.addHost());
     scheduler.after(faultsMs, () => {
       fleet.isDisturbed = false;
       fleet.afterHandover = undefined;
+      fleet.onStep = undefined;
       for (const { sim } of fleet.hosts) sim.disarm();
+      record(fleet, startLeaving(fleet, random));
     });
     const applications = new Applications(context, fleet);
     return {
@@ -69,7 +75,7 @@ function unsettled(fleet: SimFleet): string | undefined {
   return busy && `${busy.sim.name} to ${busy.isLeaving ? 'leave' : 'become a voter or a client'}`;
 }
 
-/** Writes and reads through random replicas. A read must see the write that preceded it. */
+/** Writes and reads through random replicas. A read must see the last acknowledged write. */
 class Applications {
   /** The hosts through which a write and a read have succeeded. */
   readonly served = new Set<ReplicaHost>();
@@ -120,9 +126,12 @@ class Applications {
     const { scheduler, tally } = this.#context;
     const key = `${prefix}${++this.#callCount}`;
     try {
+      const last = this.#acknowledged.at(-1);
+      if (last !== undefined && (await db.kv.get(last)) === undefined) {
+        scheduler.fail(new Error(`${host.sim.name} does not find ${last}`));
+      }
       await db.kv.put(key, 'written');
       this.#acknowledged.push(key);
-      if ((await db.kv.get(key)) === undefined) scheduler.fail(new Error(`${host.sim.name} does not find ${key}`));
       this.served.add(host);
       tally('calls through replicas', 2);
     } catch {
@@ -136,7 +145,35 @@ function fleetFault(
   weight: number,
   inject: (fleet: SimFleet, context: FaultContext) => string | undefined,
 ): FaultType {
-  return { name, weight, inject: (context) => inject(fleets.get(context.cluster)!, context) };
+  return {
+    name,
+    weight,
+    inject: (context) => {
+      const fleet = fleets.get(context.cluster)!;
+      disturbHandovers(fleet, context);
+      return inject(fleet, context);
+    },
+  };
+}
+
+/** Injects further faults right after the next steps of any handover, which random times miss. */
+function disturbHandovers(fleet: SimFleet, context: FaultContext): void {
+  const { cluster, random, injector } = context;
+  const strike = (): void => {
+    if (!injector.isInjecting) return;
+    const victim = (chance(random, 60) ? cluster.leader() : undefined) ?? pick(random, fleet.hosts).sim;
+    const type = chance(random, 60) ? crashFault : pickWeighted(random, genericFaults);
+    record(fleet, type.inject({ ...context, victim }));
+  };
+  let left = random.below(4);
+  fleet.onStep = () => {
+    if (chance(random, 50) && left-- > 0) cluster.scheduler.after(logUniform(random, 1, 100), strike);
+  };
+}
+
+/** Adds a fault that is not in the plan to the timeline, if it applied. */
+function record({ cluster }: SimFleet, text: string | undefined): void {
+  if (text !== undefined) cluster.trace.addFault(text);
 }
 
 function scaleUp(fleet: SimFleet): string | undefined {
@@ -146,17 +183,21 @@ function scaleUp(fleet: SimFleet): string | undefined {
 
 /** Removes a host gracefully. Once `leave()` has resolved, the fleet must survive another loss. */
 function leave(fleet: SimFleet, { random }: FaultContext): string | undefined {
+  const text = startLeaving(fleet, random);
+  if (text !== undefined && chance(random, 30)) {
+    fleet.afterHandover = () => {
+      fleet.afterHandover = undefined;
+      record(fleet, destroy(fleet, random));
+    };
+  }
+  return text;
+}
+
+function startLeaving(fleet: SimFleet, random: Random): string | undefined {
   const host = pickHost(fleet, random);
   if (host?.hasJoined !== true) return undefined;
   if (fleet.staying.length <= fleet.settings.voters) fleet.addHost();
   host.leave();
-  if (chance(random, 30)) {
-    fleet.afterHandover = () => {
-      fleet.afterHandover = undefined;
-      const text = destroy(fleet, random);
-      if (text !== undefined) fleet.cluster.trace.addFault(text);
-    };
-  }
   return `${host.sim.name} calls leave()`;
 }
 
@@ -214,9 +255,11 @@ function isolate(
   return `${side.map(({ sim }) => sim.name).join(', ')} cannot reach or hear the other hosts for ${forMs} ms`;
 }
 
-/** Picks a host that is not leaving, usually a voter. */
+/** Picks a host that is not leaving, usually a voter and often the leader. */
 function pickHost(fleet: SimFleet, random: Random): ReplicaHost | undefined {
   const voters = fleet.voterHosts.filter(({ isLeaving }) => !isLeaving);
+  const leader = voters.find(({ sim }) => sim === fleet.cluster.leader());
+  if (leader !== undefined && chance(random, 30)) return leader;
   const hosts = voters.length > 0 && chance(random, 75) ? voters : fleet.staying;
   return hosts.length === 0 ? undefined : pick(random, hosts);
 }

@@ -31,6 +31,8 @@ export interface HostFleet {
   readonly settings: FleetSettings;
   findPeers(): Promise<readonly string[]>;
   hostAt(url: string): ReplicaHost | undefined;
+  /** Called when a replica has opened, with the time at which its process started. */
+  opened(host: ReplicaHost, sinceMs: number): void;
   /** Called when a member starts on a host. */
   started(host: ReplicaHost, member: Member): void;
   /** Called when a running replica has stopped its member, before it discards the data. */
@@ -93,6 +95,7 @@ export class ReplicaHost {
     const clock = nodeLikeClock(cluster.scheduler, host.process);
     const { random } = host.runtime();
     const stop = new AbortController();
+    const startMs = cluster.scheduler.nowMs;
     this.#open = undefined;
     const opened = FleetReplica.start(
       {
@@ -110,7 +113,7 @@ export class ReplicaHost {
     opened.then(
       (replica) => {
         if (!host.process.alive) return;
-        cluster.trace.add(`${this.sim.name} has opened`);
+        this.#fleet.opened(this, startMs);
         this.#open = { replica, db: new Services(new ReplicaCaller(replica.channel, { clock, random })) };
         this.hasJoined = true;
         if (this.isLeaving) this.leave();

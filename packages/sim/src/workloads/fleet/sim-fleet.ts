@@ -3,11 +3,13 @@
  *
  * - There is only ever one cluster, and each member ID has one data directory.
  * - The number of voters stays within one of the target.
- * - A voter loses its seat only to a handover, a lost disk or an absence of the grace period.
+ * - A voter loses its seat only to a handover, a lost disk or an absence of the grace period, and no
+ *   replica gets a copy of the data for any other reason.
+ * - A replica does not open without a quorum.
  * - A replica discards its data only after its removal is committed.
  */
 import { formatId, type MemberId, type Random } from '@quorate/base';
-import type { MemberRecord } from '@quorate/proto';
+import { type MemberRecord, MessageType } from '@quorate/proto';
 import type { FleetSettings, Member } from '@quorate/server';
 import { chance } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -27,9 +29,13 @@ export class SimFleet implements HostFleet {
   isDisturbed = true;
   /** Called once after the next handover of a leaving voter. */
   afterHandover: (() => void) | undefined;
+  /** Called when a member starts and when the member list changes. */
+  onStep: (() => void) | undefined;
   /** Whether `join` names only a few hosts, instead of resolving to all. */
   readonly #hasSeeds: boolean;
   #hostCount = 0;
+  /** When a follower last responded to a leader. A quorum needs at least one such response. */
+  #followedAtMs = -1;
   #clusterId: bigint | undefined;
   readonly #incarnations = new Map<MemberId, bigint>();
   /** The most recent member list that any member has applied. */
@@ -37,7 +43,7 @@ export class SimFleet implements HostFleet {
   readonly #removed = new Set<MemberId>();
   /** The members that may lose their seat without a successor being promoted first. */
   readonly #replaceable = new Set<MemberId>();
-  /** For how long in total each member has been down or cut off from any host. */
+  /** For how long in total each member has been down or cut off from another member. */
   readonly #absentMs = new Map<MemberId, number>();
 
   constructor({ cluster, tally }: WorkloadContext, random: Random, settings: FleetSettings) {
@@ -46,6 +52,10 @@ export class SimFleet implements HostFleet {
     this.tally = tally;
     this.#hasSeeds = chance(random, 30);
     cluster.members.length = 0;
+    cluster.network.onSent(({ type }) => {
+      const isResponse = type === MessageType.MSG_APP_RESP || type === MessageType.MSG_HEARTBEAT_RESP;
+      if (isResponse) this.#followedAtMs = cluster.scheduler.nowMs;
+    });
     this.#poll();
   }
 
@@ -111,6 +121,11 @@ export class SimFleet implements HostFleet {
     return this.hosts.find(({ sim }) => sim.url === url);
   }
 
+  opened({ sim }: ReplicaHost, sinceMs: number): void {
+    this.cluster.trace.add(`${sim.name} has opened`);
+    if (this.#followedAtMs < sinceMs) this.#fail(`${sim.name} opened although the cluster had no quorum`);
+  }
+
   started({ sim }: ReplicaHost, { identity }: Member): void {
     const { clusterId, memberId, incarnation } = identity;
     this.#clusterId ??= clusterId;
@@ -121,6 +136,7 @@ export class SimFleet implements HostFleet {
     this.#incarnations.set(memberId, incarnation);
     // The leader can see an outage that falls between two polls.
     this.#countAbsence(memberId, 4 * pollMs);
+    this.onStep?.();
   }
 
   retiring({ sim }: ReplicaHost, { identity }: Member): void {
@@ -134,8 +150,8 @@ export class SimFleet implements HostFleet {
     const { scheduler, trace } = this.cluster;
     scheduler.after(pollMs, () => this.#poll());
     this.#observe();
-    const connected = this.hosts.filter((host) => this.#isConnected(host));
-    const healthy = connected.map(({ sim }) => sim.running?.identity.memberId);
+    const running = this.hosts.filter(({ sim }) => sim.running !== undefined);
+    const healthy = running.filter((host) => this.#isConnected(host, running)).map(({ sim }) => sim.id);
     for (const { id } of this.#latest.members) if (!healthy.includes(id)) this.#countAbsence(id, pollMs);
     for (const host of this.hosts.filter(({ hasLeft }) => hasLeft)) {
       const { name, url } = host.sim;
@@ -176,10 +192,19 @@ export class SimFleet implements HostFleet {
 
   #advance(index: number, members: readonly MemberRecord[]): void {
     const { voters: target } = this.settings;
-    const [before, after] = [votersIn(this.#latest.members), votersIn(members)];
+    const previous = this.#latest.members;
+    const [before, after] = [votersIn(previous), votersIn(members)];
     this.#latest = { index, members };
+    const added = members.filter(({ id }) => !previous.some((member) => member.id === id));
+    const hasSameVoters = before.join() === after.join();
     // The initial log adds the voters one at a time, and then binds them.
-    if (index < 2 * target || before.join() === after.join()) return;
+    if (index < 2 * target || (hasSameVoters && added.length === 0)) return;
+    this.onStep?.();
+    const isVacant =
+      Math.min(before.length, after.length) < target ||
+      [...before, ...after].some((id) => this.#replaceable.has(id) || this.#isLeaving(id));
+    if (added.length > 0 && !isVacant) this.#fail('a replica was added although no seat was vacant');
+    if (hasSameVoters) return;
     const names = members.filter(({ id }) => after.includes(id)).map(({ name }) => name);
     this.cluster.trace.add(`the voters are ${names.join(', ')}`);
     if (Math.abs(after.length - target) > 1) this.#fail(`there are ${after.length} voters instead of ${target}`);
@@ -187,7 +212,6 @@ export class SimFleet implements HostFleet {
     if (evicted !== undefined && after.length < target) {
       this.#fail(`voter ${formatId(evicted)} was removed without a successor, although it was not absent for long`);
     }
-    const isVacant = before.some((id) => this.#replaceable.has(id) || this.#isLeaving(id));
     if (after.length > target && !isVacant) this.#fail('a replica was promoted although no seat was vacant');
   }
 
@@ -195,9 +219,9 @@ export class SimFleet implements HostFleet {
     return this.hosts.some(({ sim, isLeaving }) => isLeaving && sim.id === id);
   }
 
-  #isConnected({ sim }: ReplicaHost): boolean {
+  #isConnected({ sim }: ReplicaHost, others: readonly ReplicaHost[] = this.hosts): boolean {
     const { network } = this.cluster;
-    return this.hosts.every(({ sim: { url } }) => network.connects(url, sim.url) && network.connects(sim.url, url));
+    return others.every(({ sim: { url } }) => network.connects(url, sim.url) && network.connects(sim.url, url));
   }
 
   #selectMembers(): void {

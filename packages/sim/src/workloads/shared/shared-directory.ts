@@ -4,7 +4,7 @@
  * every watch must see each value in turn.
  */
 import { isAtLeast } from '@quorate/apply';
-import { type Clock, silentLogger, sleep } from '@quorate/base';
+import { type Clock, Notifier, silentLogger, sleep } from '@quorate/base';
 import { ClosedError, CompactedError } from '@quorate/client';
 import { Services } from '@quorate/client/internal';
 import { ReplicaCaller, SharedReplica } from '@quorate/server';
@@ -38,15 +38,22 @@ const key = 'shared/counter';
 const processCount = 3;
 const running = new WeakMap<SimCluster, SharedDirectoryRun>();
 
-/** Declares a fault that hits the owner, or else any of the processes. */
+/** Declares a fault that hits the owner, or else any of the processes, while calls are in flight. */
 function faultOf(name: string, weight: number, inject: (victim: Victim, context: FaultContext) => string): FaultType {
   return {
     name,
     weight,
     inject: (context) => {
-      const { alive, host } = running.get(context.cluster)!;
-      const candidates = name.endsWith('owner') ? alive.filter(({ simProcess }) => simProcess === host.holder) : alive;
-      return candidates.length === 0 ? undefined : inject({ worker: pick(context.random, candidates), host }, context);
+      const { cluster, random, injector } = context;
+      const run = running.get(cluster)!;
+      const { host } = run;
+      run.wakeup.notify();
+      cluster.scheduler.after(logUniform(random, 1, 50), () => {
+        const candidates = run.alive.filter(({ simProcess }) => simProcess === host.holder || !name.endsWith('owner'));
+        if (candidates.length === 0 || !injector.isInjecting) return;
+        cluster.trace.addFault(inject({ worker: pick(random, candidates), host }, context));
+      });
+      return 'all sharers start an increment';
     },
   };
 }
@@ -77,9 +84,9 @@ function pause({ worker: { name, simProcess }, host: { sim } }: Victim, { inject
 
 export const sharedDirectoryWorkload: WorkloadType = {
   name: 'shared-directory',
-  percent: 10,
+  percent: 6,
   needsFixedMembers: true,
-  excludes: ['quota', 'corruption'],
+  companions: [],
   sizes: [1, 1, 3],
   faults: [
     faultOf('kill-owner', 8, kill),
@@ -95,6 +102,8 @@ export const sharedDirectoryWorkload: WorkloadType = {
 
 class SharedDirectoryRun implements Workload {
   readonly host: SharedHost;
+  /** Ends the pause between two increments in every process. */
+  readonly wakeup: Notifier = new Notifier();
   readonly #context: WorkloadContext;
   readonly #workers: Worker[] = [];
   /** The increments of each process when its host was healed. */
@@ -216,7 +225,7 @@ class SharedDirectoryRun implements Workload {
       const owners = this.alive.filter(({ replica }) => replica?.isOwner === true);
       if (owners.length > 1) throw new Error(`${owners.map((owner) => owner.name).join(' and ')} are both owners`);
       tally('increments in a shared directory');
-      await sleep(clock, logUniform(random, 1, 500));
+      await Promise.race([sleep(clock, logUniform(random, 10, 3_000)), this.wakeup.wait().then(() => sleep(clock, 0))]);
     }
   }
 
