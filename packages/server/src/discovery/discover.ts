@@ -85,7 +85,7 @@ class Discovery {
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
-    this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock);
+    this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock, note.met);
   }
 
   async run(): Promise<NewMember> {
@@ -148,6 +148,7 @@ class Discovery {
 
   /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
   async #tryBootstrap({ others, blockers }: SearchResult): Promise<NewMember | undefined> {
+    await this.#recordMet(others);
     this.#seen = [this.#own, ...others.map((other) => other.own!)];
     const caller = this.#calls.recentCaller;
     if (caller !== undefined) {
@@ -175,6 +176,17 @@ class Discovery {
     else if (step.at === 'promise') await this.#write({ ...this.#record, promised: step.promised });
     else return this.#bootstrap(step.founding);
     return undefined;
+  }
+
+  /** Persists the replicas that may bootstrap without this one once it reports having seen them. */
+  async #recordMet(others: readonly BootstrapState[]): Promise<void> {
+    if (this.#initialVoters === undefined || this.#clusterId !== 0n) return;
+    const { met: recorded = [] } = this.#record;
+    const reached = others.map((other) => other.own!);
+    if (reached.every((one) => recorded.some(({ peerUrls }) => peerUrls.join() === one.peerUrls.join()))) return;
+    const all = [...this.#initialVoters.recentlySeen, ...reached];
+    const byUrls = new Map(all.map(({ name, peerUrls }) => [peerUrls.join(), { name, peerUrls }]));
+    await this.#write({ ...this.#record, met: [...byUrls.values()] });
   }
 
   #bootstrap({ founders: initialMembers, uniqueClusterId }: BootstrapProposal): NewMember {

@@ -14,9 +14,13 @@ export interface DiscoveryRecord {
   readonly wasVoter?: boolean;
   /** The cluster that this replica of a fleet belongs to. It never bootstraps or joins another. */
   readonly clusterId?: bigint | undefined;
+  /** The replicas that this one has met during a fleet's first startup. They may have bootstrapped. */
+  readonly met?: readonly MetReplica[] | undefined;
   /** What remains to be done with the data of the removed member that used this directory. */
   readonly retiredData?: RetiredData | undefined;
 }
+
+export type MetReplica = Pick<BootstrapPeer, 'name' | 'peerUrls'>;
 
 export type RetiredData = 'delete' | 'keep';
 
@@ -73,7 +77,7 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
   await file.close();
 }
 
-function format({ incarnation, promised, wasVoter = false, clusterId, retiredData }: DiscoveryRecord): string {
+function format({ incarnation, promised, wasVoter = false, clusterId, met, retiredData }: DiscoveryRecord): string {
   const initialMembers = promised?.founding.founders.map((initialMember) => ({
     ...initialMember,
     incarnation: formatId(initialMember.incarnation),
@@ -83,7 +87,7 @@ function format({ incarnation, promised, wasVoter = false, clusterId, retiredDat
     founders: initialMembers,
     givenUp: promised.givenUp.map(formatId),
   };
-  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), retiredData };
+  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), met, retiredData };
   return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet }, undefined, 2)}\n`;
 }
 
@@ -97,13 +101,14 @@ interface StoredRecord {
   };
   readonly wasVoter: boolean;
   readonly clusterId?: string;
+  readonly met?: readonly MetReplica[];
   readonly retiredData?: RetiredData;
 }
 
 function parse(text: string): DiscoveryRecord {
   try {
-    const { incarnation, promise, wasVoter, clusterId, retiredData } = JSON.parse(text) as StoredRecord;
-    const fleet = clusterId === undefined ? {} : { clusterId: mustBeId(clusterId), retiredData };
+    const { incarnation, promise, wasVoter, clusterId, met, retiredData } = JSON.parse(text) as StoredRecord;
+    const fleet = clusterId === undefined ? met && { met } : { clusterId: mustBeId(clusterId), retiredData };
     if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
       BootstrapPeer.create({ ...one, incarnation: mustBeId(one.incarnation) }),

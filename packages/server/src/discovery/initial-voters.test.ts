@@ -1,8 +1,10 @@
+import { MemoryDisk } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { settingNamesOf } from '../common/setting-names.ts';
 import type { AgreementView } from './agreement.ts';
+import { readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
 import { InitialVoters } from './initial-voters.ts';
 
 function peer(name: string): BootstrapPeer {
@@ -47,6 +49,17 @@ test('proposes nothing for 30 seconds after other replicas have become unreachab
   const clock = new ManualClock();
   const voters = new InitialVoters(clock);
   voters.nextStep(viewOf('d', 'abcdef'));
+  expect(promisedNames(voters, viewOf('d', 'def'))).toBeUndefined();
+  clock.advance(30_001);
+  expect(promisedNames(voters, viewOf('d', 'def'))).toBe('def');
+});
+
+test('still waits for the replicas that it met before a restart', async () => {
+  const [clock, disk] = [new ManualClock(), new MemoryDisk()];
+  const met = [...'abc'].map(peer).map(({ name, peerUrls }) => ({ name, peerUrls }));
+  await writeDiscoveryFile(disk, { incarnation: 1n, met });
+  const voters = new InitialVoters(clock, (await readDiscoveryFile(disk))!.met);
+  expect(voters.recentlySeen).toEqual(met);
   expect(promisedNames(voters, viewOf('d', 'def'))).toBeUndefined();
   clock.advance(30_001);
   expect(promisedNames(voters, viewOf('d', 'def'))).toBe('def');

@@ -8,11 +8,13 @@
  *   sees report the same view and no promise.
  * - Each of them has then seen the proposer, and proposes nothing while it is reachable (it has a
  *   lower name) or has just become unreachable (it may have promised).
+ * - A replica records whom it has met before it reports that, so a restart does not change this.
  * - A replica that starts later adopts the promised list, even if its own name is lower.
  */
 import type { Clock } from '@quorate/base';
-import type { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
+import type { BootstrapProposal, BootstrapState } from '@quorate/proto';
 import { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
+import type { MetReplica } from './discovery-file.ts';
 
 /** How long a replica that became unreachable prevents a proposal, if `join` does not list it. */
 const rememberMs = 30_000;
@@ -20,13 +22,15 @@ const rememberMs = 30_000;
 export class InitialVoters {
   readonly #clock: Clock;
   /** The replicas seen within {@link rememberMs}, by their URLs. */
-  readonly #seen = new Map<string, { readonly replica: BootstrapPeer; readonly atMs: number }>();
+  readonly #seen = new Map<string, { readonly replica: MetReplica; readonly atMs: number }>();
 
-  constructor(clock: Clock) {
+  /** `met` lists the replicas that were seen before a restart. */
+  constructor(clock: Clock, met: readonly MetReplica[] = []) {
     this.#clock = clock;
+    for (const replica of met) this.#seen.set(replica.peerUrls.join(), { replica, atMs: clock.nowMs() });
   }
 
-  get recentlySeen(): BootstrapPeer[] {
+  get recentlySeen(): MetReplica[] {
     return [...this.#seen.values()].map(({ replica }) => replica);
   }
 
