@@ -63,8 +63,20 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
 tally({ ...Object.fromEntries(totals), 'CPU seconds': Number(cpuSeconds().toFixed(1)) });
 
 function parseFlags() {
-  const numbers = { seed: { type: 'string' }, seeds: { type: 'string' }, first: { type: 'string' }, 'cpu-seconds': { type: 'string' } };
-  const options = { ...numbers, workload: { type: 'string' }, only: { type: 'string' }, 'no-shrink': { type: 'boolean' }, 'keep-going': { type: 'boolean' }, help: { type: 'boolean' } } as const;
+  const numbers = {
+    seed: { type: 'string' },
+    seeds: { type: 'string' },
+    first: { type: 'string' },
+    'cpu-seconds': { type: 'string' },
+  } as const;
+  const options = {
+    ...numbers,
+    workload: { type: 'string' },
+    only: { type: 'string' },
+    'no-shrink': { type: 'boolean' },
+    'keep-going': { type: 'boolean' },
+    help: { type: 'boolean' },
+  } as const;
   try {
     const { values } = parseArgs({ options });
     if (values.help !== true) return values;
