@@ -144,6 +144,16 @@ describe('BTree', () => {
     }
   });
 
+  test('a lookup sees an insertion or removal of the key that was just looked up', () => {
+    const tree = new BTree();
+    const keys = Array.from({ length: 200 }, (_, i) => String((i * 37) % 200));
+    for (const [i, key] of keys.entries())
+      expect([tree.get(key), tree.exchange(key, i, i), tree.get(key)]).toEqual([undefined, undefined, i]);
+    for (const [i, key] of keys.entries())
+      expect([tree.get(key), tree.delete(key), tree.get(key)]).toEqual([i, true, undefined]);
+    tree.audit();
+  });
+
   test('finds multi-kilobyte keys among short ones', () => {
     const tree = new BTree();
     const long = (i: number): string => `${String(i).padStart(4, '0')}${'x'.repeat((i % 7) * 9_000)}`;

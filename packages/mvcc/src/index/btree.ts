@@ -59,8 +59,14 @@ export class BTree {
   // The path of the last descent: its inner nodes from the root, and the child taken at each.
   readonly #path: Inner[] = [];
   readonly #slots: number[] = [];
-  /** Known length of the prefix that the last search key shares with all keys in its leaf. */
-  #known = 0;
+  /**
+   * The key of the last descent, until a key is inserted or removed. Deletes and compactions look a
+   * key up and then change it, which therefore takes one descent.
+   */
+  #lastKey: Key | undefined;
+  #lastLeaf = this.#root as Leaf;
+  /** The index of that key in its leaf, or the complement of its insertion point. */
+  #found = 0;
 
   /** Replaces this empty tree with a bulk-loaded one. */
   adopt({ memory, root, height, size }: BuiltTree): void {
@@ -69,6 +75,7 @@ export class BTree {
     this.#root = root;
     this.#height = height;
     this.#size = size;
+    this.#lastKey = undefined;
   }
 
   /** Number of keys, including deleted ones. */
@@ -84,19 +91,19 @@ export class BTree {
   /** The value of `key`, undefined when it is not in the map. */
   get(key: Key): number | undefined {
     const leaf = this.#descend(key);
-    const index = leaf.find(key, this.#known);
-    return index >= 0 ? leaf.valueAt(index) : undefined;
+    return this.#found >= 0 ? leaf.valueAt(this.#found) : undefined;
   }
 
   /** Sets the value of `key` and returns the previous value, or undefined if it was absent. */
   exchange(key: Key, value: number, stamp: number): number | undefined {
     const leaf = this.#descend(key);
-    const found = leaf.find(key, this.#known);
+    const found = this.#found;
     const index = found >= 0 ? found : ~found;
     const old = found >= 0 ? leaf.valueAt(index) : undefined;
     if (old === undefined) {
       leaf.insert(index, key, value);
       this.#size++;
+      this.#lastKey = undefined;
     } else {
       leaf.setValue(index, value);
     }
@@ -115,11 +122,12 @@ export class BTree {
   /** Removes `key` and returns whether it was present. */
   delete(key: Key): boolean {
     const leaf = this.#descend(key);
-    const index = leaf.find(key, this.#known);
+    const index = this.#found;
     if (index < 0) return false;
     const isLive = leaf.valueAt(index) >= 0;
     leaf.remove(index);
     this.#size--;
+    this.#lastKey = undefined;
     if (isLive) {
       leaf.live--;
       for (let depth = this.#height - 1; depth >= 0; depth--) this.#path[depth]!.live--;
@@ -131,7 +139,7 @@ export class BTree {
   /** Returns the position of the first key at or after `key`. */
   seek(key: Key): Position {
     const leaf = this.#descend(key);
-    const index = leaf.lowerBound(key, this.#known);
+    const index = this.#found >= 0 ? this.#found : ~this.#found;
     return index === leaf.count && leaf.next !== undefined ? new Position(leaf.next, 0) : new Position(leaf, index);
   }
 
@@ -180,7 +188,9 @@ export class BTree {
     return { height: this.#height, nodes: found.nodes, bytes: found.bytes };
   }
 
+  /** Returns the leaf that `key` belongs in, and sets the path and `#found`. */
   #descend(key: Key): Leaf {
+    if (key === this.#lastKey) return this.#lastLeaf;
     let node = this.#root;
     let known = 0;
     for (let depth = 0; depth < this.#height; depth++) {
@@ -191,8 +201,10 @@ export class BTree {
       known = inner.knownBelow(slot, known);
       node = inner.children[slot]!;
     }
-    this.#known = known;
-    return node as Leaf;
+    this.#found = node.find(key, known);
+    this.#lastKey = key;
+    this.#lastLeaf = node as Leaf;
+    return this.#lastLeaf;
   }
 
   /** Splits an overfull leaf. `index` is the position of the key just inserted. */
