@@ -5,8 +5,8 @@
 import { unlessAborted } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
 import { within } from '@quorate/client/internal';
-import { type AnyMethod, kvService, leaseService, type MethodInfo, type RequestId } from '@quorate/proto';
-import { LocalCaller } from '@quorate/server';
+import { type AnyMethod, kvService, leaseService, type MethodInfo } from '@quorate/proto';
+import { LocalCaller, type WriteAttempt } from '@quorate/server';
 
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
@@ -42,22 +42,22 @@ export class QueueingCaller extends LocalCaller {
     method: Unary<Request, Response>,
     request: Partial<Request>,
     options?: CallOptions,
-    requestId?: RequestId,
+    attempt?: WriteAttempt,
   ): Promise<Response> {
     if (!writes.has(method)) return super.unary(method, request, options);
     return this.#inFlight < inFlightMax
-      ? this.#begin(method, request, options, requestId)
-      : this.#wait(method, request, options ?? {}, requestId);
+      ? this.#begin(method, request, options, attempt)
+      : this.#wait(method, request, options ?? {}, attempt);
   }
 
   #begin<Request, Response>(
     method: Unary<Request, Response>,
     request: Partial<Request>,
     options: CallOptions | undefined,
-    requestId: RequestId | undefined,
+    attempt: WriteAttempt | undefined,
   ): Promise<Response> {
     this.#inFlight++;
-    return this.#ending(super.unary(method, request, options, requestId));
+    return this.#ending(super.unary(method, request, options, attempt));
   }
 
   /**
@@ -75,7 +75,7 @@ export class QueueingCaller extends LocalCaller {
     method: Unary<Request, Response>,
     request: Partial<Request>,
     options: CallOptions,
-    requestId: RequestId | undefined,
+    attempt: WriteAttempt | undefined,
   ): Promise<Response> {
     // The caller may modify its buffers as soon as the call returns.
     const bytes = method.request.encode(method.request.create(request));
@@ -84,7 +84,7 @@ export class QueueingCaller extends LocalCaller {
       new Promise((resolve) => {
         // An abandoned write fails immediately when its turn comes, and the next one starts.
         const call = end === undefined ? options : { ...options, signal: end, timeoutMs: undefined };
-        this.#queue.push(() => resolve(this.#begin(method, method.request.decode(bytes), call, requestId)));
+        this.#queue.push(() => resolve(this.#begin(method, method.request.decode(bytes), call, attempt)));
       });
     if (signal === undefined && timeoutMs === undefined) return turn();
     return within(this, { signal, timeoutMs }, (end) => unlessAborted(turn(end), end));

@@ -1,6 +1,7 @@
 import { ManualClock } from '@quorate/base/testing';
 import { type CallOptions, RpcError } from '@quorate/client';
 import {
+  InternalRaftRequest,
   KvError,
   kvService,
   OpenSessionResponse,
@@ -8,9 +9,9 @@ import {
   type PutRequest,
   PutResponse,
   RangeResponse,
-  type RequestId,
 } from '@quorate/proto';
 import type { Reply, ServiceMethod } from '@quorate/rpc';
+import type { Credentials } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { RetryingCaller } from './retrying-caller.ts';
 
@@ -58,13 +59,15 @@ test('backs off between immediate rejections until the read times out', async ()
   expect(calls()).toBeLessThanOrEqual(5);
 });
 
-test('retries a write under its request ID, with the value that it had when it was called', async () => {
+test.for(['proposed', 'waiting'])('retries a %s write under its ID, with its original value', async (state) => {
   const clock = new ManualClock();
   const seen: string[] = [];
   const open = (_request: unknown, _call: unknown, reply: Reply<unknown>): void =>
     reply.ok(OpenSessionResponse.create({ session: 5, ttlMs: 60_000 }));
-  const write = ({ value }: PutRequest, { requestId }: { requestId: RequestId }, reply: Reply<unknown>): void => {
-    seen.push(`${value} ${requestId.sequence}.${requestId.attempt}`);
+  const write = (request: PutRequest, call: Credentials, reply: Reply<unknown>): void => {
+    const requestId = call.requestId!;
+    if (state === 'proposed') call.proposed!(InternalRaftRequest.encode(InternalRaftRequest.create({ put: request })));
+    seen.push(`${request.value} ${requestId.sequence}.${requestId.attempt}`);
     if (requestId.attempt === 0) reply.fail(new KvError('timeout'));
     else reply.ok(PutResponse.create());
   };

@@ -18,8 +18,15 @@ import {
   traceCall,
   WriteSession,
 } from '@quorate/client/internal';
-import { identifiedMethods, type MethodInfo, openSessionMethod } from '@quorate/proto';
+import {
+  InternalRaftRequest,
+  identifiedMethods,
+  leaseService,
+  type MethodInfo,
+  openSessionMethod,
+} from '@quorate/proto';
 import type { ServiceMethod } from '@quorate/rpc';
+import type { WriteAttempt } from '@quorate/server';
 import { QueueingCaller } from './queueing-caller.ts';
 
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
@@ -82,15 +89,18 @@ export class RetryingCaller extends QueueingCaller {
     request: Request,
     options: CallOptions | undefined,
   ): Promise<Response> {
+    const write = new RetriableWrite(options);
+    let sent: Promise<Response> | undefined;
     try {
       if (options !== undefined) checkNames('a call', options, callNames);
-      // The caller may modify its buffers as soon as the call returns.
-      const bytes = method.request.encode(request);
-      const write = new RetriableWrite(options);
       const nowMs = this.clock.nowMs();
-      const sent = write.begin(session, nowMs) ? undefined : super.unary(method, request, options, write.send(session));
-      return this.#retryWrite(method, bytes, options, write, nowMs, sent);
+      const attempt = write.begin(session, nowMs) ? undefined : attemptOf(write, session);
+      if (attempt !== undefined) sent = super.unary(method, request, options, attempt);
+      return this.#retryWrite(method, new SavedRequest(method, request, attempt?.entry), options, write, nowMs, sent);
     } catch (error) {
+      // A request that cannot be encoded here cannot be proposed either.
+      sent?.catch(() => {});
+      write.end();
       return Promise.reject(error);
     }
   }
@@ -98,7 +108,7 @@ export class RetryingCaller extends QueueingCaller {
   /** `sent` is the first attempt, unless that has to wait for a session. */
   async #retryWrite<Request, Response>(
     method: Unary<Request, Response>,
-    bytes: Buffer,
+    saved: SavedRequest<Request>,
     options: CallOptions | undefined,
     write: RetriableWrite,
     startedMs: number,
@@ -115,8 +125,7 @@ export class RetryingCaller extends QueueingCaller {
           if (attempt === undefined) {
             if (write.begin(session, nowMs))
               await this.#openSession(session, this.#until(options, untilMs) ?? noOptions);
-            const request = method.request.decode(bytes);
-            attempt = super.unary(method, request, this.#until(options, untilMs), write.send(session));
+            attempt = super.unary(method, saved.decode(), this.#until(options, untilMs), attemptOf(write, session));
           }
           const response = await attempt;
           write.succeeded(nowMs);
@@ -190,6 +199,33 @@ export class RetryingCaller extends QueueingCaller {
     // A member without a leader would reject immediately instead of timing out.
     if (clock.nowMs() >= untilMs) throw timeoutError(failure);
   }
+}
+
+/**
+ * A copy of a write's request, because the caller may modify its buffers as soon as the call returns.
+ * The log entry of the first attempt serves as that copy if it already exists.
+ */
+class SavedRequest<Request> {
+  private readonly method: Unary<Request, unknown>;
+  private readonly isEntry: boolean;
+  private readonly bytes: Buffer;
+
+  constructor(method: Unary<Request, unknown>, request: Request, entry: Buffer | undefined) {
+    this.method = method;
+    // The entry of a grant has the lease ID that the member chose.
+    this.isEntry = entry !== undefined && method.path !== leaseService.methods.leaseGrant.path;
+    this.bytes = this.isEntry ? entry! : method.request.encode(request);
+  }
+
+  decode(): Request {
+    const { method, bytes } = this;
+    if (!this.isEntry) return method.request.decode(bytes);
+    return InternalRaftRequest.decode(bytes)[identifiedMethods.get(method.path)!.property] as Request;
+  }
+}
+
+function attemptOf(write: RetriableWrite, session: WriteSession): WriteAttempt {
+  return { requestId: write.send(session), entry: undefined };
 }
 
 /** Creates a timeout error that includes the last failure. */

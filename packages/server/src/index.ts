@@ -55,6 +55,7 @@ export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, Tok
 
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 
+export type { WriteAttempt } from './services/local-call.ts';
 export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';

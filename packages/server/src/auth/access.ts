@@ -24,6 +24,8 @@ export interface Credentials {
   readonly peer?: string;
   /** Identifies an exactly-once write. */
   readonly requestId?: RequestId | undefined;
+  /** Receives the encoded InternalRaftRequest when the call's write is proposed. */
+  proposed?(entry: Buffer): void;
 }
 
 /**
@@ -201,7 +203,8 @@ export class Access implements AuthListener {
     caller: Caller,
   ): void {
     try {
-      this.#options.proposals.propose(request, done, 0, caller);
+      const proposal = this.#options.proposals.propose(request, done, 0, caller);
+      call?.proposed?.(proposal.data);
     } catch (error) {
       if (!(error instanceof KvError && error.code === 'notCapable')) throw error;
       this.#proposeAgreed(call, request, reply);

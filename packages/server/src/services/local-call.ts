@@ -132,10 +132,17 @@ export abstract class LocalCall implements ServerCall {
   }
 }
 
+/** An attempt of an in-process write that its caller may retry. */
+export interface WriteAttempt {
+  readonly requestId: RequestId | undefined;
+  /** Set to the encoded InternalRaftRequest when the write is proposed. Must not be modified. */
+  entry: Buffer | undefined;
+}
+
 /** An in-process unary call. */
 export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
   readonly promise: Promise<Res>;
-  requestId: RequestId | undefined = undefined;
+  attempt: WriteAttempt | undefined = undefined;
   private resolve!: (response: Res | Promise<never>) => void;
   private readonly response: Codec<Res>;
 
@@ -153,6 +160,14 @@ export class LocalUnary<Res> extends LocalCall implements Reply<Res> {
 
   get isStream(): boolean {
     return false;
+  }
+
+  get requestId(): RequestId | undefined {
+    return this.attempt?.requestId;
+  }
+
+  proposed(entry: Buffer): void {
+    if (this.attempt !== undefined) this.attempt.entry = entry;
   }
 
   ok(response: Res): void {

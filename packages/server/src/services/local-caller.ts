@@ -12,10 +12,10 @@ import {
   SharedLeases,
   Turns,
 } from '@quorate/client/internal';
-import { type MethodInfo, type RequestId, Status } from '@quorate/proto';
+import { type MethodInfo, Status } from '@quorate/proto';
 import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '@quorate/rpc';
 import type { Credentials } from '../auth/access.ts';
-import { endpoint, type LocalCall, LocalUnary, OpenCalls } from './local-call.ts';
+import { endpoint, type LocalCall, LocalUnary, OpenCalls, type WriteAttempt } from './local-call.ts';
 import { LocalStream } from './local-stream.ts';
 
 type Bidi<Request, Response> = MethodInfo<Request, Response, true, true>;
@@ -48,13 +48,13 @@ export class LocalCaller implements Caller {
     method: MethodInfo<Request, Response, boolean, boolean>,
     request: Partial<Request>,
     options?: CallOptions,
-    requestId?: RequestId,
+    attempt?: WriteAttempt,
   ): Promise<Response> {
     if (method.requestStream) return this.#firstResponse(method as Bidi<Request, Response>, request, options);
     try {
       const handler = this.#begin<AnyUnary>(method.path, options);
       const call = new LocalUnary(this.#calls, method, options);
-      call.requestId = requestId;
+      call.attempt = attempt;
       if (options !== undefined) call.release = this.#limit(call, options);
       handler(method.request.create(request), call, call);
       return call.promise;
