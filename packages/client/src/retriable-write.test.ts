@@ -1,16 +1,23 @@
+import { Server, type ServerUnaryCall, type sendUnaryData } from '@grpc/grpc-js';
 import { sleep } from '@quorate/base';
 import {
   IdentifiedWrite,
   type KvErrorCode,
   kvErrors,
+  kvService,
   OpenSessionResponse,
   openSessionMethod,
+  PutRequest,
+  PutResponse,
   Status,
   sessionSlotsMax,
 } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
+import { Client } from './client.ts';
 import { RpcError } from './errors.ts';
+import { grpcTransport } from './grpc-channel.ts';
 import { fakeClient, rejection } from './testing/fake-client.ts';
+import { bind, rawCodec } from './testing/grpc-server.ts';
 
 const ttlMs = 60_000;
 const lost = new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint: '', sent: true });
@@ -73,6 +80,28 @@ test.for([unknownService, errorOf('notCapable')])('does not retry without a sess
   await succeeds(put());
   await succeeds(new Promise((resolve) => clock.after(1_000, () => resolve(put()))));
   expect(calls).toEqual(['open', 'plain', 'plain', 'open', '1.0.1.0']);
+});
+
+test.for(['h2', 'grpc-js'])('sends each write once to a server that has only the etcd API (%s)', async (name) => {
+  const received: string[] = [];
+  const put = ({ request }: ServerUnaryCall<Buffer, Buffer>, reply: sendUnaryData<Buffer>): void => {
+    const key = PutRequest.decode(request).key.toString();
+    received.push(key);
+    if (key === 'lost') reply({ code: Number(Status.UNAVAILABLE), details: kvErrors.timeout.message });
+    else reply(null, PutResponse.encode(PutResponse.create()));
+  };
+  const server = new Server();
+  onTestFinished(() => server.forceShutdown());
+  const { path } = kvService.methods.put;
+  server.addService({ put: { path, requestStream: false, responseStream: false, ...rawCodec } }, { put });
+  const endpoints = [`127.0.0.1:${await bind(server)}`];
+  const client = new Client(name === 'h2' ? { endpoints } : { endpoints, transport: grpcTransport() });
+  onTestFinished(() => client.close());
+
+  await client.kv.put('first', 'v');
+  await expect(client.kv.put('lost', 'v')).rejects.toMatchObject({ code: 'timeout' });
+  await client.kv.put('last', 'v');
+  expect(received).toEqual(['first', 'lost', 'last']);
 });
 
 test('falls back to a plain write, which is not retried, when an older server takes over', async () => {

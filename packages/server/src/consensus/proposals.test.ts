@@ -1,6 +1,14 @@
 import { silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { ConfChange, ConfChangeType, InternalRaftRequest, KvError, MemberRecord, PutRequest } from '@quorate/proto';
+import {
+  ConfChange,
+  ConfChangeType,
+  InternalRaftRequest,
+  KvError,
+  MemberRecord,
+  PutRequest,
+  RequestId,
+} from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { applyLagMax, type Proposal, Proposals, type ProposalsOptions } from './proposals.ts';
@@ -115,6 +123,23 @@ describe('a proposal', () => {
     while (encodedFits(proposals, largest + 1)) largest++;
     expect(queued.at(-1)!.data.length).toBe(1_000);
     expect(() => proposals.propose(put(largest + 1), () => {})).toThrow(new KvError('requestTooLarge'));
+  });
+
+  test('the size limit excludes the request ID', () => {
+    const { proposals } = setUp();
+    let largest = 900;
+    while (encodedFits(proposals, largest + 1)) largest++;
+    const requestId = RequestId.create({
+      session: 2 ** 40,
+      secret: 2 ** 29,
+      slot: 9_999,
+      sequence: 2 ** 40,
+      attempt: 99,
+    });
+    const propose = (valueBytes: number): Proposal =>
+      proposals.propose(InternalRaftRequest.create({ put: put(valueBytes).put, requestId }), () => {});
+    expect(propose(largest).data.length).toBeGreaterThan(1_000);
+    expect(() => propose(largest + 1)).toThrow(new KvError('requestTooLarge'));
   });
 
   test('a proposal is rejected when the apply backlog exceeds 5,000 entries', () => {
