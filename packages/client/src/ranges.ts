@@ -74,7 +74,8 @@ export interface DeleteOptions extends KeyRange {
 }
 
 /** Builds a range request. */
-export function rangeRequest(key: Bytes, options: GetOptions = {}): RangeRequest {
+export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
+  if (options === undefined) return RangeRequest.create({ key: toBuffer(key) });
   checkNames('get', options, getNames, operationNames);
   const { prefix, fromKey, end, sortBy = 'KEY', order = 'NONE', limit = 0, ...fields } = options;
   return RangeRequest.create({
@@ -100,7 +101,8 @@ export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutR
 }
 
 /** Builds a delete request. */
-export function deleteRequest(key: Bytes, options: DeleteOptions = {}): DeleteRangeRequest {
+export function deleteRequest(key: Bytes, options?: DeleteOptions): DeleteRangeRequest {
+  if (options === undefined) return DeleteRangeRequest.create({ key: toBuffer(key) });
   checkNames('delete', options, deleteNames, operationNames);
   const { prevKv, ...range } = options;
   return DeleteRangeRequest.create({ ...keyRange(key, range), prevKv: prevKv === true });

@@ -98,5 +98,8 @@ function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): 
   const result = results[operator];
   if (typeof result !== 'number')
     throw new TypeError(`a comparison must be one of =, !=, <, >, not ${JSON.stringify(operator)}`);
-  return Compare.create({ ...target, key: toBuffer(key), result });
+  const comparison = Compare.create(target);
+  comparison.key = toBuffer(key);
+  comparison.result = result;
+  return comparison;
 }

@@ -72,13 +72,20 @@ export class JobStore<Data> {
     const activeKey = keys.active(worker, id);
     // Identifies this claim if the response is lost.
     const nonce = String(++this.#claimCount);
-    const reads = [op.get(keys.job(id)), op.get(activeKey), op.get(key)];
+    const readRecord = op.get(keys.job(id));
     const result = await this.#write(id, {
       compare: [...this.#isClaimable(key), compare.version(keys.worker(worker), '>', 0)],
-      success: [op.delete(key), op.put(activeKey, nonce), ...reads.slice(0, 2)],
-      failure: reads,
+      success: [op.delete(key), op.put(activeKey, nonce, { prevKv: true }), readRecord],
+      failure: [readRecord, op.get(activeKey), op.get(key)],
     });
     const [record, active, entry] = kvsOf(result);
+    if (result.succeeded) {
+      const { revision, responses } = result;
+      const token = responses[1]!.responsePut!.prevKv?.createRevision ?? revision;
+      if (record !== undefined) return this.#trackedClaim(id, activeKey, token, record);
+      await this.deleteKey({ key: Buffer.from(activeKey), modRevision: revision });
+      return 'taken';
+    }
     if (active?.value.toString() !== nonce) return entry === undefined ? 'taken' : 'blocked';
     const claim = record && this.trackedClaim(active, record);
     if (claim === undefined) await this.deleteKey(active);
@@ -99,15 +106,7 @@ export class JobStore<Data> {
 
   trackedClaim(active: KeyValue, record: KeyValue): Claim<Data> {
     const key = active.key.toString();
-    const { id } = this.#keys.parseActive(key);
-    const token = active.createRevision;
-    return {
-      ...decodeJob<Data>(record.value.toString()),
-      id,
-      key,
-      token,
-      guard: compare.createRevision(key, '=', token),
-    };
+    return this.#trackedClaim(this.#keys.parseActive(key).id, key, active.createRevision, record);
   }
 
   untrackedClaim(record: KeyValue, token: number): Claim<Data> {
@@ -195,9 +194,14 @@ export class JobStore<Data> {
   }
 
   /** Deletes a key unless it changed since it was read. */
-  async deleteKey({ key, modRevision }: KeyValue): Promise<void> {
+  async deleteKey({ key, modRevision }: Pick<KeyValue, 'key' | 'modRevision'>): Promise<void> {
     const unchanged = compare.modRevision(key, '=', modRevision);
     await this.#write(key.toString(), { compare: [unchanged], success: [op.delete(key)] });
+  }
+
+  #trackedClaim(id: string, key: string, token: number, record: KeyValue): Claim<Data> {
+    const { stored, isValid } = decodeJob<Data>(record.value.toString());
+    return { stored, isValid, id, key, token, guard: compare.createRevision(key, '=', token) };
   }
 
   #isClaimable(indexKey: string): Compare[] {
