@@ -202,8 +202,8 @@ export class RetryingCaller extends QueueingCaller {
 }
 
 /**
- * A copy of a write's request, because the caller may modify its buffers as soon as the call returns.
- * The log entry of the first attempt serves as that copy if it already exists.
+ * A copy of a write's request, because the caller may modify its buffers as soon as the call
+ * returns. The log entry of the first attempt serves as that copy if it already exists.
  */
 class SavedRequest<Request> {
   private readonly method: Unary<Request, unknown>;
