@@ -1,6 +1,6 @@
 /** Detects code in a simulated process that starts real I/O or a real timer. */
 import { createHook } from 'node:async_hooks';
-import { currentProcess } from './process-context.ts';
+import { type CurrentProcess, currentProcess } from './process-context.ts';
 import { Patches } from './virtual-globals.ts';
 
 /** The types of asynchronous resources that complete in real time. */
@@ -22,8 +22,14 @@ export class EscapeError extends Error {
   }
 }
 
-/** Reports escapes to `onEscape` until the returned function is called. */
-export function detectEscapes(onEscape: (error: EscapeError) => void): () => void {
+/**
+ * Reports escapes to `onEscape` until the returned function is called. `isOwn` rules out the
+ * processes of earlier simulations, whose real I/O may still be in progress.
+ */
+export function detectEscapes(
+  isOwn: (current: CurrentProcess) => boolean,
+  onEscape: (error: EscapeError) => void,
+): () => void {
   const report = (name: string, what: string): EscapeError => {
     // The caller's frames come after many of Node.js itself.
     const { stackTraceLimit } = Error;
@@ -38,7 +44,7 @@ export function detectEscapes(onEscape: (error: EscapeError) => void): () => voi
     init: (_id, type) => {
       const current = type === 'PROMISE' ? undefined : currentProcess.getStore();
       const what = current && escapes.find(([pattern]) => pattern.test(type))?.[1];
-      if (what !== undefined) report(current!.name, what);
+      if (what !== undefined && isOwn(current!)) report(current!.name, what);
     },
   }).enable();
   // A pooled connection would create no new resource.

@@ -5,6 +5,8 @@ import type { Clock } from '@quorate/base';
 export interface CurrentProcess {
   readonly name: string;
   readonly clock: Clock;
+  /** Identifies the run that the process belongs to. */
+  readonly owner: object;
 }
 
 /** Undefined for code outside the simulation, such as the test runner. */

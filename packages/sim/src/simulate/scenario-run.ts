@@ -13,7 +13,7 @@ import type { Trace } from '../cluster/trace.ts';
 import { FaultInjector, type PlannedFault } from '../faults/injector.ts';
 import { detectEscapes } from './escapes.ts';
 import type { ProcessContext, RunContext, Settings } from './options.ts';
-import { currentProcess } from './process-context.ts';
+import { type CurrentProcess, currentProcess } from './process-context.ts';
 import { virtualizeGlobals } from './virtual-globals.ts';
 
 export interface RunResult {
@@ -48,7 +48,8 @@ export class ScenarioRun {
     this.#apps.faultMsMax = settings.longestFaultMs;
     const { scheduler, truth, trace } = this.#cluster;
     scheduler.globals = virtualizeGlobals;
-    scheduler.whileRunning(() => detectEscapes((error) => scheduler.fail(error)));
+    const isOwn = ({ owner }: CurrentProcess): boolean => owner === this;
+    scheduler.whileRunning(() => detectEscapes(isOwn, (error) => scheduler.fail(error)));
     const hostname = (): string => currentProcess.getStore()?.name ?? 'member';
     scheduler.whileRunning(() => replaceSystem({ ...this.#apps.system, hostname }));
     truth.onRecorded((changes) => trace.add(describeRevision(changes)));
@@ -147,7 +148,7 @@ export class ScenarioRun {
     return this.#apps.add({
       name,
       isReliable,
-      enter: (clock, run) => currentProcess.run({ name, clock }, run),
+      enter: (clock, run) => currentProcess.run({ name, clock, owner: this }, run),
       main: async ({ db, id }) => {
         if (!id.endsWith('#1')) trace.add(`${name} restarts`);
         await main({ db, log });
