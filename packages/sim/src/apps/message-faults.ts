@@ -8,6 +8,8 @@ import { pick } from '../cluster/random.ts';
 export interface MessageFaults {
   /** Share of the messages that reset their connection. */
   readonly resetPerMille: number;
+  /** Share of the unary requests that reset their connection, and reach the member after a retry. */
+  readonly latePerMille: number;
   /** Share of the resets after which no member is reachable for a while. */
   readonly outagePercent: number;
   /** Share of the messages that are delayed, each by up to `delayMsMax`. */
@@ -19,6 +21,7 @@ export interface MessageFaults {
 
 export const noMessageFaults: MessageFaults = {
   resetPerMille: 0,
+  latePerMille: 0,
   outagePercent: 0,
   delayPerMille: 0,
   delayMsMax: 1,
@@ -37,6 +40,7 @@ export function drawMessageFaults(random: Random): MessageFaults {
   ] as const);
   return {
     resetPerMille: pick(random, [0, 10, 30, 60]),
+    latePerMille: pick(random, [0, 0, 40, 120]),
     outagePercent: pick(random, [0, 20, 50]),
     delayPerMille,
     delayMsMax,
@@ -45,9 +49,10 @@ export function drawMessageFaults(random: Random): MessageFaults {
 }
 
 export function describeMessageFaults(faults: MessageFaults): string {
-  const { resetPerMille, delayPerMille, delayMsMax, timeoutPerMille } = faults;
+  const { resetPerMille, latePerMille, delayPerMille, delayMsMax, timeoutPerMille } = faults;
   const delays = `${delayPerMille / 10}% are delayed by up to ${delayMsMax} ms`;
-  return `${resetPerMille / 10}% reset their connection, ${delays}, ${timeoutPerMille / 10}% time out`;
+  const resets = `${resetPerMille / 10}% reset their connection, ${latePerMille / 10}% arrive after a reset`;
+  return `${resets}, ${delays}, ${timeoutPerMille / 10}% time out`;
 }
 
 /** Draws no number for a share of 0, so that a fault that is off does not affect a seed. */

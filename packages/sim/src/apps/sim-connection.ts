@@ -147,6 +147,8 @@ export class SimConnection implements ChannelConnection {
           this.#link.onRequest?.(path, request);
           served.receive(request);
         });
+        if (method.kind === 'unary' && strikes(this.#link.random, this.#faults.latePerMille))
+          this.reset(logUniform(this.#link.random, 50, 1_500));
         return true;
       },
       end: () => up.send(() => served.halfClose()),
@@ -176,14 +178,16 @@ export class SimConnection implements ChannelConnection {
   /**
    * Resets the connection, as a proxy or a firewall does. Responses in flight are lost. Requests in
    * flight are lost, or reach the member, possibly long after the client has seen the reset.
+   * With `lateMs`, they arrive after that time.
    */
-  reset(): void {
+  reset(lateMs?: number): void {
     if (this.#established === undefined || this.#isClosed) return;
     const { up, down } = this.#established;
     const { random, clock } = this.#link;
     const fate = random.below(4);
-    if (fate === 0) up.clear();
-    if (fate === 1) up.hold(random.below(3_000));
+    if (lateMs !== undefined) up.hold(lateMs);
+    else if (fate === 0) up.clear();
+    else if (fate === 1) up.hold(random.below(3_000));
     down.clear();
     down.hold(Number.MAX_SAFE_INTEGER);
     clock.soon(() => this.close('read ECONNRESET'));

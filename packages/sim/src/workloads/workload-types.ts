@@ -4,6 +4,7 @@ import { backupWorkload } from './client/backup.ts';
 import { cacheWorkload } from './client/cache.ts';
 import { callWorkload } from './client/calls.ts';
 import { electionWorkload } from './client/elections.ts';
+import { fullStoreWorkload } from './client/full-store.ts';
 import { lockWorkload } from './client/locks.ts';
 import { queueWorkload } from './client/queue.ts';
 import { restoreWorkload } from './client/restores.ts';
@@ -40,6 +41,7 @@ export const workloadTypes: readonly WorkloadType[] = [
   cacheWorkload,
   callWorkload,
   electionWorkload,
+  fullStoreWorkload,
   lockWorkload,
   queueWorkload,
   restoreWorkload,

@@ -87,6 +87,7 @@ export abstract class Contenders extends ClientWorkload {
     acquire: (limits: Limits) => Promise<unknown>,
   ): Promise<boolean> {
     const limits = this.limits(actor);
+    const startRevision = this.context.cluster.truth.lastRevision;
     let gaveUp: { atMs: number; revision: number } | undefined;
     const giveUp = (): void => {
       gaveUp = { atMs: this.nowMs, revision: this.context.cluster.truth.lastRevision };
@@ -103,7 +104,10 @@ export abstract class Contenders extends ClientWorkload {
       const kept = this.history
         .under('queue/')
         .find((key) => key.lease === session.lease && key.createRevision <= revision);
-      this.expect(kept === undefined, () => `${actor.id} gave up, but left ${kept?.key} in the queue`);
+      // A delayed request can recreate a key that was deleted. That one expires with the session.
+      const isRecreated =
+        kept !== undefined && this.history.valuesSince(kept.key, startRevision).includes(undefined, 1);
+      this.expect(kept === undefined || isRecreated, () => `${actor.id} gave up, but left ${kept?.key} in the queue`);
       return false;
     }
   }

@@ -13,10 +13,18 @@ class Locks extends Contenders {
     // One name is a prefix of the other.
     this.#names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
     this.spawn('locker', 2 + this.random.below(2), (actor) => {
-      for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLock(actor));
+      for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLocks(actor));
       if (chance(this.random, 70))
         this.repeat(actor, 'a mutex', () => this.withSession(actor, (session) => this.#useMutex(actor, session)));
     });
+  }
+
+  /** Starts calls in the same turn, so that they share a lease and batches. */
+  async #withLocks(actor: Actor): Promise<boolean> {
+    const calls = Array.from({ length: pick(this.random, [1, 1, 1, 3]) }, () =>
+      this.#withLock(actor).catch((error: unknown) => this.tolerate(error)),
+    );
+    return (await Promise.all(calls)).includes(true);
   }
 
   async #withLock(actor: Actor): Promise<boolean> {

@@ -200,8 +200,9 @@ class Jobs extends ClientWorkload {
       this.expect(failed === job.attempts, () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`);
       return;
     }
-    const isHandled = job.isAtomic ? job.hasEffect === true : job.runs.some(({ state }) => state === 'finishing');
-    this.expect(isHandled, () => `job ${job.name} was deleted, but no handler completed it`);
+    const latest = job.runs.toSorted((a, b) => a.job.token - b.job.token).at(-1);
+    const isHandled = latest?.state === 'finishing' && (!job.isAtomic || job.hasEffect === true);
+    this.expect(isHandled, () => `job ${job.name} was deleted, but its latest attempt did not complete it`);
   }
 }
 

@@ -12,11 +12,11 @@ import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
 import { clientWorkload } from './client-workload.ts';
-import { ReplaceableCluster } from './replaceable-cluster.ts';
+import { PrivateCluster } from './private-cluster.ts';
 
 class Restores implements Workload {
   readonly #context: WorkloadContext;
-  readonly #source: ReplaceableCluster;
+  readonly #source: PrivateCluster;
   readonly #disk = new MemoryDisk();
   readonly #recorder: SimApp;
   readonly #reader: SimApp;
@@ -27,7 +27,7 @@ class Restores implements Workload {
 
   constructor(context: WorkloadContext) {
     this.#context = context;
-    this.#source = new ReplaceableCluster(context.cluster, context.random);
+    this.#source = new PrivateCluster(context.cluster, context.random, 'replaceable');
     this.#recorder = new SimApp(this.#source, { name: 'archiver', main: (app) => this.#record(app) });
     this.#reader = new SimApp(this.#source, { name: 'follower', main: (app) => this.#read(app) });
     context.cluster.spawn(this.#run());
@@ -63,7 +63,9 @@ class Restores implements Workload {
       app.messageFaults = jitter;
       app.start();
     }
+    await this.#waitForReader();
     for (let round = 0; round < 2; round++) {
+      // A map whose watch has seen nothing yet notices a lower revision only after a minute.
       await this.#writeSome();
       await this.#waitForReader();
       if (chance(random, 70)) await this.#waitForRecorder();

@@ -1,10 +1,10 @@
 /**
- * A cluster of one member, separate from the seed's cluster, that can be wiped or restored. Each
- * replacement has the same ID and address, and reuses the revisions of its predecessor.
+ * A cluster of one member for a single workload, which may fill, wipe or restore it without
+ * affecting the others. A replacement has the same ID and address, and reuses revisions.
  */
 import type { Random } from '@quorate/base';
 import { op } from '@quorate/client';
-import { services } from '@quorate/proto';
+import { AlarmRequestAlarmAction, AlarmType, services } from '@quorate/proto';
 import { initialMemberIds, type MemberConfig } from '@quorate/server';
 import { ClientPort } from '../../apps/client-port.ts';
 import type { AppNetwork } from '../../apps/sim-app.ts';
@@ -15,22 +15,22 @@ import { SimNetwork } from '../../cluster/sim-network.ts';
 import { Truth } from '../../cluster/truth.ts';
 import type { Scheduler } from '../../scheduler.ts';
 
-const name = 'replaceable';
-
-export class ReplaceableCluster implements AppNetwork {
+export class PrivateCluster implements AppNetwork {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly delayMs: () => number;
   /** The history of each incarnation, oldest first. */
   readonly truths: Truth[] = [];
   readonly #cluster: SimCluster;
+  readonly #name: string;
   #host: SimMember | undefined;
   #port: ClientPort | undefined;
   /** The number of each write in the current history. All writes are distinct. */
   #writes: number[] = [];
   #writeCount = 0;
 
-  constructor(cluster: SimCluster, random: Random) {
+  constructor(cluster: SimCluster, random: Random, name: string) {
+    this.#name = name;
     this.#cluster = cluster;
     this.scheduler = cluster.scheduler;
     this.random = random;
@@ -47,7 +47,7 @@ export class ReplaceableCluster implements AppNetwork {
   }
 
   endpoints(): string[] {
-    return [`http://${name}:2379`];
+    return [`http://${this.#name}:2379`];
   }
 
   portOf(): ClientPort | undefined {
@@ -61,12 +61,14 @@ export class ReplaceableCluster implements AppNetwork {
   async replace(keptCount: number, addedCount: number): Promise<void> {
     const { scheduler, random } = this;
     const { trace } = this.#cluster;
+    const name = this.#name;
     const config: MemberConfig = {
       ...this.#cluster.config,
       name,
       initialCluster: [{ name, peerUrls: [`http://${name}:2380`] }],
       advertiseClientUrls: this.endpoints(),
       autoCompaction: undefined,
+      disarmNoSpace: false,
     };
     const initialVoters = [...initialMemberIds(config).values()];
     const network = new SimNetwork(scheduler, random, trace, { initialVoters, preVote: config.preVote });
@@ -77,7 +79,7 @@ export class ReplaceableCluster implements AppNetwork {
     const host = new SimMember({ config, scheduler, random, network, trace, truth: this.truth });
     this.#host = host;
     host.start();
-    await this.#cluster.waitFor(() => (host.isPublished ? undefined : 'the replaced cluster to start'));
+    await this.#cluster.waitFor(() => (host.isPublished ? undefined : `${name} to start`));
     for (const number of kept) await this.write(number);
     for (let i = 0; i < addedCount; i++) await this.write();
     this.#port = new ClientPort(host, host.running!);
@@ -87,8 +89,16 @@ export class ReplaceableCluster implements AppNetwork {
   async write(number: number = ++this.#writeCount): Promise<void> {
     const success = [op.put(`k/${number}`, ''), op.put('k/last', String(number))];
     const { error } = await this.#cluster.requests.send(this.#host!, services.kv.methods.txn, { success });
-    if (error !== undefined) throw new Error(`a write to the replaced cluster failed with ${error}`);
+    if (error !== undefined) throw new Error(`a write to ${this.#name} failed with ${error}`);
     this.#writes.push(number);
+  }
+
+  /** Raises or disarms the NOSPACE alarm. */
+  async setFull(isFull: boolean): Promise<void> {
+    const { ACTIVATE, DEACTIVATE } = AlarmRequestAlarmAction;
+    const request = { action: isFull ? ACTIVATE : DEACTIVATE, alarm: AlarmType.NOSPACE, memberID: this.#host!.id! };
+    const { error } = await this.#cluster.requests.send(this.#host!, services.maintenance.methods.alarm, request);
+    if (error !== undefined) throw new Error(`changing an alarm of ${this.#name} failed with ${error}`);
   }
 
   stop(): void {
