@@ -14,7 +14,7 @@ export interface DiscoveryRecord {
   readonly wasVoter?: boolean;
   /** The cluster that this replica of a fleet belongs to. It never bootstraps or joins another. */
   readonly clusterId?: bigint | undefined;
-  /** The replicas that this one has met during a fleet's first startup. They may have bootstrapped. */
+  /** The replicas met during a fleet's first startup, which may have bootstrapped since. */
   readonly met?: readonly MetReplica[] | undefined;
   /** What remains to be done with the data of the removed member that used this directory. */
   readonly retiredData?: RetiredData | undefined;

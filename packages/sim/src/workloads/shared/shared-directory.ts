@@ -38,7 +38,7 @@ const key = 'shared/counter';
 const processCount = 3;
 const running = new WeakMap<SimCluster, SharedDirectoryRun>();
 
-/** Declares a fault that hits the owner, or else any of the processes, while calls are in flight. */
+/** Declares a fault that hits the owner, or else any process, while calls are in flight. */
 function faultOf(name: string, weight: number, inject: (victim: Victim, context: FaultContext) => string): FaultType {
   return {
     name,
