@@ -92,9 +92,7 @@ export class Scheduler {
     try {
       // Continue in a microtask, which settled() relies on: a tick scheduled from there runs only
       // after all microtasks.
-      await new Promise<void>((resolve) => {
-        nextLoop(resolve);
-      });
+      await loopTurn();
       let instantCount = 0;
       while (!this.#failed && !done()) {
         const event = this.#heap.pop();
@@ -111,6 +109,8 @@ export class Scheduler {
         this.#runEvent(event);
         await settled();
       }
+      // Node.js reports unhandled rejections only now, and they belong to this run.
+      await loopTurn();
     } finally {
       for (const restore of this.#restores.reverse()) restore();
       this.#restores = undefined;
@@ -136,6 +136,12 @@ export class Scheduler {
 function settled(): Promise<void> {
   return new Promise((resolve) => {
     nextTick(resolve);
+  });
+}
+
+function loopTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    nextLoop(resolve);
   });
 }
 

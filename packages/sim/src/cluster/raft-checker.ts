@@ -38,6 +38,8 @@ interface Term {
    * Members that may campaign in this term, because they got a pre-vote or a leadership transfer.
    */
   readonly admitted: Set<MemberId>;
+  /** The number of reads that had arrived when each follower last responded to a heartbeat. */
+  readonly confirmations: Map<MemberId, number>;
 }
 
 export interface RaftCheckerOptions {
@@ -57,6 +59,8 @@ export class RaftChecker {
   readonly #promises = new Map<bigint, Promises>();
   /** The incarnation whose votes and acknowledgments were accepted under each ID. */
   readonly #incarnations = new Map<MemberId, bigint>();
+  /** Forwarded reads by context, numbered from 0 in order of arrival. */
+  readonly #reads = new Map<string, number>();
   /** The quorum size, until the membership changes. */
   #quorum: number | undefined;
 
@@ -78,6 +82,11 @@ export class RaftChecker {
         // A response without an index only tells a deposed leader the term.
         if (!reject && message.index > 0) this.#acknowledged(sender, term, message.index);
         return undefined;
+      case MessageType.MSG_HEARTBEAT_RESP:
+        this.#term(term).confirmations.set(message.from, this.#reads.size);
+        return undefined;
+      case MessageType.MSG_READ_INDEX_RESP:
+        return this.#confirmedRead(message);
       case MessageType.MSG_PRE_VOTE:
         return this.#preCampaigned(message);
       case MessageType.MSG_PRE_VOTE_RESP:
@@ -96,7 +105,11 @@ export class RaftChecker {
   }
 
   /** Checks that only one data directory ever votes or acknowledges under a member ID. */
-  delivered({ memberId, incarnation }: PeerIdentity, { type }: Message): string | undefined {
+  delivered({ memberId, incarnation }: PeerIdentity, { type, context }: Message): string | undefined {
+    if (type === MessageType.MSG_READ_INDEX) {
+      const key = context.toString('latin1');
+      if (!this.#reads.has(key)) this.#reads.set(key, this.#reads.size);
+    }
     if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return undefined;
     const known = this.#incarnations.get(memberId) ?? incarnation;
     this.#incarnations.set(memberId, known);
@@ -115,6 +128,17 @@ export class RaftChecker {
       return `${name} acknowledged index ${promised.ack.index}, but restarted with a log that ends at ${lastIndex}`;
     }
     return undefined;
+  }
+
+  #confirmedRead({ from, term, index, context }: Message): string | undefined {
+    const read = this.#reads.get(context.toString('latin1'));
+    if (read === undefined || this.#quorum === undefined) return undefined;
+    const { confirmations, leadership } = this.#term(term);
+    const name = this.#options.nameOf(from);
+    if (index < (leadership?.firstIndex ?? 0))
+      return `${name} confirmed a read before the first commit of term ${term}`;
+    const followers = [...confirmations.values()].filter((arrived) => arrived > read).length;
+    return followers + 1 < this.#quorum ? `${name} confirmed a read without a quorum in term ${term}` : undefined;
   }
 
   #preCampaigned({ from, term }: Message): string | undefined {
@@ -212,7 +236,13 @@ export class RaftChecker {
   #term(number: number): Term {
     let term = this.#terms.get(number);
     if (term === undefined) {
-      term = { leadership: undefined, candidates: new Map(), votes: new Map(), admitted: new Set() };
+      term = {
+        leadership: undefined,
+        candidates: new Map(),
+        votes: new Map(),
+        admitted: new Set(),
+        confirmations: new Map(),
+      };
       this.#terms.set(number, term);
     }
     return term;

@@ -38,7 +38,10 @@ export function checkKeys(name: string, { state }: Member, truth: Truth): string
     : [`on ${name}, leases have ${attachedCount} keys, expected ${expectedCount}`];
 }
 
-/** Checks that two members at the same index, with no compaction running, have the same state. */
+/**
+ * Checks that two members at the same index have the same state. No compaction may be running, and
+ * both must have committed, because the results of write sessions are staged only then.
+ */
 export function compareReplicas(name: string, member: Member, otherName: string, other: Member): string[] {
   const others = new Map(partsOf(other));
   return partsOf(member)
@@ -64,8 +67,7 @@ function partsOf({ state }: Member): [string, string][] {
   const text = (value: unknown): string =>
     JSON.stringify(value, (_, part) => (typeof part === 'bigint' ? `${part}` : part));
   const rows = allBuckets
-    // The results of write sessions reach their bucket only with a commit, whose timing differs.
-    .filter((bucket) => bucket !== buckets.meta && bucket !== buckets.sessions)
+    .filter((bucket) => bucket !== buckets.meta)
     .map((bucket): [string, string] => [
       `the bucket ${bucket.name}`,
       backend

@@ -186,18 +186,20 @@ export class SimCluster {
 
   /** Resolves with the leader once all members have caught up and have no unfinished work. */
   async converge(): Promise<SimMember> {
-    await this.waitFor(() => {
-      const isCurrent =
-        this.converged() &&
-        this.leaderOf(this.members)?.serving?.state.store.currentRevision === this.truth.lastRevision;
-      if (!isCurrent) return 'all members to converge';
-      for (const { name, running } of this.members) {
-        const work = unfinishedWork(running!);
-        if (work !== undefined) return `${name} to finish ${work}`;
-      }
-      return undefined;
-    });
+    await this.waitFor(() => this.#unsettled());
     return this.leaderOf(this.members)!;
+  }
+
+  /** Names what {@link converge} is waiting for. */
+  #unsettled(): string | undefined {
+    const isCurrent =
+      this.converged() && this.leaderOf(this.members)?.serving?.state.store.currentRevision === this.truth.lastRevision;
+    if (!isCurrent) return 'all members to converge';
+    for (const { name, running } of this.members) {
+      const work = unfinishedWork(running!);
+      if (work !== undefined) return `${name} to finish ${work}`;
+    }
+    return undefined;
   }
 
   /** Returns the leader with the highest term. */
@@ -255,8 +257,10 @@ export class SimCluster {
     });
   }
 
-  /** Checks that all members have identical state. Requires {@link converge}. */
-  compareReplicas(): string[] {
+  /** Compares the state of all members, once they have converged and committed it. */
+  async compareReplicas(): Promise<string[]> {
+    const isCommitted = ({ running }: SimMember): boolean => running!.state.backend.stagedCount === 0;
+    await this.waitFor(() => this.#unsettled() ?? (this.members.every(isCommitted) ? undefined : 'a store commit'));
     const [first, ...others] = this.members;
     return others.flatMap(({ name, running }) => compareReplicas(name, running!, first!.name, first!.running!));
   }

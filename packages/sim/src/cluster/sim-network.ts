@@ -55,6 +55,9 @@ export interface LinkFaults {
 /** Receives each Raft message as it is sent, with the URLs of both hosts. */
 export type SendListener = (message: RaftMessage, from: string, to: string | undefined) => void;
 
+/** Receives each Raft message after its receiver has queued it, with the URL of that host. */
+export type DeliveryListener = (message: RaftMessage, to: string) => void;
+
 export const normalNetwork: Readonly<NetworkFaults> = {
   lossPerMille: 0,
   duplicatePerMille: 0,
@@ -116,6 +119,7 @@ export class SimNetwork {
   /** Faults by the URLs of the sending and the receiving host. */
   readonly #links = new Map<string, Map<string, LinkFaults>>();
   readonly #sendListeners: SendListener[] = [];
+  readonly #deliveryListeners: DeliveryListener[] = [];
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
   readonly sentEntries: SentEntries = new SentEntries();
@@ -172,6 +176,10 @@ export class SimNetwork {
 
   onSent(listener: SendListener): void {
     this.#sendListeners.push(listener);
+  }
+
+  onDelivered(listener: DeliveryListener): void {
+    this.#deliveryListeners.push(listener);
   }
 
   /** Registers a member without data at `url`. */
@@ -466,6 +474,7 @@ export class SimNetwork {
           if (sender !== undefined)
             this.#report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
           target.handler.receive([message]);
+          for (const listener of this.#deliveryListeners) listener(message, target.home);
         }
       })();
     });

@@ -1,5 +1,6 @@
 /** The table of all fault types, from which each seed draws a subset. */
 import { cloggedLinks } from './clogged-links.ts';
+import { compoundFaults } from './compound-faults.ts';
 import { diskFaults } from './disk-faults.ts';
 import type { FaultType } from './injector.ts';
 import { networkFaults } from './network-faults.ts';
@@ -12,4 +13,5 @@ export const faultTypes: readonly FaultType[] = [
   cloggedLinks,
   ...diskFaults,
   ...operatorActions,
+  ...compoundFaults,
 ];

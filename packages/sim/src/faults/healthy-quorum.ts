@@ -124,7 +124,7 @@ export class HealthyQuorum {
   #cutOutsiders(random: Random): void {
     const { members, network, trace } = this.#cluster;
     for (const outsider of members.filter((member) => !this.#members.includes(member) && chance(random, 60))) {
-      const [outbound, inbound] = [pick(random, [0, 50, 100]), pick(random, [0, 50, 100])];
+      const [outbound, inbound] = [pick(random, [0, 50, 100, 100]), pick(random, [0, 50, 100, 100])];
       const others = members.filter((member) => member !== outsider);
       const links = [
         ...others.filter(() => chance(random, outbound)).map((other) => [outsider, other] as const),

@@ -14,6 +14,8 @@ export interface FaultType {
   readonly name: string;
   /** Relative frequency among the types that a seed enables. */
   readonly weight: number;
+  /** Delays each such fault until a matching Raft message is sent, and aims it at one of its ends. */
+  readonly trigger?: (message: Message) => boolean;
   /** Injects the fault now. Returns its description, or undefined if it does not apply. */
   inject(context: FaultContext): string | undefined;
 }
@@ -65,6 +67,7 @@ export class FaultInjector {
   /** Members whose state the last {@link #refresh} set. */
   readonly #affected = new Set<SimMember>();
   #waiting: PlannedFault[] = [];
+  #triggeredMs: number | undefined;
   #isInjecting = true;
 
   constructor(cluster: SimCluster) {
@@ -81,7 +84,7 @@ export class FaultInjector {
   schedule(plan: readonly PlannedFault[]): void {
     for (const fault of plan) {
       this.#cluster.scheduler.after(fault.atMs, () => {
-        if (fault.trigger === undefined) this.#inject(fault);
+        if ((fault.type.trigger ?? fault.trigger) === undefined) this.#inject(fault);
         else this.#waiting.push(fault);
       });
     }
@@ -125,11 +128,13 @@ export class FaultInjector {
   }
 
   #sent(message: Message, from: string, to: string | undefined): void {
-    if (this.#waiting.length === 0) return;
-    const at = this.#waiting.findIndex(({ trigger }) => trigger === message.type);
+    const { members, scheduler } = this.#cluster;
+    // A broadcast triggers only one fault.
+    if (this.#waiting.length === 0 || scheduler.nowMs === this.#triggeredMs) return;
+    const at = this.#waiting.findIndex(({ type, trigger }) => type.trigger?.(message) ?? trigger === message.type);
     if (at < 0) return;
     const [fault] = this.#waiting.splice(at, 1);
-    const { members, scheduler } = this.#cluster;
+    this.#triggeredMs = scheduler.nowMs;
     const ends = members.filter(({ url }) => url === from || url === to);
     // Strikes either before the message arrives or while it is being processed.
     const delayMs = fault!.seed % 2 === 0 ? 0 : (fault!.seed % 4_096) / 512;

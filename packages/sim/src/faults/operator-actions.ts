@@ -7,13 +7,17 @@ import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 export const operatorActions: readonly FaultType[] = [
-  { name: 'compact', weight: 10, inject: compact },
+  { name: 'compact', weight: 14, inject: compact },
   { name: 'defragment', weight: 4, inject: defragment },
   { name: 'move-leader', weight: 10, inject: moveLeader },
 ];
 
 function compact({ cluster, victim, random }: FaultContext): string | undefined {
-  const revision = cluster.truth.lastRevision + 1 - logUniform(random, 1, 50);
+  const { truth } = cluster;
+  const recent = Array.from({ length: logUniform(random, 1, 50) }, (_, i) => truth.lastRevision - i);
+  // A deletion is the edge case: it is the only version that ends a key's history.
+  const isDeletion = (one: number): boolean => truth.changesAt(one).some(({ type }) => type === 'delete');
+  const revision = (chance(random, 50) ? recent.findLast(isDeletion) : undefined) ?? recent.at(-1)!;
   if (victim.running === undefined || revision < 1) return undefined;
   void cluster.requests.send(victim, services.kv.methods.compact, { revision, physical: chance(random, 30) });
   return `${victim.name} is asked to compact at revision ${revision}`;

@@ -4,6 +4,7 @@
  */
 import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
+import { RaftMonitor } from '../cluster/raft-monitor.ts';
 import { chance, pick } from '../cluster/random.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
 import { HealthyQuorum } from '../faults/healthy-quorum.ts';
@@ -100,6 +101,7 @@ class SeedRun {
   readonly cluster: SimCluster;
   readonly #settings: SeedSettings;
   readonly #injector: FaultInjector;
+  readonly #monitor: RaftMonitor;
   readonly #tallies = new Map<string, number>();
   #workloads: readonly Workload[] = [];
 
@@ -108,6 +110,7 @@ class SeedRun {
     this.cluster = new SimCluster({ ...settings, seed });
     if (settings.isLowLatency) this.cluster.useLowLatency();
     this.#injector = new FaultInjector(this.cluster);
+    this.#monitor = new RaftMonitor(this.cluster);
   }
 
   async runPhases(): Promise<void> {
@@ -133,7 +136,7 @@ class SeedRun {
     quorum.healAll();
     for (const workload of this.#workloads) workload.stop();
     await this.#waitForWorkloads();
-    await cluster.waitFor(() => cluster.requests.unanswered);
+    await cluster.waitFor(() => cluster.requests.unanswered ?? this.#monitor.unanswered);
     await cluster.converge();
     if (chance(random, 35)) await quorum.disturbMinority(random);
     quorum.release();
@@ -169,8 +172,9 @@ class SeedRun {
     const { cluster } = this;
     await cluster.converge();
     await cluster.waitFor(() => (cluster.converged() ? cluster.checkAlarms()[0]?.concat(' disarmed') : 'convergence'));
+    mustHold(await cluster.compareReplicas());
     await cluster.converge();
-    mustHold([...cluster.checkReplicas(), ...cluster.compareReplicas()]);
+    mustHold(cluster.checkReplicas());
   }
 
   /** Requires that no earlier failure blocks a defragmentation or a leadership transfer. */

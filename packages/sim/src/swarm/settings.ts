@@ -34,12 +34,17 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   );
   const overrides = workloads.map((type) => type.settings?.(forkRandom(seed, `settings of ${type.name}`)));
   const config: SimConfig = Object.assign(drawConfig(random), ...overrides);
-  const faultsMs = Math.max(logUniform(random, 4_000, 16_000), ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
+  // Clients have faults of their own, and only idle while the members are down.
+  const testsClient = workloads.some((type) => type.testsClient === true);
+  const drawnMs = logUniform(random, 3_000, testsClient ? 7_000 : 10_000);
+  const faultsMs = Math.max(drawnMs, ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
   const allowed = faultTypes.filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
-  const count = Math.ceil(faultsMs / logUniform(random, 200, 1_500));
+  const count = Math.ceil(faultsMs / logUniform(random, testsClient ? 400 : 150, 1_200));
   const types = drawFaultTypes(random, allowed);
   const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
   const plan = planFaults(random, { types: balanced(types, own), count, durationMs: faultsMs });
+  // A fault that is in progress when the quorum is healed stays in place outside of it.
+  if (chance(random, 50)) plan.push({ ...plan.pop()!, atMs: faultsMs - logUniform(random, 1, 300) });
   return { size, config, isLowLatency: chance(random, 20), variesDisks: chance(random, 60), workloads, faultsMs, plan };
 }
 

@@ -16,7 +16,7 @@ import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 export const exactlyOnceWorkload: WorkloadType = {
   name: 'exactly-once',
-  percent: 15,
+  percent: 20,
   excludes: ['auth', 'corruption'],
   needsFixedMembers: true,
   faults: appFaults,

@@ -29,7 +29,7 @@ export interface ClientOptions {
   readonly isActive?: () => boolean;
   readonly keyCount: number;
   /** Mean pause between two calls, in virtual milliseconds. */
-  readonly pauseMs: number;
+  pauseMs: number;
 }
 
 type Call = Exclude<AnyCall, { kind: 'fill' }>;
@@ -47,7 +47,7 @@ export const kvWorkload: WorkloadType = {
     const count = 2 + random.below(5);
     const keyCount = logUniform(random, 1, 12);
     // The same number of calls is either spread evenly, or sent back to back in short bursts.
-    const meanPauseMs = (count * faultsMs) / logUniform(random, 150, 700);
+    const meanPauseMs = (count * faultsMs) / logUniform(random, 80, 400);
     const dutyCycle = pick(random, [1, 1, 0.2, 0.05]);
     const isActive = (): boolean => scheduler.nowMs % 700 < 700 * dutyCycle;
     const clients = Array.from({ length: count }, (_, i) => {
@@ -61,8 +61,10 @@ export const kvWorkload: WorkloadType = {
     return {
       healed() {
         okBefore = cluster.history.okCount;
+        // Few bugs are left to find without faults, and other workloads may take a long time.
+        for (const client of clients) client.slowDown(500 * dutyCycle);
       },
-      waitingFor: () => (cluster.history.okCount > okBefore + 5 ? undefined : 'key-value calls to succeed'),
+      waitingFor: () => (cluster.history.okCount > okBefore + 3 ? undefined : 'key-value calls to succeed'),
       stop() {
         for (const client of clients) client.stop();
         tally('successful requests', cluster.history.okCount);
@@ -93,6 +95,10 @@ export class Client {
 
   start(): void {
     this.#rest();
+  }
+
+  slowDown(pauseMs: number): void {
+    this.#options.pauseMs = Math.max(this.#options.pauseMs, pauseMs);
   }
 
   stop(): void {

@@ -8,6 +8,7 @@ import { type Member as MemberInfo, type MethodInfo, services } from '@quorate/p
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import { failoverInChange } from '../faults/compound-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const { memberAdd, memberPromote, memberRemove, memberUpdate, memberList } = services.cluster.methods;
@@ -19,6 +20,7 @@ export const membershipWorkload: WorkloadType = {
   percent: 15,
   changesMembers: true,
   sizes: [1, 2, 3, 3, 4],
+  faults: [failoverInChange],
   settings: (random) => ({ strictReconfigCheck: chance(random, 25), maxLearners: 2 }),
   start: (context) => new Operator(context),
 };
@@ -78,7 +80,7 @@ class Operator implements Workload {
   async #run(): Promise<void> {
     const { cluster, scheduler, random } = this.#context;
     const { members } = cluster;
-    const restMs = logUniform(random, 200, 3_000);
+    const restMs = logUniform(random, 100, 1_500);
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
     // The last change starts after the faults, and shows that no earlier one blocks it.
     for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {

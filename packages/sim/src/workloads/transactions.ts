@@ -43,6 +43,7 @@ class Transactions implements Workload {
   readonly #rejected: string[] = [];
   #valueCount = 0;
   #missing = 1;
+  #isHealed = false;
   #isStopped = false;
 
   constructor(context: WorkloadContext) {
@@ -52,6 +53,7 @@ class Transactions implements Workload {
   }
 
   healed(): void {
+    this.#isHealed = true;
     this.#missing = 3;
   }
 
@@ -72,10 +74,10 @@ class Transactions implements Workload {
 
   async #run(): Promise<void> {
     const { cluster, scheduler, random, faultsMs } = this.#context;
-    const pauseMs = Math.ceil(faultsMs / logUniform(random, 30, 120));
+    const pauseMs = Math.ceil(faultsMs / logUniform(random, 15, 60));
     while (!this.#isStopped) {
       cluster.spawn(chance(random, 70) ? this.#transact() : this.#readPages());
-      await scheduler.sleep(random.below(2 * pauseMs));
+      await scheduler.sleep(random.below(this.#isHealed && this.#missing <= 0 ? 2_000 : 2 * pauseMs));
     }
   }
 

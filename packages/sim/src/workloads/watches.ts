@@ -89,6 +89,8 @@ class WatchClient {
   #next: number;
   #isCreated = false;
   #isCalm = false;
+  /** The latest compaction that it has noticed. */
+  #compactRevision = 0;
   /** The members that it may connect to. */
   #hosts: readonly SimMember[];
   eventCount = 0;
@@ -132,15 +134,21 @@ class WatchClient {
   #tick(): void {
     const { scheduler, random } = this.#options;
     const connection = this.#connection;
+    const compactRevision = connection?.host.serving?.state.store.compactRevision ?? 0;
+    // Rereads what a compaction has left, starting with its own revision.
+    const rewinds = compactRevision > this.#compactRevision && chance(random, 50);
+    if (rewinds) this.#compactRevision = compactRevision;
     if (
       connection !== undefined &&
-      (connection.host.running !== connection.member ||
+      (rewinds ||
+        connection.host.running !== connection.member ||
         !this.#hosts.includes(connection.host) ||
         (!this.#isCalm && random.below(12) === 0))
     ) {
       connection.cancel();
       this.#connection = undefined;
     }
+    if (rewinds) this.#next = compactRevision;
     if (this.#connection === undefined) this.#connect();
     else if (chance(random, 30)) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
     scheduler.after(tickMs / 2 + random.below(tickMs), () => this.#tick());
@@ -173,8 +181,13 @@ class WatchClient {
       filters,
       progressNotify: chance(this.#options.random, 50),
     });
-    if (connection.send(WatchRequest.create({ createRequest }))) return;
-    this.#options.scheduler.after(tickMs, () => this.#createAgain(connection));
+    const { scheduler, random } = this.#options;
+    if (!connection.send(WatchRequest.create({ createRequest }))) {
+      scheduler.after(tickMs, () => this.#createAgain(connection));
+    } else if (chance(random, 30)) {
+      // The watch may still be catching up.
+      connection.send(WatchRequest.create({ progressRequest: {} }));
+    }
   }
 
   #createAgain(connection: Connection): void {

@@ -1,0 +1,136 @@
+/**
+ * Checks the rules on which Raft's liveness depends, by comparing a member's messages with its
+ * state. Breaking one rarely stalls a cluster for good, because the next election hides it.
+ */
+import type { MemberId } from '@quorate/base';
+import { type Message, MessageType } from '@quorate/proto';
+import type { Member } from '@quorate/server';
+import type { SimCluster } from './sim-cluster.ts';
+import type { SimMember } from './sim-member.ts';
+
+/** A delivered pre-vote request. */
+interface PreVote {
+  /** The voter's term after it handled the request, or Infinity if that is unknown. */
+  term: number;
+  mustBeGranted: boolean;
+}
+
+/** What is tracked for one run of a member. */
+interface Observation {
+  /** Leaders whose latest heartbeat has no response yet. */
+  readonly owed: Set<MemberId>;
+  /** The latest term in which it was seen to lead. */
+  ledTerm: number;
+  /** Ticks that it has spent as a leader. */
+  ticks: number;
+  /** The value of `ticks` when the last message from each peer arrived. */
+  readonly heardAt: Map<MemberId, number>;
+}
+
+export class RaftMonitor {
+  readonly #cluster: SimCluster;
+  readonly #observations = new WeakMap<Member, Observation>();
+  /**
+   * Requests by voter and candidate. Some are ignored, so a response removes the oldest, and may
+   * belong to any of them.
+   */
+  readonly #preVotes = new Map<string, PreVote[]>();
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+    cluster.network.onSent((message, from) => this.#sent(message, this.#hostOf(message.from, from)));
+    cluster.network.onDelivered((message, to) => this.#delivered(message, this.#hostOf(message.to, to)));
+  }
+
+  /** Names a heartbeat without a response. Even one from a deposed leader must get one. */
+  get unanswered(): string | undefined {
+    const host = this.#cluster.members.find(({ running }) => running && this.#observationOf(running).owed.size > 0);
+    return host && `${host.name} to respond to a heartbeat`;
+  }
+
+  #sent(message: Message, host: SimMember | undefined): void {
+    const { type, from, to, term, reject } = message;
+    if (type === MessageType.MSG_PRE_VOTE_RESP) {
+      const requests = this.#preVotesOf(from, to);
+      const possible = requests.filter((request) => request.term >= term);
+      requests.shift();
+      if (reject && possible.length > 0 && possible.every(({ mustBeGranted }) => mustBeGranted))
+        this.#fail(`${host?.name} rejected a pre-vote in term ${term} from a candidate with a current log`);
+    }
+    if (host === undefined) return;
+    const observation = this.#observationOf(host.running!);
+    if (type === MessageType.MSG_HEARTBEAT_RESP || type === MessageType.MSG_APP_RESP) observation.owed.delete(to);
+    if (type === MessageType.MSG_HEARTBEAT && term > observation.ledTerm) this.#watchLeader(host, observation, term);
+  }
+
+  #delivered(message: Message, host: SimMember | undefined): void {
+    const { type, from } = message;
+    if (type === MessageType.MSG_PRE_VOTE) this.#recordPreVote(message, host);
+    if (host === undefined) return;
+    const { owed, heardAt, ticks } = this.#observationOf(host.running!);
+    heardAt.set(from, ticks);
+    if (type === MessageType.MSG_HEARTBEAT && host.serving?.state.members.has(from) === true) owed.add(from);
+  }
+
+  #recordPreVote({ from, to, term, logTerm, index }: Message, host: SimMember | undefined): void {
+    const request = { term: Number.POSITIVE_INFINITY, mustBeGranted: false };
+    this.#preVotesOf(to, from).push(request);
+    const voter = host?.running;
+    if (voter === undefined) return;
+    // This runs after the turn that handles the request, which is already scheduled.
+    const classify = (): void => {
+      const status = voter.raftStatus;
+      request.term = status.term;
+      request.mustBeGranted = term > status.term && logTerm >= status.term && index >= status.lastIndex;
+    };
+    this.#cluster.scheduler.after(0, host!.process!.guard(classify));
+  }
+
+  /** Requires a leader to step down after two election timeouts without contact with a quorum. */
+  #watchLeader(host: SimMember, observation: Observation, term: number): void {
+    const leader = host.running!;
+    const { heartbeatMs, electionMs } = host.config;
+    const silentTicksMax = (2 * electionMs) / heartbeatMs + 3;
+    // Like the leader's own ticks, these drift with its clock and stop during a pause.
+    const clock = host.clock.forProcess(host.process!.guard);
+    let known = { voters: '', sinceTicks: 0 };
+    const tick = (): void => {
+      const status = leader.raftStatus;
+      if (host.running !== leader || status.term !== term || status.leader !== status.id) return;
+      const { voters } = status.confState;
+      const ticks = ++observation.ticks;
+      if (voters.join() !== known.voters) known = { voters: voters.join(), sinceTicks: ticks };
+      const isActive = (id: MemberId): boolean =>
+        id === status.id || ticks - Math.max(known.sinceTicks, observation.heardAt.get(id) ?? 0) <= silentTicksMax;
+      if (voters.filter(isActive).length <= voters.length / 2)
+        this.#fail(`${host.name} still leads term ${term}, although it has lost contact with its quorum`);
+      clock.after(heartbeatMs, tick);
+    };
+    observation.ledTerm = term;
+    clock.after(heartbeatMs, tick);
+  }
+
+  /** Returns the host at `url`, if the member `id` is running on it. */
+  #hostOf(id: MemberId, url: string): SimMember | undefined {
+    return this.#cluster.members.find((host) => host.running?.identity.memberId === id && host.url === url);
+  }
+
+  #observationOf(member: Member): Observation {
+    let observation = this.#observations.get(member);
+    if (observation === undefined) {
+      observation = { owed: new Set(), ledTerm: 0, ticks: 0, heardAt: new Map() };
+      this.#observations.set(member, observation);
+    }
+    return observation;
+  }
+
+  #preVotesOf(voter: MemberId, candidate: MemberId): PreVote[] {
+    const key = `${voter} ${candidate}`;
+    if (!this.#preVotes.has(key)) this.#preVotes.set(key, []);
+    return this.#preVotes.get(key)!;
+  }
+
+  #fail(violation: string): void {
+    this.#cluster.scheduler.fail(new Error(violation));
+  }
+}
