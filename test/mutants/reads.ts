@@ -70,7 +70,7 @@ export const reads: readonly Mutant[] = [
       to: '0;',
     },
   ]),
-  ...faultsIn('packages/server/src/services/kv-server.ts', 'test/sim/swarm.test.ts', [
+  ...faultsIn('packages/server/src/services/kv-server.ts', 'packages/sim/src/lagging-member.test.ts', [
     {
       id: 'every-read-serializable',
       fault: 'Any member serves a linearizable read from its local state.',

@@ -4,7 +4,7 @@ import { faultsIn, type Mutant } from './mutant.ts';
 const codecTest = 'packages/server/src/snapshots/snapshot-codec.test.ts';
 const receiveTest = 'packages/server/src/snapshots/receive-snapshot.test.ts';
 const compactorTest = 'packages/server/src/consensus/log-compactor.test.ts';
-const laggingTest = 'test/sim/swarm.test.ts';
+const laggingTest = 'packages/sim/src/lagging-member.test.ts';
 
 export const snapshots: readonly Mutant[] = [
   ...faultsIn('packages/server/src/snapshots/snapshot-codec.ts', codecTest, [

@@ -2,10 +2,10 @@
  * Sends requests to a member's services, below the client and its retries. It tracks the open ones,
  * because a running member must eventually respond to each.
  */
-import { FatalError } from '@quorate/base';
+import { FatalError, silentMeter } from '@quorate/base';
 import { KvError, type KvErrorCode, type MethodInfo } from '@quorate/proto';
 import type { ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
-import { type Member, memberServices, OwnMetadata } from '@quorate/server';
+import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
 import type { SimMember } from './sim-member.ts';
 
 /** `down`: the request was not sent. `crashed`: the member died before it responded. */
@@ -30,7 +30,7 @@ export function isAmbiguous(error: RequestError): boolean {
 
 export class Requests {
   readonly #open = new Set<{ readonly host: SimMember; readonly path: string }>();
-  readonly #handlers = new WeakMap<Member, ReadonlyMap<string, ServiceMethod>>();
+  readonly #handlers = new WeakMap<Member, Map<string, ServiceMethod>>();
 
   /** Describes the oldest request that is still open, if any. */
   get unanswered(): string | undefined {
@@ -73,17 +73,24 @@ export class Requests {
       return () => {};
     }
     const call = new Call(host, method, metadata, receive);
-    host.process!.guard(() => call.start(this.#handlersOf(member).get(method.path)!, method.request.create(request)))();
+    host.process!.guard(() => call.start(this.#handlerOf(host, member, method.path), method.request.create(request)))();
     return () => call.cancel();
   }
 
-  #handlersOf(member: Member): ReadonlyMap<string, ServiceMethod> {
+  #handlerOf(host: SimMember, member: Member, path: string): ServiceMethod {
     let handlers = this.#handlers.get(member);
     if (handlers === undefined) {
       handlers = new Map(memberServices(member).map((method) => [method.path, method]));
       this.#handlers.set(member, handlers);
     }
-    return handlers;
+    if (!handlers.has(path)) {
+      // The methods of exactly-once writes exist only behind the guards of the client port.
+      const options = { clock: host.clock.forProcess(host.process!.guard), meter: silentMeter, guards: [] };
+      const guarded = guardedMethods(member, [...handlers.values()], options);
+      guarded.stop();
+      for (const method of guarded.methods) if (!handlers.has(method.path)) handlers.set(method.path, method);
+    }
+    return handlers.get(path)!;
   }
 }
 

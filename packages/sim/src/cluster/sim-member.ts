@@ -126,6 +126,8 @@ export class SimMember {
   readonly #diskStall: Gate;
   /** Armed crash points and their remaining hits. They stay armed across restarts. */
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
+  /** Actions for the next hit of a crash point. */
+  readonly #actions = new Map<CrashPointName, () => void>();
   #process: SimProcess | undefined;
   #member: Member | undefined;
   #program: Program | undefined;
@@ -250,8 +252,14 @@ export class SimMember {
     this.#armed.set(name, { hits: nth, kind });
   }
 
+  /** Runs `action` when the process next reaches the crash point `name`. */
+  at(name: CrashPointName, action: () => void): void {
+    this.#actions.set(name, action);
+  }
+
   /** Disarms all crash points. */
   disarm(): void {
+    this.#actions.clear();
     this.#armed.clear();
   }
 
@@ -335,6 +343,9 @@ export class SimMember {
     const { hits } = this.#options;
     hits?.set(name, (hits.get(name) ?? 0) + 1);
     if (name === 'backendBeforeCommit' && this.conditions.isDiskFull) throw injectedError('backend', 'ENOSPC');
+    const action = this.#actions.get(name);
+    this.#actions.delete(name);
+    action?.();
     const armed = this.#armed.get(name);
     if (armed === undefined || --armed.hits > 0) return;
     this.#armed.delete(name);

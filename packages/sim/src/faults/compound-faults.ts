@@ -1,4 +1,5 @@
 /** Faults of several steps, or at particular moments, which independent faults rarely add up to. */
+import { crashPointNames } from '@quorate/base';
 import { EntryType, type Message, MessageType, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
@@ -7,6 +8,7 @@ import type { FaultContext, FaultType } from './injector.ts';
 export const compoundFaults: readonly FaultType[] = [
   { name: 'lagging-failover', weight: 6, inject: failOver },
   { name: 'returning-leader', weight: 8, inject: moveLeaderAndBack },
+  { name: 'untimely-commit', weight: 8, inject: commitAndCrash },
   { name: 'broken-snapshot', weight: 12, trigger: ({ type }) => type === MessageType.MSG_SNAP, inject: dropLinks },
 ];
 
@@ -47,6 +49,29 @@ function moveLeaderAndBack({ cluster, random, injector }: FaultContext): string 
     if (injector.isInjecting) void cluster.requests.send(target, moveLeader, { targetID: leader.id! });
   });
   return `${leader.name} is asked to transfer leadership to ${target.name}, and to get it back after ${awayMs} ms`;
+}
+
+/** Requests a store commit in the middle of applying, and crashes once the disk has that state. */
+function commitAndCrash({ cluster, random, victim, injector }: FaultContext): string {
+  const point = pick(
+    random,
+    crashPointNames.filter((name) => name.startsWith('apply')),
+  );
+  victim.at(point, () => {
+    const member = victim.serving;
+    const commit = member?.state.backend.commit();
+    const crash = (): void => {
+      if (!injector.isInjecting || victim.running !== member) return;
+      cluster.trace.addFault(`${victim.name} crashes after its commit at ${point}`);
+      victim.crash('process');
+    };
+    // The member itself handles a failed commit.
+    commit?.durable.then(
+      () => cluster.scheduler.after(0, crash),
+      () => {},
+    );
+  });
+  return `${victim.name} will commit its store at ${point}`;
 }
 
 /** Breaks the victim's connections, too briefly to cause an election. */

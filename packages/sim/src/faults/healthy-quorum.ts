@@ -5,6 +5,7 @@
  */
 import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
+import type { Member } from '@quorate/server';
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
@@ -21,6 +22,8 @@ export class HealthyQuorum {
   #members: readonly SimMember[];
   /** The leader that must stay in office, if nothing that happened earlier can still depose it. */
   #kept: { readonly leader: SimMember; readonly term: number } | undefined;
+  /** The last leader with a stalled disk that was sent a write. */
+  #probed: Member | undefined;
   #isWatching = true;
 
   /** Heals a random quorum. While members are added or removed, it heals all of them. */
@@ -175,9 +178,15 @@ export class HealthyQuorum {
    * Raft has no reason to replace it, even though some healthy members may not reach it.
    */
   #admitOutsideLeader(): void {
-    const { members, network } = this.#cluster;
+    const { members, network, requests } = this.#cluster;
     const leader = this.#cluster.leader();
-    if (leader?.serving === undefined || this.#members.includes(leader) || leader.conditions.isDiskStalled) return;
+    if (leader?.serving === undefined || this.#members.includes(leader)) return;
+    if (leader.conditions.isDiskStalled) {
+      // It must hand over, but notices the stall only when it writes.
+      if (this.#probed !== leader.serving) void requests.send(leader, services.kv.methods.deleteRange, probe);
+      this.#probed = leader.serving;
+      return;
+    }
     const followers = members.filter(
       ({ serving, url }) =>
         serving !== undefined && network.connects(leader.url, url) && network.connects(url, leader.url),

@@ -7,6 +7,7 @@ import { services } from '@quorate/proto';
 import { RaftMonitor } from '../cluster/raft-monitor.ts';
 import { chance, pick } from '../cluster/random.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
+import { faultTypes } from '../faults/fault-types.ts';
 import { HealthyQuorum } from '../faults/healthy-quorum.ts';
 import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
@@ -64,11 +65,11 @@ export class SeedFailure extends Error {
 export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   const { seed, workload, only } = options;
   const all = drawSettings(seed, workload);
-  const settings = {
-    ...all,
-    workloads: all.workloads.filter(({ name }) => only?.includes(name) ?? true),
-    plan: all.plan.filter(({ id }) => only?.includes(String(id)) ?? true),
-  };
+  const workloads = all.workloads.filter(({ name }) => only?.includes(name) ?? true);
+  // A workload's own faults cannot run without it.
+  const known = [...faultTypes, ...workloads.flatMap(({ faults = [] }) => faults)].map(({ name }) => name);
+  const plan = all.plan.filter(({ id, type }) => (only?.includes(String(id)) ?? true) && known.includes(type.name));
+  const settings = { ...all, workloads, plan };
   const run = new SeedRun(seed, settings);
   options.onCluster?.(run.cluster);
   try {

@@ -39,7 +39,7 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   const drawnMs = logUniform(random, 3_000, testsClient ? 7_000 : 10_000);
   const faultsMs = Math.max(drawnMs, ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
   const allowed = faultTypes.filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
-  const count = Math.ceil(faultsMs / logUniform(random, testsClient ? 400 : 150, 1_200));
+  const count = Math.ceil(faultsMs / logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000));
   const types = drawFaultTypes(random, allowed);
   const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
   const plan = planFaults(random, { types: balanced(types, own), count, durationMs: faultsMs });

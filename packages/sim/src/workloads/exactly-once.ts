@@ -12,6 +12,7 @@ import { appFaults } from '../apps/app-faults.ts';
 import type { AppContext } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
 import { chance, logUniform, pick } from '../cluster/random.ts';
+import { sendDuplicates } from './duplicates.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 export const exactlyOnceWorkload: WorkloadType = {
@@ -22,7 +23,7 @@ export const exactlyOnceWorkload: WorkloadType = {
   faults: appFaults,
   settings: (random) => ({
     exactlyOnce: 'on',
-    ...(chance(random, 50)
+    ...(chance(random, 35)
       ? {}
       : { sessionTtlMs: logUniform(random, 300, 10_000), sessionBytesMax: logUniform(random, 1_000, 8_000) }),
   }),
@@ -50,6 +51,7 @@ class ExactlyOnceWorkload implements Workload {
   readonly #unwritten = new Set<string>();
   readonly #inFlight = new Set<Operation>();
   #count = 0;
+  #isHealed = false;
   #isStopped = false;
 
   constructor(context: WorkloadContext) {
@@ -63,11 +65,15 @@ class ExactlyOnceWorkload implements Workload {
       const main = async (app: AppContext): Promise<void> => {
         await Promise.all(Array.from({ length: callers }, () => this.#run(app)));
       };
-      appsOf(cluster).add({ name, main });
+      const app = appsOf(cluster).add({ name, main });
+      if (chance(random, 60)) app.makeFlaky(logUniform(random, 20, 150), context.faultsMs);
     }
+    // Its sessions also evict those of the clients, if the limits are tiny.
+    cluster.spawn(sendDuplicates(context, () => context.scheduler.nowMs < context.faultsMs + 1_000));
   }
 
   healed(): void {
+    this.#isHealed = true;
     appsOf(this.#context.cluster).heal();
   }
 
@@ -101,7 +107,7 @@ class ExactlyOnceWorkload implements Workload {
     const random = this.#random;
     const kinds = [this.#put, this.#put, this.#putIfAbsent, this.#putIfAbsent, this.#delete, this.#lease];
     while (!this.#isStopped) {
-      await sleep(app.clock, logUniform(random, 5, 400));
+      await sleep(app.clock, this.#isHealed ? 500 : logUniform(random, 5, 400));
       if (this.#isStopped || !this.#isEnabled()) continue;
       const timeoutMs = this.#hasTinyLimits ? pick(random, [undefined, 300, 20_000]) : Number.POSITIVE_INFINITY;
       const operation = { app, value: `once ${++this.#count}`, call: { timeoutMs } };

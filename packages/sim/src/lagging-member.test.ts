@@ -1,0 +1,76 @@
+/** A member that misses writes and catches up through a snapshot, in virtual time. */
+import { services } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { SimCluster } from './cluster/sim-cluster.ts';
+import type { SimMember } from './cluster/sim-member.ts';
+
+const { put, range } = services.kv.methods;
+const config = { snapshotCount: 5, snapshotCatchUpEntries: 1, keptLogBytes: 0, backendBatchIntervalMs: 5 };
+const key = Buffer.from('key');
+
+interface Scene {
+  readonly cluster: SimCluster;
+  readonly leader: SimMember;
+  readonly other: SimMember;
+  /** A follower that can send messages, but receives none. */
+  readonly lagging: SimMember;
+}
+
+async function withLaggingMember(script: (scene: Scene) => Promise<void>): Promise<void> {
+  const cluster = new SimCluster({ seed: 1, size: 3, config });
+  await cluster.simulate(async () => {
+    cluster.start();
+    await cluster.waitFor(() => (cluster.members.every(({ isPublished }) => isPublished) ? undefined : 'startup'));
+    const leader = await cluster.converge();
+    const [other, lagging] = cluster.members.filter((member) => member !== leader) as [SimMember, SimMember];
+    for (const { id } of [leader, other]) cluster.network.cut(id!, lagging.id!);
+    await script({ cluster, leader, other, lagging });
+  });
+}
+
+/** Writes until the log no longer has what the lagging member needs. */
+async function outrun({ cluster, leader }: Scene): Promise<void> {
+  for (let i = 0; i < 40; i++) {
+    await cluster.requests.send(leader, put, { key: Buffer.from('filler') });
+    await cluster.scheduler.sleep(60);
+  }
+}
+
+test('serves only serializable reads while it cannot hear the leader', () =>
+  withLaggingMember(async ({ cluster: { requests }, leader, lagging }) => {
+    await requests.send(leader, put, { key });
+
+    expect((await requests.send(lagging, range, { key, serializable: true })).response?.count).toBe(0);
+    expect((await requests.send(lagging, range, { key })).response).toBeUndefined();
+  }));
+
+test('recovers from a power failure right after a snapshot replaced its store', () =>
+  withLaggingMember(async (scene) => {
+    const { cluster, lagging } = scene;
+    await outrun(scene);
+    lagging.arm('snapshotAfterSwap', 1, 'power');
+
+    cluster.network.heal();
+    await cluster.waitFor(() => (lagging.alive ? 'the power failure' : undefined));
+    lagging.start();
+
+    await cluster.converge();
+    expect(cluster.checkReplicas()).toEqual([]);
+  }));
+
+test('does not propose a write again that a snapshot from the next leader contains', () =>
+  withLaggingMember(async (scene) => {
+    const { cluster, leader, other, lagging } = scene;
+    const written = cluster.requests.send(lagging, put, { key });
+    await outrun(scene);
+    await cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: other.id! });
+
+    cluster.network.heal();
+    await cluster.converge();
+    await cluster.requests.send(other, put, { key: Buffer.from('filler') });
+    await written;
+
+    await cluster.converge();
+    expect(cluster.hits.get('snapshotAfterSwap')).toBe(1);
+    expect(cluster.truth.recordAt('key', cluster.truth.lastRevision)?.version).toBe(1);
+  }));
