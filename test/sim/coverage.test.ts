@@ -1,6 +1,6 @@
-/** Runs more simulator seeds, and checks that together they exercise everything that they should. */
+/** Runs more simulator seeds until together they have exercised everything that they should. */
 import { crashPointNames } from '@quorate/base';
-import { runSeed, type SeedReport } from '@quorate/sim';
+import { runSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
 
 const faults = [
@@ -15,6 +15,7 @@ const faults = [
 ].concat(
   ['partition', 'one-way-partition', 'partial-partition', 'slow-link', 'packet-loss'],
   ['slow-disk', 'stalled-disk', 'full-disk', 'failed-sync', 'compact', 'defragment', 'move-leader'],
+  ['clogged-links', 'lagging-failover', 'returning-leader', 'untimely-commit', 'broken-snapshot', 'failover-in-change'],
   ['corrupt-log', 'corrupt-store', 'lost-directory', 'swapped-directories'],
 );
 const tallies = ['successful requests', 'transactions', 'pages read', 'watch events', 'leases granted'].concat([
@@ -22,19 +23,22 @@ const tallies = ['successful requests', 'transactions', 'pages read', 'watch eve
   'snapshots installed',
   'members added',
   'members removed',
+  'deduplicated results',
   'disks lost',
   'seats given up',
 ]);
 
-test('200 more seeds inject every fault, reach every crash point and exercise every workload', async () => {
-  // Rare workloads get extra seeds, so that adding a workload cannot crowd them out.
-  const rare = ['corruption', 'membership', 'discovery', 'quota', 'corruption', 'auth', 'long-leases', 'fleet'];
-  const reports: SeedReport[] = [];
-  for (let i = 0; i < 200; i++) reports.push(await runSeed({ seed: 1_000 + i, workload: rare[i % 12] }));
+/** Far more than coverage needs, because every change to the simulator reshuffles the seeds. */
+const seedsMax = 1_000;
 
-  const missing = (names: readonly string[], part: 'faults' | 'hits' | 'tallies'): string[] =>
-    names.filter((name) => reports.every((report) => (report[part].get(name) ?? 0) === 0));
-  expect([...missing(faults, 'faults'), ...missing(crashPointNames, 'hits'), ...missing(tallies, 'tallies')]).toEqual(
-    [],
-  );
+test('seeds inject every fault, reach every crash point and exercise every workload', async () => {
+  // Rare workloads get extra seeds, so that adding a workload cannot crowd them out.
+  const rare = ['corruption', 'membership', 'discovery', 'corruption', 'auth', 'exactly-once', 'corruption', 'fleet'];
+  const missing = new Set<string>([...faults, ...crashPointNames, ...tallies]);
+  for (let i = 0; i < seedsMax && missing.size > 0; i++) {
+    const report = await runSeed({ seed: 1_000 + i, workload: rare[i % rare.length] });
+    for (const [name, count] of [...report.faults, ...report.hits, ...report.tallies])
+      if (count > 0) missing.delete(name);
+  }
+  expect([...missing]).toEqual([]);
 });

@@ -13,6 +13,8 @@ interface PreVote {
   /** The voter's term after it handled the request, or Infinity if that is unknown. */
   term: number;
   mustBeGranted: boolean;
+  /** Sets both fields from the voter's state. Undefined once its turn is over. */
+  classify: (() => void) | undefined;
 }
 
 /** What is tracked for one run of a member. */
@@ -52,6 +54,8 @@ export class RaftMonitor {
     const { type, from, to, term, reject } = message;
     if (type === MessageType.MSG_PRE_VOTE_RESP) {
       const requests = this.#preVotesOf(from, to);
+      // A response that needs no sync is sent within the turn.
+      for (const request of requests) request.classify?.();
       const possible = requests.filter((request) => request.term >= term);
       requests.shift();
       if (reject && possible.length > 0 && possible.every(({ mustBeGranted }) => mustBeGranted))
@@ -73,17 +77,21 @@ export class RaftMonitor {
   }
 
   #recordPreVote({ from, to, term, logTerm, index }: Message, host: SimMember | undefined): void {
-    const request = { term: Number.POSITIVE_INFINITY, mustBeGranted: false };
+    const request: PreVote = { term: Number.POSITIVE_INFINITY, mustBeGranted: false, classify: undefined };
     this.#preVotesOf(to, from).push(request);
     const voter = host?.running;
     if (voter === undefined) return;
-    // This runs after the turn that handles the request, which is already scheduled.
-    const classify = (): void => {
+    request.classify = () => {
       const status = voter.raftStatus;
       request.term = status.term;
       request.mustBeGranted = term > status.term && logTerm >= status.term && index >= status.lastIndex;
     };
-    this.#cluster.scheduler.after(0, host!.process!.guard(classify));
+    const afterTurn = (): void => {
+      request.classify!();
+      request.classify = undefined;
+    };
+    // The turn that handles the request is already scheduled.
+    this.#cluster.scheduler.after(0, host!.process!.guard(afterTurn));
   }
 
   /** Requires a leader to step down after two election timeouts without contact with a quorum. */

@@ -1,6 +1,6 @@
 /** Faults of several steps, or at particular moments, which independent faults rarely add up to. */
 import { crashPointNames } from '@quorate/base';
-import { EntryType, type Message, MessageType, services } from '@quorate/proto';
+import { ConfChange, ConfChangeType, type Entry, EntryType, MessageType, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultContext, FaultType } from './injector.ts';
@@ -12,13 +12,19 @@ export const compoundFaults: readonly FaultType[] = [
   { name: 'broken-snapshot', weight: 12, trigger: ({ type }) => type === MessageType.MSG_SNAP, inject: dropLinks },
 ];
 
-/** Forces an election while the members disagree about the membership. */
+/** Forces an election while the members disagree about who the voters are. */
 export const failoverInChange: FaultType = {
   name: 'failover-in-change',
   weight: 1,
-  trigger: ({ entries }: Message) => entries.some(({ type }) => type !== EntryType.ENTRY_NORMAL),
+  trigger: ({ entries }) => entries.some(changesVoters),
   inject: failOver,
 };
+
+function changesVoters({ type, data }: Entry): boolean {
+  if (type !== EntryType.ENTRY_CONF_CHANGE) return type === EntryType.ENTRY_CONF_CHANGE_V2;
+  const change = ConfChange.decode(data).type;
+  return change === ConfChangeType.CONF_CHANGE_ADD_NODE || change === ConfChangeType.CONF_CHANGE_REMOVE_NODE;
+}
 
 /** Cuts the leader off from one follower first, so that its log lags in the next election. */
 function failOver(context: FaultContext): string | undefined {

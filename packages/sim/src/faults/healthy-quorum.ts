@@ -140,7 +140,17 @@ export class HealthyQuorum {
       trace.addFault(`the links ${links.map(([from, to]) => `${from.name}→${to.name}`).join(', ')} are cut`);
       // Healing the quorum makes the condition permanent.
       this.#injector.hold({ members: [outsider], apply }, 1);
+      if (chance(random, 30)) this.#transferTo(outsider);
     }
+  }
+
+  /** Starts a leadership transfer that probably cannot finish, and must not block the quorum. */
+  #transferTo({ name, id }: SimMember): void {
+    const { requests, trace } = this.#cluster;
+    const leader = this.#cluster.leader();
+    if (leader === undefined || id === undefined || !this.#members.includes(leader)) return;
+    trace.addFault(`${leader.name} is asked to transfer leadership to ${name}`);
+    void requests.send(leader, services.maintenance.methods.moveLeader, { targetID: id });
   }
 
   #keepLeader(): void {

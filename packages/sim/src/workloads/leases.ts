@@ -187,13 +187,36 @@ class ShortLeases implements Workload {
 
   stop(): void {}
 
-  check(): string[] {
+  async check(): Promise<string[]> {
     const { truth } = this.#context.cluster;
+    if (chance(this.#context.random, 50)) await this.#expireAfterTransfers();
     return [...this.#leases.values()].flatMap(({ id, keys }) => {
       const ends = keys.map((key) => truth.deletedAt(key));
       if (ends.includes(undefined)) return [`lease ${id} is gone, but its keys still exist`];
       return new Set(ends).size > 1 ? [`keys of lease ${id} were deleted at revisions ${ends.join(', ')}`] : [];
     });
+  }
+
+  /** Abandons a lease, and passes the leadership on and possibly back. It must still expire. */
+  async #expireAfterTransfers(): Promise<void> {
+    const { cluster, random, trace } = this.#context;
+    const leader = await cluster.converge();
+    const others = cluster.members.filter((member) => member !== leader && member.running?.isLearner === false);
+    if (others.length === 0) return;
+    const other = pick(random, others);
+    await this.#newLease().grant(leader);
+    for (const target of chance(random, 70) ? [other, leader] : [other]) {
+      trace.addFault(`leadership is transferred to ${target.name} while a lease is running`);
+      const host = await cluster.converge();
+      await cluster.requests.send(host, services.maintenance.methods.moveLeader, { targetID: target.id! });
+    }
+    await cluster.waitFor(() => this.waitingFor());
+  }
+
+  #newLease(): Lease {
+    const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), 2 + this.#context.random.below(2));
+    this.#leases.set(`${lease.id}`, lease);
+    return lease;
   }
 
   /** Holds one lease after another. */
@@ -203,8 +226,7 @@ class ShortLeases implements Workload {
     while (!this.#isHealed) {
       await scheduler.sleep(random.below(500));
       if (this.#isHealed) return;
-      const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), 2 + random.below(2));
-      this.#leases.set(`${lease.id}`, lease);
+      const lease = this.#newLease();
       if ((await cluster.within(1_000, lease.grant(host()))) !== true) continue;
       for (const name of ['a', 'b', 'c']) cluster.spawn(lease.attach(host(), name, chance(random, 20)));
       // Some renewals come at the last moment, or too late.

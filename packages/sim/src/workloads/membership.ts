@@ -17,9 +17,9 @@ const retryMs = 200;
 
 export const membershipWorkload: WorkloadType = {
   name: 'membership',
-  percent: 15,
+  percent: 22,
   changesMembers: true,
-  sizes: [1, 2, 3, 3, 4],
+  sizes: [1, 2, 2, 3, 3, 3, 4],
   faults: [failoverInChange],
   settings: (random) => ({ strictReconfigCheck: chance(random, 25), maxLearners: 2 }),
   start: (context) => new Operator(context),
@@ -85,7 +85,7 @@ class Operator implements Workload {
     // The last change starts after the faults, and shows that no earlier one blocks it.
     for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
       isLast = this.#isHealed;
-      if (members.length === 1 || (members.length < sizeMax && chance(random, 50))) await this.#add();
+      if (members.length === 1 || (members.length < sizeMax && chance(random, 60))) await this.#add();
       else await this.#remove(chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members));
     }
     this.#current = undefined;
@@ -95,7 +95,7 @@ class Operator implements Workload {
     const { random, tally } = this.#context;
     const name = `n${++this.#addedCount}`;
     const url = `http://${name}:2380`;
-    const isLearner = chance(random, 60);
+    const isLearner = chance(random, 70);
     // The response to an attempt may be lost. Check locally, since there may be no quorum now.
     const { id } = await this.#until(`${name} is added as a ${isLearner ? 'learner' : 'voter'}`, async () => {
       const known = this.#localList().find(({ peerURLs }) => peerURLs.includes(url));
