@@ -259,8 +259,13 @@ export class SimCluster {
 
   /** Compares the state of all members, once they have converged and committed it. */
   async compareReplicas(): Promise<string[]> {
-    const isCommitted = ({ running }: SimMember): boolean => running!.state.backend.stagedCount === 0;
-    await this.waitFor(() => this.#unsettled() ?? (this.members.every(isCommitted) ? undefined : 'a store commit'));
+    await this.waitFor(() => {
+      const unsettled = this.#unsettled();
+      if (unsettled !== undefined) return unsettled;
+      const staged = this.members.filter(({ running }) => running!.state.backend.stagedCount > 0);
+      for (const { running } of staged) this.spawn(running!.state.commits.commitDurably());
+      return staged[0] && `${staged[0].name} to commit its store`;
+    });
     const [first, ...others] = this.members;
     return others.flatMap(({ name, running }) => compareReplicas(name, running!, first!.name, first!.running!));
   }

@@ -110,6 +110,8 @@ export class SimNetwork {
   readonly faults: NetworkFaults = { ...normalNetwork };
   /** Network conditions in the absence of faults. */
   usual: Readonly<NetworkFaults> = normalNetwork;
+  /** Number of upcoming snapshot streams that break, although their link stays up. */
+  snapshotsToBreak = 0;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
   readonly #trace: Trace;
@@ -279,6 +281,8 @@ export class SimNetwork {
     this.#trace.add(`${this.#nameOf(from)} sends a snapshot to ${this.#nameOf(message.to)}`);
     this.#announce(message);
     const copy = Message.decode(Message.encode(message));
+    const breaks = this.snapshotsToBreak > 0;
+    if (breaks) this.snapshotsToBreak--;
     const self = this;
     // A dead sender has no timers and sends nothing more, so the receiver sees a closed connection.
     const silenced = new Promise<never>((_resolve, reject) => {
@@ -295,7 +299,7 @@ export class SimNetwork {
           const next = await Promise.race([all.next(), silenced]);
           if (next.done === true) return;
           await target!.process.later(self.#delay(), () => undefined);
-          if (!self.reaches(from, message.to) || !sender.alive) throw new Error('snapshot stream broke');
+          if (breaks || !self.reaches(from, message.to) || !sender.alive) throw new Error('snapshot stream broke');
           yield Buffer.from(next.value);
         }
       } finally {

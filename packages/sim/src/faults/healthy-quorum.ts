@@ -34,6 +34,9 @@ export class HealthyQuorum {
     // Without pre-vote, Raft does not protect a quorum from a partially connected member.
     this.#members = changesMembers || !cluster.config.preVote ? cluster.members : drawQuorum(cluster, random);
     this.#cutOutsiders(random);
+    // The same leader must retry, since no election follows.
+    cluster.network.snapshotsToBreak = pick(random, [0, 1, 1]);
+    if (cluster.network.snapshotsToBreak > 0) cluster.trace.addFault('the next snapshot stream will break');
     this.#heal();
     cluster.spawn(this.#watch());
   }

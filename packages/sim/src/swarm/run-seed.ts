@@ -145,6 +145,7 @@ class SeedRun {
 
     if (chance(random, 30)) await this.#maintain(random);
     if (chance(random, 50)) {
+      if (chance(random, 60) && !workloads.some(({ testsClient }) => testsClient === true)) await this.#compact();
       trace.addFault('every member loses power and restarts');
       for (const member of cluster.members) member.crash('power');
       await cluster.converge();
@@ -195,6 +196,15 @@ class SeedRun {
     await cluster.retry('a leadership transfer', () =>
       cluster.requests.send(cluster.leader() ?? target, moveLeader, { targetID: target.id! }),
     );
+  }
+
+  /** Compacts all history, so that a restart cannot rely on it. */
+  async #compact(): Promise<void> {
+    const { requests, trace, truth } = this.cluster;
+    const leader = await this.cluster.converge();
+    const revision = truth.lastRevision;
+    trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
+    await requests.send(leader, services.kv.methods.compact, { revision, physical: true });
   }
 
   #tally(name: string, count: number): void {
