@@ -14,7 +14,7 @@ export interface FaultType {
   readonly name: string;
   /** Relative frequency among the types that a seed enables. */
   readonly weight: number;
-  /** Delays each such fault until a matching Raft message is sent, and aims it at one of its ends. */
+  /** Delays the fault until a matching Raft message is sent, and aims it at one of its ends. */
   readonly trigger?: (message: Message) => boolean;
   /** Injects the fault now. Returns its description, or undefined if it does not apply. */
   inject(context: FaultContext): string | undefined;
