@@ -8,7 +8,7 @@ import { pick } from '../cluster/random.ts';
 export interface MessageFaults {
   /** Share of the messages that reset their connection. */
   readonly resetPerMille: number;
-  /** Share of the unary requests that reset their connection, and reach the member after a retry. */
+  /** Share of the unary requests that reset their connection, and arrive late. */
   readonly latePerMille: number;
   /** Share of the resets after which no member is reachable for a while. */
   readonly outagePercent: number;
