@@ -11,12 +11,15 @@ export class ClientPort {
   readonly clock: Clock;
   /** Called when the process dies, one for each open connection. */
   readonly deathListeners: Set<() => void> = new Set();
+  /** Ends the process. Unless a fault explains the error, the run fails. */
+  readonly exit: (error: unknown) => void;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
 
   /** Serves a member, or the given methods instead. */
   constructor(host: SimMember, served: Member | ServiceMethod[]) {
     const simProcess = host.process!;
     this.process = simProcess;
+    this.exit = (error) => host.fail(error, simProcess);
     this.clock = host.clock.forProcess(simProcess.guard);
     const options = { clock: this.clock, meter: silentMeter, guards: [] };
     const methods = Array.isArray(served) ? served : guardedMethods(served, memberServices(served), options).methods;

@@ -1,5 +1,5 @@
 /** The member's side of a call over the simulated network, which runs the real service handler. */
-import { type Clock, SimulatedCrash, silentLogger, type Timer } from '@quorate/base';
+import { type Clock, FatalError, SimulatedCrash, silentLogger, type Timer } from '@quorate/base';
 import { Status, WatchResponse, watchService } from '@quorate/proto';
 import {
   type BidiHandler,
@@ -32,6 +32,8 @@ export interface ResponsePath {
   readonly splitsEvents: boolean;
   message(bytes: Buffer): void;
   end(status: RpcStatus): void;
+  /** Exits the member's process, as the real server does for a fatal error in a handler. */
+  readonly exit: ((error: FatalError) => void) | undefined;
 }
 
 export class ServedCall implements ServerCall, Reply<unknown>, ServerStream<unknown> {
@@ -146,6 +148,10 @@ export class ServedCall implements ServerCall, Reply<unknown>, ServerStream<unkn
 
   fail(error: unknown): void {
     if (error instanceof SimulatedCrash) return;
+    if (error instanceof FatalError && this.#responses.exit !== undefined) {
+      this.#responses.exit(error);
+      return;
+    }
     const status = toStatus(error, this.path, silentLogger);
     if (this.#close()) this.#responses.end(status);
   }

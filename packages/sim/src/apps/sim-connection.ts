@@ -16,7 +16,8 @@ import { Pipe, type Route } from './pipe.ts';
 import { ServedCall } from './served-call.ts';
 
 /** What a connection needs from the process that accepts it. */
-export type ListeningPort = Pick<ClientPort, 'process' | 'clock' | 'deathListeners' | 'methodOf'>;
+export type ListeningPort = Pick<ClientPort, 'process' | 'clock' | 'deathListeners' | 'methodOf'> &
+  Partial<Pick<ClientPort, 'exit'>>;
 
 /** Both ends of a connection and the network between them. */
 export interface Link {
@@ -113,6 +114,7 @@ export class SimConnection implements ChannelConnection {
       method,
       { path, peer: this.#link.peer, metadata, timeoutMs },
       {
+        exit: port.exit,
         windowBytes: this.#windowBytes,
         splitsEvents: this.#link.random.below(2) === 0,
         message: (bytes) => {
