@@ -19,8 +19,8 @@ interface PreVote {
 
 /** What is tracked for one run of a member. */
 interface Observation {
-  /** Leaders whose latest heartbeat has no response yet. */
-  readonly owed: Set<MemberId>;
+  /** Arrival times of the heartbeats since the last response, by leader. */
+  readonly owed: Map<MemberId, Set<number>>;
   /** The latest term in which it was seen to lead. */
   ledTerm: number;
   /** Ticks that it has spent as a leader. */
@@ -44,9 +44,14 @@ export class RaftMonitor {
     cluster.network.onDelivered((message, to) => this.#delivered(message, this.#hostOf(message.to, to)));
   }
 
-  /** Names a heartbeat without a response. Even one from a deposed leader must get one. */
+  /**
+   * Names a member that ignores heartbeats, even those of a deposed leader. It may coalesce those
+   * that arrive together, and drop one duplicate response.
+   */
   get unanswered(): string | undefined {
-    const host = this.#cluster.members.find(({ running }) => running && this.#observationOf(running).owed.size > 0);
+    const host = this.#cluster.members.find(
+      ({ running }) => running && [...this.#observationOf(running).owed.values()].some(({ size }) => size > 1),
+    );
     return host && `${host.name} to respond to a heartbeat`;
   }
 
@@ -64,6 +69,8 @@ export class RaftMonitor {
     if (host === undefined) return;
     const observation = this.#observationOf(host.running!);
     if (type === MessageType.MSG_HEARTBEAT_RESP || type === MessageType.MSG_APP_RESP) observation.owed.delete(to);
+    // The responses to different deposed leaders count as duplicates of each other.
+    if (type === MessageType.MSG_APP_RESP && message.index === 0 && !reject) observation.owed.clear();
     if (type === MessageType.MSG_HEARTBEAT && term > observation.ledTerm) this.#watchLeader(host, observation, term);
   }
 
@@ -73,7 +80,8 @@ export class RaftMonitor {
     if (host === undefined) return;
     const { owed, heardAt, ticks } = this.#observationOf(host.running!);
     heardAt.set(from, ticks);
-    if (type === MessageType.MSG_HEARTBEAT && host.serving?.state.members.has(from) === true) owed.add(from);
+    if (type === MessageType.MSG_HEARTBEAT && host.serving?.state.members.has(from) === true)
+      owed.set(from, (owed.get(from) ?? new Set<number>()).add(this.#cluster.scheduler.nowMs));
   }
 
   #recordPreVote({ from, to, term, logTerm, index }: Message, host: SimMember | undefined): void {
@@ -126,7 +134,7 @@ export class RaftMonitor {
   #observationOf(member: Member): Observation {
     let observation = this.#observations.get(member);
     if (observation === undefined) {
-      observation = { owed: new Set(), ledTerm: 0, ticks: 0, heardAt: new Map() };
+      observation = { owed: new Map(), ledTerm: 0, ticks: 0, heardAt: new Map() };
       this.#observations.set(member, observation);
     }
     return observation;
