@@ -91,3 +91,19 @@ test('syncs a vote even when nothing else changed', async () => {
   await turns(1, append(1, { term: 1, entries: entries(1) }));
   expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'respond 2']);
 });
+
+test('stop() rejects if the sync in flight fails', async () => {
+  const error = new Error('EIO');
+  const groups = new GroupCommit({
+    storage: new MemoryStorage(),
+    wal: { append: () => {}, sync: () => Promise.reject(error) } as unknown as Wal,
+    crash: noCrashPoints,
+    installSnapshot: () => Promise.resolve(),
+    deliver: () => {},
+    saved: () => {},
+    onFatal: () => {},
+  });
+  groups.take(append(1, { term: 1, entries: entries(1) }));
+  groups.save();
+  await expect(groups.stop()).rejects.toBe(error);
+});

@@ -50,7 +50,7 @@ export class GroupCommit {
   #unsynced: HardState | undefined;
   #saving = false;
   #stopped = false;
-  #idle: (() => void) | undefined;
+  #idle: { resolve(): void; reject(error: unknown): void } | undefined;
 
   constructor(options: GroupCommitOptions) {
     this.#options = options;
@@ -78,7 +78,10 @@ export class GroupCommit {
     this.#unsynced = undefined;
     this.#saveGroup(group, unsynced).then(
       () => this.#saved(group, unsynced),
-      (error) => this.#options.onFatal(error),
+      (error) => {
+        this.#idle?.reject(error);
+        this.#options.onFatal(error);
+      },
     );
   }
 
@@ -87,10 +90,10 @@ export class GroupCommit {
     this.#stopped = true;
   }
 
-  /** Halts, and resolves when the group in flight is durable. */
+  /** Halts, and resolves when the group in flight is durable. Rejects if writing it fails. */
   async stop(): Promise<void> {
     this.#stopped = true;
-    if (this.#saving) await new Promise<void>((resolve) => (this.#idle = resolve));
+    if (this.#saving) await new Promise<void>((resolve, reject) => (this.#idle = { resolve, reject }));
   }
 
   /**
@@ -130,7 +133,7 @@ export class GroupCommit {
   #saved(group: readonly Append[], unsynced: HardState | undefined): void {
     this.#saving = false;
     if (this.#stopped) {
-      this.#idle?.();
+      this.#idle?.resolve();
       return;
     }
     const { storage, crash, deliver, saved, onFatal } = this.#options;
