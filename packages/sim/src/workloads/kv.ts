@@ -77,6 +77,7 @@ export class Client {
   readonly #options: ClientOptions;
   readonly #weights: readonly (readonly [Call['kind'], number])[];
   readonly #name: string;
+  readonly #largePercent: number;
   #calls = 0;
   #stopped = false;
   /** The last mod revision that this client saw for each key, so that its swaps can succeed. */
@@ -85,6 +86,7 @@ export class Client {
   constructor(name: string, options: ClientOptions) {
     this.#name = name;
     this.#options = options;
+    this.#largePercent = pick(options.random, [0, 5, 5, 60]);
     options.cluster.truth.expectUniqueValues(prefix);
     const weights = { put: 12, get: 8, swap: 4, delete: 3, list: 2, clear: 1 };
     this.#weights = Object.entries(weights).map(([kind, weight]) => [
@@ -122,7 +124,10 @@ export class Client {
     const { random, keyCount } = this.#options;
     const key = `${prefix}${random.below(keyCount)}`;
     // Some values span several disk sectors, so that a power failure can tear them.
-    const value = `${this.#name}-${++this.#calls}`.padEnd(chance(random, 5) ? random.below(1_500) : 0, '.');
+    const value = `${this.#name}-${++this.#calls}`.padEnd(
+      chance(random, this.#largePercent) ? random.below(1_500) : 0,
+      '.',
+    );
     const kind = pickWeighted(random, this.#weights);
     switch (kind) {
       case 'put':

@@ -90,10 +90,12 @@ class Backups extends ClientWorkload {
     const onAccess = (): void => {
       if (chance(random, 10)) this.disturb(actor);
     };
+    // A disk that stayed slow could need minutes for the backlog of a busy cluster.
+    const syncMs = logUniform(random, 1, 100);
     const options = {
       cluster: db,
       clock,
-      disk: recorderDisk(this.#disk, simProcess, logUniform(random, 1, 100), onAccess),
+      disk: recorderDisk(this.#disk, simProcess, () => (this.phase === 'faults' ? syncMs : 1), onAccess),
       fullEveryMs: pick(random, [1_000, 3_600_000]),
       keepMs: pick(random, [0, 0, 3_000]),
       limits: { sizeBytes: logUniform(random, 300, 30_000), ageMs: 3_600_000 },
@@ -168,10 +170,15 @@ class Backups extends ClientWorkload {
 }
 
 /** Returns the view of `disk` from one process. `onAccess` is called before each operation. */
-export function recorderDisk(disk: MemoryDisk, simProcess: SimProcess, syncMs: number, onAccess?: () => void): SimDisk {
+export function recorderDisk(
+  disk: MemoryDisk,
+  simProcess: SimProcess,
+  syncMs: () => number,
+  onAccess?: () => void,
+): SimDisk {
   const wait = (part: number): Promise<void> => {
     if (simProcess.alive) onAccess?.();
-    return simProcess.later(part * syncMs, () => {});
+    return simProcess.later(part * syncMs(), () => {});
   };
   return new SimDisk(disk, { wait, isFull: () => false, failsSyncs: () => false });
 }

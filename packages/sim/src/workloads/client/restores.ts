@@ -131,7 +131,7 @@ class Restores implements Workload {
     await record({
       cluster: db,
       clock,
-      disk: recorderDisk(this.#disk, simProcess, logUniform(random, 1, 30)),
+      disk: recorderDisk(this.#disk, simProcess, () => logUniform(random, 1, 30)),
       fullEveryMs: pick(random, [1_000, 3_600_000]),
       keepMs: 0,
       isOnce: false,
