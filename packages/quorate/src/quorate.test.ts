@@ -182,6 +182,13 @@ describe('an embedded member', () => {
     expect([await textAt(one!, 'k'), await textAt(two!, 'k')]).toEqual(['one', 'two']);
   });
 
+  test('a closed member still reports its IDs and ports', async () => {
+    const db = await opening({ dataDir: directory, listenClientUrls: ['http://127.0.0.1:0'] });
+    const { memberId, clusterId, clientPorts } = db;
+    await db.close();
+    expect([db.memberId, db.clusterId, db.clientPorts]).toEqual([memberId, clusterId, clientPorts]);
+  });
+
   test('a member with listenClientUrls serves external clients', async () => {
     const db = await opening({ dataDir: directory, listenClientUrls: ['http://127.0.0.1:0'] });
     const client = new Client({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`] });

@@ -86,6 +86,7 @@ export class Port {
   readonly #webSockets = new Set<Socket>();
   /** Connections accepted before {@link Port.serve}. */
   #waiting: Socket[] = [];
+  #number = 0;
   #services: PortServices | undefined;
   /** Serves plain HTTP/2 on a port without gRPC. */
   #ownTransport: RpcTransport | undefined;
@@ -101,6 +102,7 @@ export class Port {
   static async listen(options: PortOptions): Promise<Port> {
     const port = new Port(options);
     await port.#listen();
+    port.#number = (port.#server.address() as AddressInfo).port;
     return port;
   }
 
@@ -138,9 +140,9 @@ export class Port {
     this.#server.on('close', () => this.#closed.resolve());
   }
 
-  /** The bound port number, which is useful when listening on port 0. */
+  /** The bound port number, which is useful when listening on port 0. Closing does not reset it. */
   get number(): number {
-    return (this.#server.address() as AddressInfo).port;
+    return this.#number;
   }
 
   /** Starts serving queued and future connections. Call it only once. */
