@@ -14,8 +14,9 @@ import { peerTlsOf } from './ports.ts';
 
 /** Next.js evaluates a module in several build workers, and again after each change. */
 const sharingAdvice =
-  'to use it from several processes, pass shared: true to every open(); with Next.js or hot reloading, also open it ' +
-  'on first use instead of at import time: globalThis.db ??= open(options)';
+  'to use it from several processes, pass shared: true to every open(), or set listenClientUrls and connect the ' +
+  'others with a Client; with Next.js or hot reloading, also open it on first use instead of at import time: ' +
+  'globalThis.db ??= open(options)';
 
 export interface EnvironmentOptions {
   readonly logs: MemberLogs;
