@@ -130,7 +130,7 @@ class Fleet {
 
   async #leave(host: string): Promise<void> {
     const asked = new Set<Worker>();
-    // A process that is killed meanwhile has a successor, which is asked in turn.
+    // If the process is killed during the request, its replacement is asked next.
     await this.waitFor(`${host} to leave`, () => {
       for (const worker of this.#workersOn(host).filter((one) => !asked.has(one))) {
         asked.add(worker);

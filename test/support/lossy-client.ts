@@ -6,8 +6,8 @@ import { onTestFinished } from 'vitest';
 
 export interface LossyClient {
   readonly client: Client;
-  /** Loses the response or error of the next write. The client notices after `meanwhile`. */
-  loseNext(meanwhile?: () => Promise<void>): void;
+  /** Loses the response or error of the next write. The client notices after `beforeFailure`. */
+  loseNext(beforeFailure?: () => Promise<void>): void;
 }
 
 /** Creates a client that is closed when the test ends. */
@@ -28,5 +28,5 @@ export function lossyClient(endpoints: readonly string[], inner: OpenChannel = d
   };
   const client = new Client({ endpoints, transport });
   onTestFinished(() => client.close());
-  return { client, loseNext: (meanwhile = async () => {}) => void losses.push(meanwhile) };
+  return { client, loseNext: (beforeFailure = async () => {}) => void losses.push(beforeFailure) };
 }

@@ -222,7 +222,7 @@ export class Calls implements Caller {
     return slot.session.open(slot.channel, sessionOpener(slot.channel!, attempt), attempt);
   }
 
-  /** Gives back the time that a call has waited on a connection that was then lost. */
+  /** Refunds the time that a call has waited on a connection that was then lost. */
   #extendReach(call: Call, sentMs: number): void {
     const { reachByMs } = call.waitLimits;
     if (reachByMs === undefined) return;

@@ -125,7 +125,7 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
   };
 }
 
-/** The flags that select a member or a user, which `--data-dir` does by itself. */
+/** The flags that select a member or a user, both of which `--data-dir` implies. */
 const connectionFields = ['endpoints', 'discoverySrv', 'user', 'authJwtToken', 'cert', 'key', 'cacert'] as const;
 
 function checkDataDir(given: ReadonlyMap<Flag, unknown>): void {

@@ -34,7 +34,7 @@ export function rawMethod(path: string, handler: RawHandler): ServiceMethod {
   return { ...handler, path, request: rawCodec, response: rawCodec } as ServiceMethod;
 }
 
-/** Whoever can call these methods has the permissions of the channel. */
+/** Every caller of these methods has the permissions of the channel. */
 export class Forwarder {
   readonly methods: readonly ServiceMethod[];
   readonly #channel: Channel;

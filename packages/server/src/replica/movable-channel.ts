@@ -7,7 +7,7 @@ import { endpoint } from '../services/local-call.ts';
 
 /**
  * Sends each call to the current target. Without one, {@link connect} waits and calls fail as
- * unsent. Targets belong to whoever created them, so neither moving nor `close` affects them.
+ * unsent. Targets are owned by their creator, so neither moving nor `close` affects them.
  */
 export class MovableChannel implements Channel {
   readonly #clock: Clock;

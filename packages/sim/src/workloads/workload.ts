@@ -27,7 +27,7 @@ export interface WorkloadType {
   readonly needsFixedMembers?: boolean;
   /** Cluster sizes to draw from, if it needs particular ones. */
   readonly sizes?: readonly number[];
-  /** Fault types of its own, which make up about half of the plan. */
+  /** Workload-specific fault types, which make up about half of the plan. */
   readonly faults?: readonly FaultType[];
   /** Overrides member settings. */
   settings?(random: Random): Partial<SimConfig>;
