@@ -357,3 +357,28 @@ test('enabling authentication cancels anonymous watches, but not those of the em
     [0, 1, 'canceled'],
   ]);
 });
+
+test('a watch gets no events from a snapshot in which its caller lost read permission', async () => {
+  const smallLog = { snapshotCount: 5, snapshotCatchUpEntries: 1, keptLogBytes: 0, walSegmentBytes: 4_096 };
+  await start(3, 1, { ...memberDefaults, ...smallLog });
+  await enable();
+  // The installation then takes several turns, because it has WAL segments to delete.
+  for (let i = 0; i < 3; i++) await must('KV/Put', { key: key('/b/1'), value: Buffer.alloc(4_096) });
+  const leader = cluster.members.indexOf(cluster.leader()!);
+  const lagging = (leader + 1) % 3;
+  const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
+  const watching = begin('Watch/Watch', watch, await logIn('reader'), lagging);
+  await cluster.runUntil('the watch to be created', () => watching.answers.length === 1, 10_000);
+  cluster.network.cut(cluster.members[leader]!.id!, cluster.members[lagging]!.id!);
+  await send('Auth/UserRevokeRole', { name: 'reader', role: 'reader' }, own, leader);
+  for (let i = 0; i < 20; i++) await send('KV/Put', { key: key('/a/1'), value: key('secret') }, own, leader);
+  await cluster.run(1_000);
+  const installedBefore = cluster.hits.get('snapshotAfterSwap') ?? 0;
+
+  cluster.network.heal();
+  await cluster.runUntil('the member to catch up', () => cluster.converged(), 30_000);
+  await cluster.run(100);
+
+  expect(cluster.hits.get('snapshotAfterSwap')).toBe(installedBefore + 1);
+  expect(watching.answers.map(letterOf)).toEqual(['.', 'd']);
+});

@@ -111,14 +111,10 @@ export class LiveState implements ReplicatedStateMachine {
 
   /** Opens the state machine on `backend`. `knownIndex` covers all its rows or a prefix of them. */
   start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { consensus, authListener, membersChanged } = listeners;
+    const { consensus, membersChanged } = listeners;
     this.#listeners = listeners;
     consensus.onApplied(() => this.#indexKeeper.maybeSave(this.#mustBeOpen()));
-    consensus.onRestored(() => {
-      membersChanged();
-      // Users may have lost permissions in the entries that the snapshot replaced.
-      authListener.narrowed();
-    });
+    consensus.onRestored(membersChanged);
     return this.#open(backend, knownIndex);
   }
 
@@ -144,8 +140,10 @@ export class LiveState implements ReplicatedStateMachine {
     await this.#indexKeeper.opened(state, knownIndex instanceof SavedIndex ? knownIndex : undefined);
     this.#current = state;
     this.watches.attach(state.store);
-    // Passwords may have changed in entries that were not replayed on this member.
+    // Passwords and permissions may have changed in the entries that a snapshot replaced. Watches
+    // must be canceled in this turn, because they catch up in the next.
     authListener.loggedOut();
+    authListener.narrowed();
   }
 
   /**
