@@ -9,15 +9,15 @@
  * Revoking the lease ends all of its locks, so an operator breaks a single one by deleting its key.
  * Holders' keys are therefore checked as often as the lease is renewed.
  */
-import type { Timer } from '@quorate/base';
-import { KvError } from '@quorate/proto';
+import { keyFromBytes, type Timer } from '@quorate/base';
+import { type KeyValue, KvError } from '@quorate/proto';
 import { isRejection } from './error-kinds.ts';
 import { LeaseLostError } from './errors.ts';
 import type { KeepAlive } from './keep-alive.ts';
 import type { QueuePosition } from './lock-queue.ts';
 import { grantLease, SessionClosedError } from './session.ts';
 import type { Space } from './space.ts';
-import type { Transaction } from './txn.ts';
+import { op, type Transaction } from './txn.ts';
 import { type BatchedTxnResult, TxnBatcher } from './txn-batcher.ts';
 
 /** A caller that holds or waits for a lock. */
@@ -113,18 +113,20 @@ export class LockLease {
   }
 
   /**
-   * Removes a user and deletes its key, if it may have one. Resolves with true if that deleted the
-   * key and the lease lives on. Never rejects, and does not wait if the lease is lost.
+   * Removes a user and deletes its key, if it may have one. Resolves with the record of
+   * `successorKey` if the same request found it. Never rejects, and does not wait if the lease is
+   * lost.
    */
-  async leave(user: LeaseUser, key: Buffer | undefined): Promise<boolean> {
+  async leave(user: LeaseUser, key: Buffer | undefined, successorKey?: Buffer): Promise<KeyValue | undefined> {
     const deadlineMs = this.#space.clock.nowMs() + timeoutMs;
-    const isDeleted = key !== undefined && this.#outlivesUser && (await this.#delete(key, deadlineMs));
+    const successor =
+      key !== undefined && this.#outlivesUser ? await this.#delete(key, successorKey, deadlineMs) : undefined;
     const isOver = !this.#outlivesUser;
     this.#users.delete(user);
-    if (this.#users.size > 0) return isDeleted;
+    if (this.#users.size > 0) return successor;
     if (isOver) await this.#close(deadlineMs);
     else this.#linger = this.#space.clock.after(lingerMs, () => this.#pause());
-    return isDeleted;
+    return successor;
   }
 
   /** False if the lease is lost, or ends when the next user leaves. */
@@ -133,9 +135,12 @@ export class LockLease {
     return this.#users.size > 1 || (this.#isKept && this.id !== 0n && !this.isRetired);
   }
 
-  async #delete(key: Buffer, deadlineMs: number): Promise<boolean> {
+  async #delete(key: Buffer, successorKey: Buffer | undefined, deadlineMs: number): Promise<KeyValue | undefined> {
     try {
-      return await this.#batcher.delete(key, limits);
+      if (successorKey === undefined) return void (await this.#batcher.delete(key, limits));
+      const handover = { success: [op.delete(key), op.get(successorKey)] };
+      const { responses } = await this.#batcher.run(keyFromBytes(key), handover, limits);
+      return responses[1]!.responseRange!.kvs[0];
     } catch {
       this.#orphan(key);
     }
@@ -143,7 +148,7 @@ export class LockLease {
     const leftMs = deadlineMs - this.#space.clock.nowMs();
     const call = { timeoutMs: leftMs, retry: 'always', signal: this.#done.signal } as const;
     if (leftMs > 0 && this.#outlivesUser) await this.#space.kv.delete(key, {}, call).catch(() => undefined);
-    return false;
+    return undefined;
   }
 
   #orphan(key: Buffer): void {

@@ -243,6 +243,30 @@ describe('waiters', () => {
     expect(second.isHeld()).toBe(true);
   });
 
+  test('whose key is deleted do not take over from a holder in their process while the watch lags', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const other = cluster.client();
+    const resumed = new Deferred<void>();
+    const watch = client.watch.bind(client);
+    client.watch = (key, options) => {
+      const watcher = watch(key, options);
+      const updates = watcher[Symbol.asyncIterator]();
+      const next = () => resumed.promise.then(() => updates.next());
+      return Object.assign(watcher, { [Symbol.asyncIterator]: () => ({ next }) });
+    };
+    const [first, second, third] = [await hold(client, 'lock'), await hold(client, 'lock'), await hold(other, 'lock')];
+    await other.kv.delete(Object.keys(cluster.state)[1]!);
+
+    await first.release();
+    await clock.run(0);
+
+    expect([second.isHeld(), third.isHeld()]).toEqual([false, true]);
+    resumed.resolve();
+    await third.release();
+    await clock.run(0);
+    expect(second.isHeld()).toBe(true);
+  });
+
   test('do not run if their lease may have expired by the time they reach the front', async () => {
     const { cluster, clock, client, hold } = setUp();
     const holder = await hold(cluster.client(), 'lock');

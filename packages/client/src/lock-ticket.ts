@@ -184,8 +184,10 @@ export class Ticket implements LeaseUser {
   /** Leaves the queue. Never rejects: the lease disposes of a key that cannot be deleted now. */
   async release(): Promise<void> {
     this.abort(released);
-    const isDeleted = await this.#lease.leave(this, this.#key);
-    if (isDeleted && this.position !== undefined) this.#queue.waiters?.released(this.position);
+    const { position } = this;
+    const { waiters } = this.#queue;
+    const successor = await this.#lease.leave(this, this.#key, position && waiters?.successorOf(position));
+    if (successor !== undefined) waiters!.released(position!, successor);
     this.#locks.freeSlot(this.#queue, this.#slot);
   }
 

@@ -66,10 +66,20 @@ export class LockWaiters {
     this.#waiters.delete(idOf(key));
   }
 
-  /** Records that this client deleted a position, which the watch may report only later. */
-  released({ key, revision }: QueuePosition): void {
-    if (this.#queue.get(idOf(key))?.createRevision !== revision) return;
-    this.#queue.delete(idOf(key));
+  /** Returns the key behind the front position, if it belongs to one of these waiters. */
+  successorOf({ revision }: QueuePosition): Buffer | undefined {
+    const [front, next] = this.#queue.values();
+    return front?.createRevision === revision && next && this.#waiters.has(idOf(next.key)) ? next.key : undefined;
+  }
+
+  /**
+   * Hands the lock over before the watch reports the release. `successor` must have been read with
+   * that release, because the copy may still have a key that was deleted earlier.
+   */
+  released({ revision }: QueuePosition, successor: KeyValue): void {
+    const [front, next] = this.#queue.values();
+    if (front?.createRevision !== revision || next?.createRevision !== successor.createRevision) return;
+    this.#queue.delete(idOf(front.key));
     this.#settle();
   }
 
