@@ -1,13 +1,20 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
+import { busyChecks, GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
 /** Returns a function that changes the heap, runs checks and returns what the tuner did. */
 function tuned(limitBytes?: number) {
   const [usedBytes, externalBytes, committedBytes] = [20 * megabyte, 10 * megabyte, 30 * megabyte];
-  let sample: HeapSample = { usedBytes, externalBytes, committedBytes, semiSpaceBytes: megabyte, isIdle: false };
+  let sample: HeapSample = {
+    usedBytes,
+    externalBytes,
+    committedBytes,
+    semiSpaceBytes: megabyte,
+    youngBytes: 0,
+    isIdle: false,
+  };
   const actions: string[] = [];
   const heap = {
     sample: () => sample,
@@ -37,6 +44,20 @@ test('caps the young generation, and lets it grow again after V8 has shrunk it',
   expect(check({ semiSpaceBytes: 8 * megabyte })).toEqual([]);
   expect(check({ semiSpaceBytes: 15.9 * megabyte }, 2)).toEqual(['capped']);
   expect(check({ semiSpaceBytes: megabyte })).toEqual(['growing']);
+});
+
+test.each([
+  { interval: busyChecks - 1, limitBytes: undefined, actions: ['growing'] },
+  { interval: busyChecks, limitBytes: undefined, actions: [] },
+  { interval: busyChecks - 1, limitBytes: 512 * megabyte, actions: [] },
+])('lifts the cap only for frequent collections and with enough memory: %o', ({ interval, limitBytes, actions }) => {
+  const check = tuned(limitBytes);
+  const cycle = (): string[] => [...check({ youngBytes: 10 * megabyte }, interval - 1), ...check({ youngBytes: 0 })];
+  expect(check({ semiSpaceBytes: 16 * megabyte })).toEqual(['capped']);
+
+  expect([cycle(), cycle(), cycle()].flat()).toEqual(actions);
+
+  expect(check({}, busyChecks)).toEqual(actions.map(() => 'capped'));
 });
 
 test('collects garbage at 1/16 of the memory limit, but not repeatedly for live data', () => {

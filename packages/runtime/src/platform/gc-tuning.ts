@@ -5,7 +5,8 @@
  *   live just long enough to reach the old generation, and every 64 MB of off-heap value buffers
  *   triggers one too. That costs 20% of a follower's CPU time and 50% of a 16 KB read. A small heap
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
- * - The young generation of Node.js 24 grows to 128 MB under any sustained load, so it is capped.
+ * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That gains 7% at
+ *   full load and nothing below it, so it is capped unless it fills up more than twice per second.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
  */
@@ -23,6 +24,8 @@ export interface HeapSample {
   readonly committedBytes: number;
   /** Capacity of one of the young generation's two semi-spaces. */
   readonly semiSpaceBytes: number;
+  /** Size of the objects in the young generation, which drops when it is collected. */
+  readonly youngBytes: number;
   /** Whether the event loop was mostly idle since the previous sample. */
   readonly isIdle: boolean;
 }
@@ -43,6 +46,8 @@ const mebibyte = 1024 * 1024;
 const smallHeapBytes = 256 * mebibyte;
 /** Semi-spaces double in size, so they stop at 16 MiB, the maximum of Node.js 20 and 22. */
 const semiSpaceCappedBytes = 12 * mebibyte;
+/** The cap is lifted while the young generation is collected within this many checks. */
+export const busyChecks = 10;
 /** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
 const forcedHeapBytesMax = 96 * mebibyte;
 /** The fraction of a container's limit that garbage may use. */
@@ -82,6 +87,10 @@ export class GcTuner {
   /** The lowest allocated size since memory was last returned. */
   #restingBytes = Number.POSITIVE_INFINITY;
   #idleCount = 0;
+  #youngBytes = 0;
+  /** Number of checks since the last young collection, and between the last two. */
+  #youngAge = busyChecks;
+  #youngInterval = busyChecks;
 
   constructor(heap: Heap, flags: HeapFlags, limitBytes: number = Number.POSITIVE_INFINITY) {
     this.#heap = heap;
@@ -92,16 +101,26 @@ export class GcTuner {
 
   check(): void {
     const sample = this.#heap.sample();
+    this.#timeYoungCollections(sample);
     this.#applyFlags(sample);
     if (sample.usedBytes > forcedHeapBytesMax) return;
     this.#limitGarbage(sample);
     this.#releaseWhenIdle(sample);
   }
 
+  #timeYoungCollections({ youngBytes }: HeapSample): void {
+    this.#youngAge++;
+    if (youngBytes < this.#youngBytes) [this.#youngInterval, this.#youngAge] = [this.#youngAge, 0];
+    this.#youngBytes = youngBytes;
+  }
+
   #applyFlags({ usedBytes, semiSpaceBytes }: HeapSample): void {
     const { small, large, growing, capped } = this.#flags;
     const oldFlags = usedBytes < smallHeapBytes ? small : large;
-    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes ? growing : capped;
+    const isBusy = Math.max(this.#youngAge, this.#youngInterval) < busyChecks;
+    // After doubling, its garbage must stay well below the size that forces a full collection.
+    const isAffordable = 4 * semiSpaceBytes <= this.#garbageBytesMax;
+    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes || (isBusy && isAffordable) ? growing : capped;
     if (oldFlags !== this.#oldFlags) this.#heap.setFlags(oldFlags);
     if (youngFlags !== this.#youngFlags) this.#heap.setFlags(youngFlags);
     this.#oldFlags = oldFlags;
@@ -158,6 +177,7 @@ export function nodeHeap(): Heap {
         externalBytes: heap.external_memory,
         committedBytes: heap.total_heap_size,
         semiSpaceBytes: young === undefined ? 0 : young.space_used_size + young.space_available_size,
+        youngBytes: young?.space_used_size ?? 0,
         isIdle,
       };
     },
