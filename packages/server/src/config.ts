@@ -211,6 +211,8 @@ export interface MemberConfig {
    * rebuilt from the store just as quickly.
    */
   readonly indexFileVersionsMin: number;
+  /** The part of {@link requestTimeoutMs} that does not depend on the election timeout. */
+  readonly requestTimeoutBaseMs: number;
 }
 
 /** Default settings. The name, cluster and URLs differ per member and have no default. */
@@ -263,12 +265,13 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   sessionBytesMax: 16 * 1024 * 1024,
   walSegmentBytes: segmentSizeDefault,
   indexFileVersionsMin: 10_000,
+  requestTimeoutBaseMs: 5_000,
 };
 
 /**
- * Returns the timeout for proposals and linearizable reads: 5 s plus two election timeouts, like
- * etcd's ReqTimeout.
+ * Returns the timeout for proposals and linearizable reads. By default it is 5 s plus two election
+ * timeouts, like etcd's ReqTimeout.
  */
-export function requestTimeoutMs(config: Pick<MemberConfig, 'electionMs'>): number {
-  return 5_000 + 2 * config.electionMs;
+export function requestTimeoutMs(config: Pick<MemberConfig, 'electionMs' | 'requestTimeoutBaseMs'>): number {
+  return config.requestTimeoutBaseMs + 2 * config.electionMs;
 }
