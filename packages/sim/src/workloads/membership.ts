@@ -6,7 +6,7 @@
 import type { MemberId } from '@quorate/base';
 import { type Member as MemberInfo, type MethodInfo, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import type { Result } from '../cluster/requests.ts';
+import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { failoverInChange } from '../faults/compound-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
@@ -29,6 +29,8 @@ class Operator implements Workload {
   readonly #context: WorkloadContext;
   /** Removed members, which keep their data. */
   readonly #removed: SimMember[] = [];
+  /** URLs that an attempt with an unknown outcome could add again. Their members are not removed. */
+  readonly #ambiguousUrls = new Set<string>();
   #addedCount = 0;
   #isHealed = false;
   #current: string | undefined = 'a leader';
@@ -85,8 +87,10 @@ class Operator implements Workload {
     // The last change starts after the faults, and shows that no earlier one blocks it.
     for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
       isLast = this.#isHealed;
-      if (members.length === 1 || (members.length < sizeMax && chance(random, 60))) await this.#add();
-      else await this.#remove(chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members));
+      const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
+      const isRemovable = members.length > 1 && !this.#ambiguousUrls.has(victim.url);
+      if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.#add();
+      else if (isRemovable) await this.#remove(victim);
     }
     this.#current = undefined;
   }
@@ -99,7 +103,10 @@ class Operator implements Workload {
     // The response to an attempt may be lost. Check locally, since there may be no quorum now.
     const { id } = await this.#until(`${name} is added as a ${isLearner ? 'learner' : 'voter'}`, async () => {
       const known = this.#localList().find(({ peerURLs }) => peerURLs.includes(url));
-      return known ?? (await this.#send(memberAdd, { peerURLs: [url], isLearner })).response?.member;
+      if (known !== undefined) return known;
+      const { response, error } = await this.#send(memberAdd, { peerURLs: [url], isLearner });
+      if (error !== undefined && isAmbiguous(error)) this.#ambiguousUrls.add(url);
+      return response?.member;
     });
     tally('members added');
     await this.#join(name, url, id);
