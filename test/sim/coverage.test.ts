@@ -16,6 +16,7 @@ const faults = [
   ['partition', 'one-way-partition', 'partial-partition', 'slow-link', 'packet-loss'],
   ['slow-disk', 'stalled-disk', 'full-disk', 'failed-sync', 'compact', 'defragment', 'move-leader'],
   ['clogged-links', 'lagging-failover', 'returning-leader', 'untimely-commit', 'broken-snapshot', 'failover-in-change'],
+  ['overtaken-leader', 'overtaken-snapshot', 'lagging-follower', 'isolated-leader', 'isolation-at-leaseRevoke'],
   ['corrupt-log', 'corrupt-store', 'lost-directory', 'swapped-directories'],
 );
 const tallies = ['successful requests', 'transactions', 'pages read', 'watch events', 'leases granted'].concat([
@@ -33,7 +34,17 @@ const seedsMax = 1_000;
 
 test('seeds inject every fault, reach every crash point and exercise every workload', async () => {
   // Rare workloads get extra seeds, so that adding a workload cannot crowd them out.
-  const rare = ['corruption', 'membership', 'discovery', 'corruption', 'auth', 'exactly-once', 'corruption', 'fleet'];
+  const rare = [
+    'corruption',
+    'membership',
+    'discovery',
+    'corruption',
+    'auth',
+    'exactly-once',
+    'corruption',
+    'fleet',
+    'snapshots',
+  ];
   const missing = new Set<string>([...faults, ...crashPointNames, ...tallies]);
   for (let i = 0; i < seedsMax && missing.size > 0; i++) {
     const report = await runSeed({ seed: 1_000 + i, workload: rare[i % rare.length] });

@@ -21,6 +21,9 @@ type AnyMethod<Request, Response> = MethodInfo<Request, Response, boolean, boole
 /** The metadata of a caller with root permissions. */
 export const rootMetadata: Metadata = new OwnMetadata();
 
+/** A key that does not exist. Deleting it goes through the log, but needs no space. */
+export const probe: { readonly key: Buffer } = { key: Buffer.from('probe') };
+
 /** Errors after which a request may still have taken effect, or may yet do so. */
 const ambiguous = /^(timeout|leaderChanged$|stopped$|crashed$|other$)/;
 

@@ -297,7 +297,8 @@ export class SimNetwork {
       try {
         for (;;) {
           const next = await Promise.race([all.next(), silenced]);
-          if (next.done === true) return;
+          // Chunks are pipelined, so a slow link delays the stream only once.
+          if (next.done === true) return await target!.process.later(self.#linkDelayMs(from, message.to), () => {});
           await target!.process.later(self.#delay(), () => undefined);
           if (breaks || !self.reaches(from, message.to) || !sender.alive) throw new Error('snapshot stream broke');
           yield Buffer.from(next.value);
@@ -493,12 +494,14 @@ export class SimNetwork {
     }
     const arrivalsMs = this.#arrivalsMs.get(from) ?? new Map<MemberId, number>();
     const previousMs = arrivalsMs.get(to) ?? 0;
-    const extraMs = this.#links
-      .get(this.#endpoints.get(from)?.home ?? '')
-      ?.get(this.#endpoints.get(to)?.home ?? '')?.delayMs;
-    const arrivalMs = Math.max(nowMs + (extraMs ?? 0) + this.#directDelay(), previousMs + leastGapMs);
+    const arrivalMs = Math.max(nowMs + this.#linkDelayMs(from, to) + this.#directDelay(), previousMs + leastGapMs);
     this.#arrivalsMs.set(from, arrivalsMs.set(to, arrivalMs));
     return arrivalMs - nowMs;
+  }
+
+  #linkDelayMs(from: MemberId, to: MemberId): number {
+    const outbound = this.#links.get(this.#endpoints.get(from)?.home ?? '');
+    return outbound?.get(this.#endpoints.get(to)?.home ?? '')?.delayMs ?? 0;
   }
 
   /** Runs `reconnect` after the reconnect delay. */

@@ -1,16 +1,45 @@
 /** Faults of several steps, or at particular moments, which independent faults rarely add up to. */
 import { crashPointNames } from '@quorate/base';
-import { ConfChange, ConfChangeType, type Entry, EntryType, MessageType, services } from '@quorate/proto';
+import {
+  ConfChange,
+  ConfChangeType,
+  type Entry,
+  EntryType,
+  InternalRaftRequest,
+  type Message,
+  MessageType,
+  services,
+} from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
+import { probe } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultContext, FaultType } from './injector.ts';
+
+const brokenSnapshot: FaultType = { name: 'broken-snapshot', weight: 12, trigger: isSnapshot, inject: dropLinks };
 
 export const compoundFaults: readonly FaultType[] = [
   { name: 'lagging-failover', weight: 6, inject: failOver },
   { name: 'returning-leader', weight: 8, inject: moveLeaderAndBack },
-  { name: 'untimely-commit', weight: 8, inject: commitAndCrash },
-  { name: 'broken-snapshot', weight: 12, trigger: ({ type }) => type === MessageType.MSG_SNAP, inject: dropLinks },
+  { name: 'untimely-commit', weight: 8, restarts: true, inject: commitAndCrash },
+  { name: 'isolated-leader', weight: 6, inject: isolateLeader },
+  { name: 'overtaken-leader', weight: 4, inject: delayAndMoveLeader },
+  brokenSnapshot,
 ];
+
+/** Faults that make a follower need a snapshot, and then disturb its transfer. */
+export const snapshotFaults: readonly FaultType[] = [
+  { name: 'lagging-follower', weight: 12, inject: leaveBehind },
+  { name: 'overtaken-snapshot', weight: 12, trigger: isSnapshot, inject: delayAndMoveLeader },
+  brokenSnapshot,
+];
+
+/** Isolates the leader when it sends an entry with such a request, which may then be lost. */
+export function leaderIsolationAt(kind: keyof InternalRaftRequest): FaultType {
+  const isOfKind = ({ type, data }: Entry): boolean =>
+    type === EntryType.ENTRY_NORMAL && InternalRaftRequest.decode(data)[kind] !== undefined;
+  const trigger = ({ type, entries }: Message): boolean => type === MessageType.MSG_APP && entries.some(isOfKind);
+  return { name: `isolation-at-${kind}`, weight: 1, trigger, inject: isolateLeader };
+}
 
 /** Forces an election while the members disagree about who the voters are. */
 export const failoverInChange: FaultType = {
@@ -19,6 +48,10 @@ export const failoverInChange: FaultType = {
   trigger: ({ entries }) => entries.some(changesVoters),
   inject: failOver,
 };
+
+function isSnapshot({ type }: Message): boolean {
+  return type === MessageType.MSG_SNAP;
+}
 
 function changesVoters({ type, data }: Entry): boolean {
   if (type !== EntryType.ENTRY_CONF_CHANGE) return type === EntryType.ENTRY_CONF_CHANGE_V2;
@@ -40,6 +73,53 @@ function failOver(context: FaultContext): string | undefined {
     if (injector.isInjecting) cut(context, leader, followers, forMs);
   });
   return `${leader.name} is cut off from ${lagging.name}, and ${lagMs} ms later from all members for ${forMs} ms`;
+}
+
+function isolateLeader(context: FaultContext): string | undefined {
+  const { cluster, random } = context;
+  const leader = cluster.leader();
+  const followers = cluster.members.filter((member) => member !== leader);
+  if (leader === undefined || !followers.some(({ url }) => cluster.network.connects(leader.url, url))) return undefined;
+  const forMs = logUniform(random, 2 * cluster.config.electionMs, 5 * cluster.config.electionMs);
+  cut(context, leader, followers, forMs);
+  return `the leader ${leader.name} is isolated for ${forMs} ms`;
+}
+
+/** Cuts off a follower briefly, while more entries are written than the log retains. */
+function leaveBehind(context: FaultContext): string | undefined {
+  const { cluster, random } = context;
+  const { snapshotCount, snapshotCatchUpEntries, electionMs } = cluster.config;
+  const leader = cluster.leader();
+  const followers = cluster.members.filter((member) => member !== leader);
+  if (leader === undefined || followers.length < 2) return undefined;
+  const lagging = pick(random, followers);
+  const forMs = logUniform(random, 100, electionMs);
+  cut(context, leader, [lagging], forMs);
+  const count = Math.min(50, 2 * (snapshotCount + snapshotCatchUpEntries));
+  for (let i = 0; i < count; i++) void cluster.requests.send(leader, services.kv.methods.deleteRange, probe);
+  return `${lagging.name} is cut off from ${leader.name} for ${forMs} ms, and misses ${count} entries`;
+}
+
+/** Makes a lagging follower finish the work of one leader after it has heard from the next. */
+function delayAndMoveLeader({ cluster, random, injector }: FaultContext): string | undefined {
+  const leader = cluster.leader();
+  const followers = cluster.members.filter((member) => member !== leader && member.running !== undefined);
+  if (leader === undefined || followers.length < 2) return undefined;
+  followers.sort((a, b) => a.running!.appliedIndex - b.running!.appliedIndex);
+  const [lagging, successor] = [followers[0]!, followers.at(-1)!];
+  const delayMs = logUniform(random, 100, cluster.config.electionMs);
+  const isDisk = chance(random, 60);
+  const apply = (): void => {
+    if (isDisk) lagging.conditions.diskDelayMs = delayMs;
+    else cluster.network.disturbLink(leader.url, lagging.url, { delayMs });
+  };
+  injector.hold({ members: [leader, lagging], apply }, 2 * delayMs);
+  cluster.scheduler.after(random.below(delayMs), () => {
+    if (injector.isInjecting)
+      void cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: successor.id! });
+  });
+  const slow = isDisk ? `the disk of ${lagging.name}` : `the link ${leader.name}→${lagging.name}`;
+  return `${slow} has ${delayMs} ms of delay, while leadership moves to ${successor.name}`;
 }
 
 /** Makes one process lead twice, so that it must discard the state of its earlier term. */

@@ -5,8 +5,8 @@ import type { FaultContext, FaultType } from './injector.ts';
 export const diskFaults: readonly FaultType[] = [
   { name: 'slow-disk', weight: 8, inject: slowDisk },
   { name: 'stalled-disk', weight: 5, inject: stalledDisk },
-  { name: 'full-disk', weight: 3, inject: fullDisk },
-  { name: 'failed-sync', weight: 3, inject: failedSync },
+  { name: 'full-disk', weight: 3, restarts: true, inject: fullDisk },
+  { name: 'failed-sync', weight: 3, restarts: true, inject: failedSync },
 ];
 
 function slowDisk({ victim, random, injector, forMs, cluster }: FaultContext): string {

@@ -7,13 +7,12 @@ import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
 import type { Member } from '@quorate/server';
 import { chance, pick, shuffled } from '../cluster/random.ts';
+import { probe } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultInjector } from './injector.ts';
 
 const pollMs = 100;
-/** Deleting a key that does not exist goes through the log, but needs no space. */
-const probe = { key: Buffer.from('probe') };
 
 export class HealthyQuorum {
   readonly #cluster: SimCluster;

@@ -14,6 +14,8 @@ export interface FaultType {
   readonly name: string;
   /** Relative frequency among the types that a seed enables. */
   readonly weight: number;
+  /** Whether it can make a member restart, which clears any state that is stuck. */
+  readonly restarts?: boolean;
   /** Delays the fault until a matching Raft message is sent, and aims it at one of its ends. */
   readonly trigger?: (message: Message) => boolean;
   /** Injects the fault now. Returns its description, or undefined if it does not apply. */

@@ -8,11 +8,16 @@ import type { FaultContext, FaultType } from './injector.ts';
 export const clockDriftMax = 0.1;
 
 export const processFaults: readonly FaultType[] = [
-  { name: 'crash', weight: 8, inject: (context) => crash(context, [context.victim], 'process') },
-  { name: 'power-failure', weight: 12, inject: (context) => crash(context, [context.victim], 'power') },
-  { name: 'outage', weight: 4, inject: (context) => crash(context, context.cluster.members, drawCrashKind(context)) },
-  { name: 'crash-point', weight: 16, inject: armCrashPoint },
-  { name: 'restart', weight: 4, inject: restart },
+  { name: 'crash', weight: 8, restarts: true, inject: (context) => crash(context, [context.victim], 'process') },
+  { name: 'power-failure', weight: 12, restarts: true, inject: (context) => crash(context, [context.victim], 'power') },
+  {
+    name: 'outage',
+    weight: 4,
+    restarts: true,
+    inject: (context) => crash(context, context.cluster.members, drawCrashKind(context)),
+  },
+  { name: 'crash-point', weight: 16, restarts: true, inject: armCrashPoint },
+  { name: 'restart', weight: 4, restarts: true, inject: restart },
   { name: 'pause', weight: 8, inject: pause },
   { name: 'clock-drift', weight: 2, inject: drift },
   { name: 'clock-jump', weight: 2, inject: jump },

@@ -143,13 +143,9 @@ class SeedRun {
     quorum.release();
     await this.#checkMembers();
 
+    for (const workload of this.#workloads) await workload.probe?.();
     if (chance(random, 30)) await this.#maintain(random);
-    if (chance(random, 50)) {
-      if (chance(random, 60) && !workloads.some(({ testsClient }) => testsClient === true)) await this.#compact();
-      trace.addFault('every member loses power and restarts');
-      for (const member of cluster.members) member.crash('power');
-      await cluster.converge();
-    }
+    if (chance(random, 50)) await this.#restartAll(random);
     for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
     await this.#checkMembers();
     mustHold(cluster.checkAll());
@@ -198,13 +194,25 @@ class SeedRun {
     );
   }
 
+  /** A power failure discards unsynced files, and a process crash leaves stale ones behind. */
+  async #restartAll(random: Random): Promise<void> {
+    const { cluster } = this;
+    const testsClient = this.#settings.workloads.some((type) => type.testsClient === true);
+    if (chance(random, 60) && !testsClient) await this.#compact(random);
+    const kind = pick(random, ['power', 'process'] as const);
+    cluster.trace.addFault(`every member ${kind === 'power' ? 'loses power' : 'crashes'} and restarts`);
+    for (const member of cluster.members) member.crash(kind);
+    await cluster.converge();
+  }
+
   /** Compacts all history, so that a restart cannot rely on it. */
-  async #compact(): Promise<void> {
+  async #compact(random: Random): Promise<void> {
     const { requests, trace, truth } = this.cluster;
     const leader = await this.cluster.converge();
     const revision = truth.lastRevision;
     trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
     await requests.send(leader, services.kv.methods.compact, { revision, physical: true });
+    if (chance(random, 70)) mustHold(await this.cluster.compareReplicas());
   }
 
   #tally(name: string, count: number): void {

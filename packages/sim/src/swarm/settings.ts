@@ -38,7 +38,10 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   const testsClient = workloads.some((type) => type.testsClient === true);
   const drawnMs = logUniform(random, 3_000, testsClient ? 7_000 : 10_000);
   const faultsMs = Math.max(drawnMs, ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
-  const allowed = faultTypes.filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
+  const mayRestart = chance(random, 65);
+  const allowed = faultTypes
+    .filter(({ restarts = false }) => mayRestart || !restarts)
+    .filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
   const count = Math.ceil(faultsMs / logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000));
   const types = drawFaultTypes(random, allowed);
   const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
@@ -83,14 +86,15 @@ function areCompatible(a: WorkloadType, b: WorkloadType): boolean {
   return a !== b && !rulesOut(a, b) && !rulesOut(b, a);
 }
 
-/** Tiny limits make rare paths common: snapshots, spilled logs, saved indexes, sliced applies. */
+/** Tiny limits make rare paths common: snapshots, spilled logs, saved indexes and timeouts. */
 function drawConfig(random: Random): SimConfig {
   const between = (min: number, max: number): number => logUniform(random, min, max);
   return {
     electionMs: pick(random, [500, 500, 1_000]),
+    requestTimeoutBaseMs: pick(random, [0, 500, 5_000, 5_000]),
     preVote: chance(random, 90),
     initialElectionTickAdvance: chance(random, 80),
-    snapshotCount: chance(random, 85) ? between(2, 100) : 10_000,
+    snapshotCount: chance(random, 55) ? between(2, 100) : 10_000,
     snapshotCatchUpEntries: between(1, 40),
     snapshotBytesPerSecond: chance(random, 60) ? 0 : between(10_000, 100_000),
     keptLogBytes: pick(random, [0, 0, 0, -1, 2_000, 2 ** 30]),

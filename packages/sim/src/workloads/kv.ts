@@ -1,5 +1,5 @@
 /**
- * A simulated client that sends puts, deletes, reads and compare-and-swaps for a few keys, and
+ * A simulated client that sends puts, deletes, reads and compare-and-swaps for single keys, and
  * occasionally for their whole range, and records the results. Values are unique, so every effect
  * can be traced to its operation.
  */
@@ -36,6 +36,8 @@ type Call = Exclude<AnyCall, { kind: 'fill' }>;
 
 const prefix = 'kv/';
 const endOfAll = Buffer.from('kv0');
+/** Clients with more keys than this never delete all of them at once. */
+const fewKeys = 12;
 
 /** Time after which a client sends its next call. A later response is still recorded. */
 const patienceMs = 500;
@@ -45,7 +47,8 @@ export const kvWorkload: WorkloadType = {
   percent: 90,
   start({ cluster, scheduler, random, faultsMs, tally }) {
     const count = 2 + random.below(5);
-    const keyCount = logUniform(random, 1, 12);
+    // With many keys, most versions stay current, so they outlive compactions.
+    const keyCount = chance(random, 35) ? logUniform(random, 2 * fewKeys, 200) : logUniform(random, 1, fewKeys);
     // The same number of calls is either spread evenly, or sent back to back in short bursts.
     const meanPauseMs = (count * faultsMs) / logUniform(random, 80, 400);
     const dutyCycle = pick(random, [1, 1, 0.2, 0.05]);
@@ -88,7 +91,7 @@ export class Client {
     this.#options = options;
     this.#largePercent = pick(options.random, [0, 5, 5, 60]);
     options.cluster.truth.expectUniqueValues(prefix);
-    const weights = { put: 12, get: 8, swap: 4, delete: 3, list: 2, clear: 1 };
+    const weights = { put: 12, get: 8, swap: 4, delete: 3, list: 2, clear: options.keyCount > fewKeys ? 0 : 1 };
     this.#weights = Object.entries(weights).map(([kind, weight]) => [
       kind as Call['kind'],
       weight * logUniform(options.random, 1, 8),

@@ -1,14 +1,15 @@
 /**
  * Grants leases, attaches keys, renews them through any member, and revokes or abandons some. A
- * lease must live for its TTL after the last successful renewal was sent, expire on time under a
- * stable leader, and take exactly its current keys with it. Long leases must keep their remaining
- * TTL across restarts.
+ * lease must live for its TTL after the last successful renewal was sent, and for as long as a query
+ * reported. It must expire on time under any stable leader, and take exactly its current keys with
+ * it. Long leases must keep their remaining TTL across restarts.
  */
 import type { LeaseId } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';
-import { services } from '@quorate/proto';
-import { chance, pick } from '../cluster/random.ts';
+import { type PutRequest, services } from '@quorate/proto';
+import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import { leaderIsolationAt } from '../faults/compound-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const { kv, lease: leaseService } = services;
@@ -21,7 +22,10 @@ const checkpoint = { dueMs: 10_000, doneMs: 14_000 };
 
 export const leaseWorkload: WorkloadType = {
   name: 'leases',
-  percent: 35,
+  percent: 40,
+  faults: [leaderIsolationAt('leaseRevoke')],
+  // Every election extends all leases, and some must still expire during the faults.
+  faultsMsMin: 9_000,
   start: (context) => new ShortLeases(context),
 };
 
@@ -31,6 +35,9 @@ export const longLeaseWorkload: WorkloadType = {
   needsFixedMembers: true,
   start: (context) => new LongLeases(context),
 };
+
+/** How a key gets its lease, and what happens to it afterward. */
+const attachments = ['created', 'created', 'existing', 'updated', 'detached'] as const;
 
 /** A lease as its holder knows it. Every response is checked against that knowledge. */
 class Lease {
@@ -43,6 +50,8 @@ class Lease {
   readonly #context: WorkloadContext;
   /** Send time of the grant or of the last successful renewal. */
   #renewedMs = 0;
+  /** The query that promised the latest expiry. */
+  #reported = { sentMs: 0, remainingMs: 0 };
   #openCount = 0;
   #isRevoking = false;
   /** When the lease was first known to be gone. */
@@ -68,18 +77,26 @@ class Lease {
     return error === undefined;
   }
 
-  /** Attaches a key. With `thenDetach`, overwrites it without a lease, so that it must survive. */
-  async attach(host: SimMember, name: string, thenDetach: boolean): Promise<void> {
+  /** Attaches a key. One that is `detached` again must outlive the lease. */
+  async attach(host: SimMember, name: string, how: (typeof attachments)[number]): Promise<void> {
     const { cluster, scheduler } = this.#context;
     const key = `lease/${this.id}/${name}`;
-    const put = { key: Buffer.from(key), value: Buffer.from(key) };
+    const value = Buffer.from(key);
+    const put = async (request: Partial<PutRequest>, lease: LeaseId): Promise<boolean> => {
+      const { response, error } = await cluster.requests.send(host, kv.methods.put, { ...request, key: value });
+      if (error === 'leaseNotFound') this.ended('a put did not find it');
+      if (error !== undefined) return false;
+      const record = cluster.truth.recordAt(key, response.header!.revision);
+      if (record?.lease !== lease || !record.value.equals(value)) this.fail(`has the wrong record for ${key}`);
+      return true;
+    };
+    if (how === 'existing' && !(await put({ value }, 0n))) return;
     const sentMs = scheduler.nowMs;
-    const { error } = await cluster.requests.send(host, kv.methods.put, { ...put, lease: this.id });
-    if (error === 'leaseNotFound') this.ended('a put did not find it');
-    if (error !== undefined) return;
+    if (!(await put({ lease: this.id, ...(how === 'existing' ? { ignoreValue: true } : { value }) }, this.id))) return;
     this.#mustHaveLivedAt(sentMs, 'accepted a key');
-    if (thenDetach) await cluster.requests.send(host, kv.methods.put, put);
+    if (how === 'detached') await put({ value }, 0n);
     else this.keys.push(key);
+    if (how === 'updated') await put({ value, ignoreLease: true }, this.id);
   }
 
   async renew(host: SimMember): Promise<boolean> {
@@ -119,7 +136,10 @@ class Lease {
     // The response is rounded down to seconds.
     const leastMs = this.ttlMs - (scheduler.nowMs - renewedMs) * (1 + cluster.clockDrift) - 1_000;
     if (leastMs > 0 && response.ttl * 1_000 < leastMs) this.fail(`has only ${response.ttl} s left`);
-    return response.ttl * 1_000;
+    const remainingMs = response.ttl * 1_000;
+    if (sentMs + remainingMs > this.#reported.sentMs + this.#reported.remainingMs)
+      this.#reported = { sentMs, remainingMs };
+    return remainingMs;
   }
 
   ended(how: string): void {
@@ -136,7 +156,9 @@ class Lease {
   }
 
   #mustBeDueAt(atMs: number, how: string): void {
-    const earlyMs = this.#renewedMs + this.ttlMs / (1 + this.#context.cluster.clockDrift) - atMs;
+    const rate = 1 + this.#context.cluster.clockDrift;
+    const { sentMs, remainingMs } = this.#reported;
+    const earlyMs = Math.max(this.#renewedMs + this.ttlMs / rate, sentMs + remainingMs / rate) - atMs;
     if (earlyMs > 0 && !this.#isRevoking) this.fail(`expired ${Math.ceil(earlyMs)} ms early: ${how}`);
   }
 
@@ -157,13 +179,14 @@ class ShortLeases implements Workload {
   readonly #context: WorkloadContext;
   readonly #leases = new Map<string, Lease>();
   #isHealed = false;
+  #isStopped = false;
   /** The current leader's term, and when it was first seen in the healthy quorum. */
   #leadership = { term: 0, sinceMs: 0 };
 
   constructor(context: WorkloadContext) {
     this.#context = context;
     context.cluster.truth.onRecorded((changes) => this.#recorded(changes));
-    for (let i = context.random.below(3); i >= 0; i--) context.cluster.spawn(this.#hold());
+    for (let i = 1 + context.random.below(3); i >= 0; i--) context.cluster.spawn(this.#hold());
   }
 
   healed(): void {
@@ -185,11 +208,27 @@ class ShortLeases implements Workload {
     return left.length === 0 ? undefined : `lease ${left[0]!.id} to expire`;
   }
 
-  stop(): void {}
+  stop(): void {
+    this.#isStopped = true;
+  }
 
-  async check(): Promise<string[]> {
+  /** Lets each voter lead until a lease that an earlier leader granted has expired. */
+  async probe(): Promise<void> {
+    const { cluster, random } = this.#context;
+    const voters = cluster.members.filter(({ running }) => running?.isLearner === false);
+    if (voters.length < 2 || chance(random, 25)) return;
+    for (const voter of shuffled(random, voters)) {
+      const leader = await cluster.converge();
+      await this.#newLease().grant(leader);
+      // A leader that returns must discard the deadlines of its earlier term.
+      if (leader === voter) await this.#moveLeader(voters.find((other) => other !== voter)!);
+      await this.#moveLeader(voter);
+      await cluster.waitFor(() => this.waitingFor());
+    }
+  }
+
+  check(): string[] {
     const { truth } = this.#context.cluster;
-    if (chance(this.#context.random, 50)) await this.#expireAfterTransfers();
     return [...this.#leases.values()].flatMap(({ id, keys }) => {
       const ends = keys.map((key) => truth.deletedAt(key));
       if (ends.includes(undefined)) return [`lease ${id} is gone, but its keys still exist`];
@@ -197,20 +236,11 @@ class ShortLeases implements Workload {
     });
   }
 
-  /** Abandons a lease, and passes the leadership on and possibly back. It must still expire. */
-  async #expireAfterTransfers(): Promise<void> {
-    const { cluster, random, trace } = this.#context;
+  async #moveLeader({ id, name }: SimMember): Promise<void> {
+    const { cluster, trace } = this.#context;
     const leader = await cluster.converge();
-    const others = cluster.members.filter((member) => member !== leader && member.running?.isLearner === false);
-    if (others.length === 0) return;
-    const other = pick(random, others);
-    await this.#newLease().grant(leader);
-    for (const target of chance(random, 70) ? [other, leader] : [other]) {
-      trace.addFault(`leadership is transferred to ${target.name} while a lease is running`);
-      const host = await cluster.converge();
-      await cluster.requests.send(host, services.maintenance.methods.moveLeader, { targetID: target.id! });
-    }
-    await cluster.waitFor(() => this.waitingFor());
+    trace.addFault(`leadership is transferred to ${name} while a lease is running`);
+    await cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: id! });
   }
 
   #newLease(): Lease {
@@ -228,14 +258,26 @@ class ShortLeases implements Workload {
       if (this.#isHealed) return;
       const lease = this.#newLease();
       if ((await cluster.within(1_000, lease.grant(host()))) !== true) continue;
-      for (const name of ['a', 'b', 'c']) cluster.spawn(lease.attach(host(), name, chance(random, 20)));
+      for (const name of ['a', 'b', 'c'].slice(random.below(3)))
+        cluster.spawn(lease.attach(host(), name, pick(random, attachments)));
       // Some renewals come at the last moment, or too late.
       const pauseMs = pick(random, [0.3, 0.6, 1.5]) * lease.ttlMs;
-      for (let left = random.below(8); left > 0 && !lease.isGone && !this.#isHealed; left--) {
+      for (let left = pick(random, [0, 0, 2, 7]); left > 0 && !lease.isGone && !this.#isHealed; left--) {
         await scheduler.sleep(random.below(pauseMs));
         cluster.spawn(chance(random, 80) ? lease.renew(host()) : lease.remainingMs(host()));
       }
       if (chance(random, 30)) cluster.spawn(lease.revoke(host()).then(() => lease.renew(host())));
+      else cluster.spawn(this.#observe(lease));
+      await scheduler.sleep(random.below(1_000));
+    }
+  }
+
+  /** Queries an abandoned lease until it is gone. */
+  async #observe(lease: Lease): Promise<void> {
+    const { cluster, scheduler, random } = this.#context;
+    while (!lease.isGone && !this.#isStopped) {
+      await cluster.within(500, lease.remainingMs(cluster.leader() ?? pick(random, cluster.members)));
+      await scheduler.sleep(random.below(1_000));
     }
   }
 

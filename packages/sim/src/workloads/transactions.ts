@@ -26,10 +26,16 @@ import type { Truth } from '../cluster/truth.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const prefix = 'txn/';
-/** Groups of keys. A transaction writes to each at most once, because etcd rejects overlaps. */
+/** Groups of keys. A put never shares its group with another write, which etcd would reject. */
 const groups = ['a', 'b', 'c', 'd', 'e'];
 const everything = { key: Buffer.from(prefix), rangeEnd: Buffer.from('txn0') };
 const { kv } = services;
+
+/** The groups that a transaction has not written to yet, and those from which it deletes. */
+interface Groups {
+  readonly free: string[];
+  readonly deleted: string[];
+}
 
 export const transactionWorkload: WorkloadType = {
   name: 'transactions',
@@ -85,7 +91,7 @@ class Transactions implements Workload {
     const { cluster, random, tally } = this.#context;
     const { truth } = cluster;
     const firstValue = this.#valueCount;
-    const request = this.#drawTxn(chance(random, 15) ? [] : shuffled(random, groups), 0);
+    const request = this.#drawTxn({ free: chance(random, 15) ? [] : shuffled(random, groups), deleted: [] }, 0);
     const values = Array.from({ length: this.#valueCount - firstValue }, (_, i) => `t${firstValue + i}`);
     const floor = truth.lastRevision;
     const { response, error } = await cluster.requests.send(this.#host(), kv.methods.txn, request);
@@ -149,20 +155,21 @@ class Transactions implements Workload {
     return pick(this.#context.random, this.#context.cluster.members);
   }
 
-  /** Draws a transaction that writes only to groups that it takes from `free`. */
-  #drawTxn(free: string[], depth: number): TxnRequest {
+  #drawTxn(writable: Groups, depth: number): TxnRequest {
     const { random } = this.#context;
     const compare = Array.from({ length: random.below(3) }, () => this.#drawCompare());
-    const ops = (): RequestOp[] => Array.from({ length: 1 + random.below(3) }, () => this.#drawOp(free, depth));
+    const ops = (): RequestOp[] => Array.from({ length: 1 + random.below(4) }, () => this.#drawOp(writable, depth));
     const [success, failure] = shuffled(random, [ops(), ops()]);
     return TxnRequest.create({ compare, success: success!, failure: failure! });
   }
 
-  #drawOp(free: string[], depth: number): RequestOp {
+  #drawOp(writable: Groups, depth: number): RequestOp {
     const { random } = this.#context;
+    const { free, deleted } = writable;
     const dice = random.below(10);
-    if (dice < 2 && depth < 3) return RequestOp.create({ requestTxn: this.#drawTxn(free, depth + 1) });
-    const group = dice < 8 ? free.pop() : undefined;
+    if (dice < 2 && depth < 3) return RequestOp.create({ requestTxn: this.#drawTxn(writable, depth + 1) });
+    const isDelete = dice === 6 || dice === 7;
+    const group = (isDelete && chance(random, 75) ? deleted.at(-1) : undefined) ?? (dice < 8 ? free.pop() : undefined);
     if (group === undefined) {
       const keys = chance(random, 50) ? everything : drawKeys(random, pick(random, groups));
       const revision = chance(random, 20) ? this.#drawPastRevision() : 0;
@@ -171,10 +178,12 @@ class Transactions implements Workload {
       });
     }
     const prevKv = chance(random, 50);
-    if (dice === 7)
+    if (isDelete) {
+      deleted.push(group);
       return RequestOp.create({
         requestDeleteRange: DeleteRangeRequest.create({ ...drawKeys(random, group), prevKv }),
       });
+    }
     const value = Buffer.from(`t${this.#valueCount++}`);
     return RequestOp.create({ requestPut: PutRequest.create({ key: drawKey(random, group), value, prevKv }) });
   }

@@ -21,6 +21,7 @@ import { leaseWorkload, longLeaseWorkload } from './leases.ts';
 import { membershipWorkload } from './membership.ts';
 import { quotaWorkload } from './quota.ts';
 import { sharedDirectoryWorkload } from './shared/shared-directory.ts';
+import { snapshotWorkload } from './snapshots.ts';
 import { transactionWorkload } from './transactions.ts';
 import { watchWorkload } from './watches.ts';
 import type { WorkloadType } from './workload.ts';
@@ -37,6 +38,7 @@ export const workloadTypes: readonly WorkloadType[] = [
   corruptionWorkload,
   membershipWorkload,
   discoveryWorkload,
+  snapshotWorkload,
   backupWorkload,
   cacheWorkload,
   callWorkload,

@@ -65,6 +65,11 @@ export interface Workload {
   /** Starts no more operations. All members are healthy from now on. */
   stop(): void;
   /**
+   * Rejects if the faults have left a member unable to do its duties. Called once the cluster has
+   * converged, and before a restart could hide that.
+   */
+  probe?(): Promise<void>;
+  /**
    * Returns the violations, once the cluster has converged and possibly restarted. It may make
    * requests, because virtual time still runs.
    */

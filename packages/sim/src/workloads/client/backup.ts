@@ -25,8 +25,10 @@ type Series = Awaited<ReturnType<typeof selectSeries>>[number];
 
 class Backups extends ClientWorkload {
   readonly #disk = new MemoryDisk();
-  /** The files in which a power failure left a hole. */
-  readonly #holed = new Set<string>();
+  /** The files in which a power failure left a hole, with their size at that time. */
+  readonly #holed = new Map<string, number>();
+  /** Share of the syncs during which the recorder crashes. Only then can it lose part of a write. */
+  readonly #syncCrashPercent = pick(this.random, [0, 25, 50]);
   #stop = new AbortController();
   #hasCaughtUp = false;
   /** The revision that the final, single run reported. */
@@ -86,9 +88,10 @@ class Backups extends ClientWorkload {
   async #record(actor: Actor): Promise<void> {
     const { db, clock, process: simProcess } = actor;
     const { random } = this;
-    if (chance(random, 70)) simProcess.onDeath(() => this.#losePower());
-    const onAccess = (): void => {
-      if (chance(random, 10)) this.disturb(actor);
+    if (chance(random, 85)) simProcess.onDeath(() => this.#losePower());
+    const onAccess = (isSync: boolean): void => {
+      if (isSync && this.phase === 'faults' && chance(random, this.#syncCrashPercent)) this.strike(actor, 'crashes');
+      else if (chance(random, 10)) this.disturb(actor);
     };
     // A disk that stayed slow could need minutes for the backlog of a busy cluster.
     const syncMs = logUniform(random, 1, 100);
@@ -148,17 +151,22 @@ class Backups extends ClientWorkload {
     this.#disk.crash(this.random);
     this.context.trace.addFault('the host of the recorder loses power');
     for (const [name, bytes] of this.#disk.contents()) {
-      if (before.get(name)?.subarray(0, bytes.length).equals(bytes) === false) this.#holed.add(name);
+      if (before.get(name)?.subarray(0, bytes.length).equals(bytes) === false && !this.#holed.has(name))
+        this.#holed.set(name, bytes.length);
     }
   }
 
   /**
    * Returns the start of the one complaint that a power failure explains. A hole in the newest file
    * cannot be told from the corruption of synced changes, so it is reported, as documented.
+   * Changes that were appended behind it are not excused.
    */
   #excuseOf({ changes }: Series): string | undefined {
     const name = changes.at(-1)?.name;
-    return name !== undefined && this.#holed.has(name) ? `${name} is corrupt at byte ` : undefined;
+    if (name === undefined || !this.#holed.has(name)) return undefined;
+    return this.#disk.contents().get(name)?.length === this.#holed.get(name)
+      ? `${name} is corrupt at byte `
+      : undefined;
   }
 
   async #compare(series: number, revision: number): Promise<string[]> {
@@ -174,10 +182,10 @@ export function recorderDisk(
   disk: MemoryDisk,
   simProcess: SimProcess,
   syncMs: () => number,
-  onAccess?: () => void,
+  onAccess?: (isSync: boolean) => void,
 ): SimDisk {
   const wait = (part: number): Promise<void> => {
-    if (simProcess.alive) onAccess?.();
+    if (simProcess.alive) onAccess?.(part === 1);
     return simProcess.later(part * syncMs(), () => {});
   };
   return new SimDisk(disk, { wait, isFull: () => false, failsSyncs: () => false });
@@ -216,4 +224,4 @@ export function trueKeys(truth: Truth, revision: number): string {
     .join();
 }
 
-export const backupWorkload: WorkloadType = clientWorkload('client-backup', 20, Backups);
+export const backupWorkload: WorkloadType = clientWorkload('client-backup', 30, Backups);

@@ -3,7 +3,8 @@
  * `retry: 'always'`, its result tells the truth, reads are linearizable, calls keep their
  * deadlines, and a key with a TTL never expires early.
  */
-import { type CallOptions, op, RpcError, StatusCode } from '@quorate/client';
+import { type CallOptions, compare, op, RpcError, StatusCode } from '@quorate/client';
+import type { RequestOp, TxnRequest } from '@quorate/proto';
 import { chance, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, isDefinite } from './client-workload.ts';
@@ -47,13 +48,20 @@ class Calls extends ClientWorkload {
     return this.#track(actor, undefined, async (value, call) => {
       const kind = this.random.below(3);
       if (kind === 0) return (await kv.put(key, value, {}, call)).header.revision;
-      if (kind === 1) {
-        const put = chance(this.random, 50) ? op.put(key, value) : op.txn({ success: [op.put(key, value)] });
-        const branch = chance(this.random, 50) ? [op.get(key), put] : [put];
-        return (await kv.txn({ success: branch }, call)).header.revision;
-      }
+      if (kind === 1) return (await kv.txn(this.#drawTxn(key, op.put(key, value)), call)).header.revision;
       return text.save(key, value, { ...call, ifRevision: this.history.live.get(key)?.revision ?? 0 });
     });
+  }
+
+  /** Draws a transaction that always runs `write`, in either branch and at any depth. */
+  #drawTxn(key: string, write: RequestOp): Partial<TxnRequest> {
+    const { random } = this;
+    const inner = chance(random, 35) ? op.txn(this.#drawTxn(key, write)) : write;
+    const taken = chance(random, 50) ? [op.get(key), inner] : [inner];
+    const skipped = chance(random, 50) ? [op.get(key)] : [];
+    return chance(random, 50)
+      ? { success: taken, failure: skipped }
+      : { compare: [compare.version(key, '<', 0)], success: skipped, failure: taken };
   }
 
   #writeWithTtl(actor: Actor, ttl: number): Promise<boolean> {

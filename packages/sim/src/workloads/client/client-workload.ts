@@ -49,6 +49,7 @@ export function clientWorkload(
     sizes: [1, 1, 1, 2, 3, 3],
     settings: (random) => ({
       exactlyOnce: chance(random, 50) ? 'off' : memberDefaults.exactlyOnce,
+      requestTimeoutBaseMs: memberDefaults.requestTimeoutBaseMs,
       // The members' rare paths cost CPU time, and other workloads cover them.
       ...(chance(random, 85) && {
         snapshotCount: 10_000,
@@ -177,13 +178,19 @@ export abstract class ClientWorkload implements Workload {
    * Marks the start of a critical section, in which the process sometimes crashes, pauses or is
    * partitioned. One crash may follow the healing, so that no later fault triggers the takeover.
    */
-  protected disturb({ app, id }: Actor): void {
+  protected disturb(actor: Actor): void {
+    if (this.phase === 'healed' && this.#hasLastCrash) {
+      this.#hasLastCrash = false;
+      this.strike(actor, 'crashes');
+    } else if (this.phase === 'faults' && chance(this.random, this.#disturbPercent)) {
+      this.strike(actor, pick(this.random, ['crashes', 'pauses', 'is partitioned'] as const));
+    }
+  }
+
+  /** Injects a fault into a process now. */
+  protected strike({ app, id }: Actor, fault: 'crashes' | 'pauses' | 'is partitioned'): void {
     const { random } = this;
     const { scheduler, trace } = this.context;
-    const isLastCrash = this.phase === 'healed' && this.#hasLastCrash;
-    if (!isLastCrash && !(this.phase === 'faults' && chance(random, this.#disturbPercent))) return;
-    if (isLastCrash) this.#hasLastCrash = false;
-    const fault = isLastCrash ? 'crashes' : pick(random, ['crashes', 'pauses', 'is partitioned'] as const);
     const forMs = fault === 'crashes' ? logUniform(random, 1, 1_000) : 1 + random.below(4_000);
     trace.addFault(`${id} ${fault} for ${forMs} ms`);
     // The process must first finish its current turn.
