@@ -22,6 +22,16 @@ test('allows an entry to be resent once after each disruption', () => {
   expect(sent.bytes.get(2n)).toMatchObject({ justified: 3 * size, repeated: size });
 });
 
+test('allows one resend for a whole run of rejections', () => {
+  const sent = new SentEntries();
+  sent.sent(append([1]));
+  for (let i = 0; i < 3; i++) {
+    sent.delivered(Message.create({ type: MessageType.MSG_APP_RESP, from: 2n, to: 1n, reject: true }));
+    sent.sent(append([1]));
+  }
+  expect(sent.bytes.get(2n)).toEqual({ lacked: size, justified: size, repeated: 2 * size });
+});
+
 test('reports a member that is sent more than twice what it is missing', () => {
   const sent = new SentEntries();
   sent.sent(append([1]));

@@ -1,7 +1,7 @@
 /**
  * Detects redundant replication by comparing the entry bytes sent to a member with those that it
  * was missing. Resending an entry is justified once after each disruption: a lost, duplicated or
- * reordered message between the two members, a crash, or a new leader or term.
+ * reordered message between the two members, a crash, a new leader or term, or a reported gap.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
@@ -31,6 +31,8 @@ interface Receiver {
   readonly sendings: Map<number, Sending>;
   readonly bytes: { lacked: number; justified: number; repeated: number };
   disturbances: number;
+  /** Whether its last response that reached a leader was a rejection. */
+  isRejecting: boolean;
 }
 
 export class SentEntries {
@@ -49,6 +51,17 @@ export class SentEntries {
     }
   }
 
+  /**
+   * Records an incoming message. The first rejection after an acceptance reports a gap. It may be
+   * outdated, but the leader cannot tell.
+   */
+  delivered({ type, from, reject }: Message): void {
+    if (type !== MessageType.MSG_APP_RESP) return;
+    const receiver = this.#receiver(from);
+    if (reject && !receiver.isRejecting) receiver.disturbances++;
+    receiver.isRejecting = reject;
+  }
+
   /** Records a disruption of these members or of the link between them. */
   disturbed(...members: readonly MemberId[]): void {
     for (const id of members) this.#receiver(id).disturbances++;
@@ -62,7 +75,8 @@ export class SentEntries {
   #receiver(id: MemberId): Receiver {
     let receiver = this.#receivers.get(id);
     if (receiver === undefined) {
-      receiver = { sendings: new Map(), bytes: { lacked: 0, justified: 0, repeated: 0 }, disturbances: 0 };
+      const bytes = { lacked: 0, justified: 0, repeated: 0 };
+      receiver = { sendings: new Map(), bytes, disturbances: 0, isRejecting: false };
       this.#receivers.set(id, receiver);
     }
     return receiver;

@@ -478,6 +478,7 @@ export class SimNetwork {
           const message = Message.decode(bytes);
           if (sender !== undefined)
             this.#report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
+          this.sentEntries.delivered(message);
           target.handler.receive([message]);
           for (const listener of this.#deliveryListeners) listener(message, target.home);
         }

@@ -113,7 +113,7 @@ function delayAndMoveLeader({ cluster, random, injector }: FaultContext): string
     if (isDisk) lagging.conditions.diskDelayMs = delayMs;
     else cluster.network.disturbLink(leader.url, lagging.url, { delayMs });
   };
-  injector.hold({ members: [leader, lagging], apply }, 2 * delayMs);
+  injector.hold({ members: isDisk ? [lagging] : [leader, lagging], apply }, 2 * delayMs);
   cluster.scheduler.after(random.below(delayMs), () => {
     if (injector.isInjecting)
       void cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: successor.id! });
