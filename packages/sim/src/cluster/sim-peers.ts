@@ -1,11 +1,24 @@
-/** The peer transport of one simulated process, on top of the simulated network. */
+/**
+ * The peer transport of one simulated process. Raft messages go through the simulated network, and
+ * requests and snapshot streams follow its delays and partitions.
+ */
 import { release } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
-import type { PeerHashResponse, PeerLeaseResponse, PeerPromoteResponse, Message as RaftMessage } from '@quorate/proto';
+import {
+  BootstrapState,
+  Message,
+  PeerHashResponse,
+  PeerJoinResponse,
+  PeerLeaseRequest,
+  PeerLeaseResponse,
+  PeerPromoteResponse,
+} from '@quorate/proto';
 import {
   type DiscoveryPeers,
+  type DiscoveryResponse,
   etcdVersion,
   type HashQuery,
+  type JoinRequest,
   type LeaseQuery,
   type PeerAddress,
   type PeerHandler,
@@ -16,7 +29,16 @@ import {
   type SnapshotStream,
 } from '@quorate/server';
 import type { SimProcess } from './process.ts';
-import type { SimNetwork } from './sim-network.ts';
+import { type Endpoint, type Newcomer, type SimNetwork, speakerOf } from './sim-network.ts';
+
+/** Resolves the receiver when a request arrives, and whether the response can get back. */
+interface RequestPath<Target> {
+  readonly there: () => Target | undefined;
+  readonly back: () => boolean;
+}
+
+/** Maximum delay between a member's attempts to connect to a peer, in milliseconds. */
+const reconnectMs = 1_000;
 
 export class SimPeers implements PeerTransport {
   readonly #network: SimNetwork;
@@ -35,9 +57,8 @@ export class SimPeers implements PeerTransport {
     this.#home = home;
     this.discovery = {
       listen: (party) => network.expect(home, { ...party, process }),
-      probe: (url, _own, timeoutMs) => network.probe(home, url, { caller: process, timeoutMs }),
-      join: (url, { memberId: to }, request, timeoutMs) =>
-        network.join(home, url, { to, request, caller: process, timeoutMs }),
+      probe: (url, _own, timeoutMs) => this.#probe(url, timeoutMs),
+      join: (url, { memberId }, request, timeoutMs) => this.#join(url, memberId, request, timeoutMs),
     };
   }
 
@@ -54,65 +75,202 @@ export class SimPeers implements PeerTransport {
     this.#listed = peers;
   }
 
-  #reconnectAll(): void {
-    if (this.#isStopped) return;
-    for (const peer of this.#listed) this.#network.reconnect(this.#identity!.memberId, peer);
-    this.#network.scheduleReconnect(this.#process.guard(() => this.#reconnectAll()));
-  }
-
-  send(messages: readonly RaftMessage[]): void {
+  send(messages: readonly Message[]): void {
     if (!this.#process.alive) return;
     for (const message of messages) {
       const unreachable = this.#process.guard(() => this.#handler!.unreachable(message.to));
-      this.#network.send(this.#identity!.memberId, message, unreachable);
+      this.#network.send(this.#id, message, unreachable);
     }
   }
 
   takesRequests(peer: MemberId): boolean {
-    return this.#network.reaches(this.#identity!.memberId, peer);
+    return this.#network.reaches(this.#id, peer);
   }
 
-  sendSnapshot(message: RaftMessage, chunks: SnapshotChunks): Promise<void> {
-    return this.#network.sendSnapshot(this.#identity!.memberId, message, chunks, this.#process);
+  /** Transfers a snapshot chunk by chunk. Rejects if the link fails. */
+  async sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
+    const [network, sender, from] = [this.#network, this.#process, this.#id];
+    const { target, breaks } = network.openSnapshotStream(from, message);
+    const receiver = target.process;
+    const copy = Message.decode(Message.encode(message));
+    const delayed = relay(chunks, this.#closedBy(sender, receiver), async (isEnd) => {
+      // Chunks are pipelined, so a slow link delays the stream only once.
+      await receiver.later(isEnd ? network.linkDelayMs(from, message.to) : network.delayMs(), () => {});
+      if (isEnd) return;
+      if (breaks || !network.reaches(from, message.to) || !sender.alive) throw new Error('snapshot stream broke');
+    });
+    await Promise.race([this.#closedBy(receiver, sender), target.handler.receiveSnapshot(copy, delayed)]);
+    await sender.later(network.delayMs(), () => {});
   }
 
   forwardLease(to: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
-    return this.#network.forwardLease(this.#identity!.memberId, to, request, { caller: this.#process, timeoutMs });
+    const bytes = PeerLeaseRequest.encode(PeerLeaseRequest.create(request));
+    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
+      PeerLeaseResponse.decode(PeerLeaseResponse.encode(await handler.lease(PeerLeaseRequest.decode(bytes)))),
+    );
   }
 
   forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
-    return this.#network.forwardPromote(this.#identity!.memberId, to, id, { caller: this.#process, timeoutMs });
+    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
+      PeerPromoteResponse.decode(PeerPromoteResponse.encode(await handler.promote(id))),
+    );
   }
 
   fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
-    return this.#network.fetchHash(this.#identity!.memberId, to, request, { caller: this.#process, timeoutMs });
+    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
+      PeerHashResponse.decode(PeerHashResponse.encode(await handler.hash(request))),
+    );
   }
 
+  /** The caller has no identity yet, so it cannot be partitioned. */
   fetchInfo(url: string, timeoutMs: number): Promise<RemoteInfo> {
-    return this.#network.fetchInfo(url, { caller: this.#process, timeoutMs });
+    const there = (): Endpoint | undefined =>
+      this.#network.liveEndpoints().find(({ handler }) => handler.peerUrls().includes(url));
+    return this.#request({ there, back: () => true }, timeoutMs, async (target) => infoOf(target));
   }
 
-  fetchState(_url: string, who: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {
-    return this.#network.fetchState(who.own, who.peer, this.#process);
+  /** The caller is not running yet, so it cannot be partitioned. */
+  async fetchState(_url: string, { own, peer }: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {
+    const [network, caller] = [this.#network, this.#process];
+    await caller.later(network.delayMs(), () => {});
+    const target = network.liveEndpoints().find(({ identity }) => identity.memberId === peer);
+    if (target === undefined || target.handler.rejectionOf(speakerOf(own)) !== undefined) {
+      throw new Error('peer is not reachable');
+    }
+    if (!target.handler.isMember(own.memberId)) throw new Error('not a member of the cluster');
+    const closed = this.#closedBy(target.process, caller);
+    const { message, chunks } = await Promise.race([target.handler.state(), closed]);
+    network.trace.add(`${network.nameOf(peer)} sends a snapshot to rebuild ${network.nameOf(own.memberId)}`);
+    const delayed = relay(chunks, closed, () => caller.later(network.delayMs(), () => {}));
+    return { message: Message.decode(Message.encode(message)), chunks: delayed };
   }
 
   connectedSinceMs(peer: MemberId): number | undefined {
-    return this.#network.reaches(this.#identity!.memberId, peer) ? 0 : undefined;
+    return this.takesRequests(peer) ? 0 : undefined;
   }
 
   /** All simulated members run the current version. */
   versionOf(peer: MemberId): string | undefined {
-    return this.#network.reaches(this.#identity!.memberId, peer) ? etcdVersion : undefined;
+    return this.takesRequests(peer) ? etcdVersion : undefined;
   }
 
   programOf(peer: MemberId): string | undefined {
-    return this.#network.reaches(this.#identity!.memberId, peer) ? release.version : undefined;
+    return this.takesRequests(peer) ? release.version : undefined;
   }
 
   stop(): Promise<void> {
     this.#isStopped = true;
     this.#network.forget(this.#home, this.#process);
-    if (this.#identity !== undefined) this.#network.disconnect(this.#identity.memberId, this.#process);
+    if (this.#identity !== undefined) this.#network.disconnect(this.#id, this.#process);
     return Promise.resolve();
+  }
+
+  get #id(): MemberId {
+    return this.#identity!.memberId;
+  }
+
+  #reconnectAll(): void {
+    if (this.#isStopped) return;
+    for (const peer of this.#listed) this.#network.reconnect(this.#id, peer);
+    this.#network.scheduler.after(
+      reconnectMs,
+      this.#process.guard(() => this.#reconnectAll()),
+    );
+  }
+
+  #probe(url: string, timeoutMs: number): Promise<DiscoveryResponse> {
+    const back = (): boolean => !this.#network.isPartitioned(this.#home, url);
+    const there = (): Endpoint | Newcomer | undefined =>
+      back() ? (this.#memberAt(url) ?? this.#network.newcomerAt(url)) : undefined;
+    return this.#request({ there, back }, timeoutMs, async (target): Promise<DiscoveryResponse> => {
+      if ('handler' in target) return { at: 'running', info: infoOf(target) };
+      target.calledFrom([this.#home]);
+      return { at: 'forming', state: BootstrapState.decode(BootstrapState.encode(target.state())) };
+    });
+  }
+
+  /** Asks the member `to`, at `url`, for a member ID in its cluster. */
+  #join(url: string, to: MemberId, request: JoinRequest, timeoutMs: number): Promise<PeerJoinResponse> {
+    const back = (): boolean => !this.#network.isPartitioned(this.#home, url);
+    const there = (): Endpoint | undefined => {
+      const member = this.#memberAt(url);
+      return back() && member?.identity.memberId === to ? member : undefined;
+    };
+    return this.#request({ there, back }, timeoutMs, async ({ handler }) =>
+      PeerJoinResponse.decode(PeerJoinResponse.encode(await handler.join(request))),
+    );
+  }
+
+  /** Returns the most recently started member on the host `url`. */
+  #memberAt(url: string): Endpoint | undefined {
+    return this.#network.liveEndpoints().findLast(({ home }) => home === url);
+  }
+
+  #pathTo(to: MemberId): RequestPath<Endpoint> {
+    const [network, from] = [this.#network, this.#id];
+    return { there: () => network.reached(from, to), back: () => network.reaches(to, from) };
+  }
+
+  /** Runs a request and response exchange. Rejects if the link fails or the request times out. */
+  #request<T, Target extends { readonly process: SimProcess }>(
+    { there, back }: RequestPath<Target>,
+    timeoutMs: number,
+    run: (target: Target) => Promise<T>,
+  ): Promise<T> {
+    const network = this.#network;
+    const { scheduler } = network;
+    const { guard } = this.#process;
+    return new Promise((resolve, reject) => {
+      const respond = (settle: () => void): void => {
+        scheduler.after(network.delayMs(), () => {
+          if (back()) guard(settle)();
+        });
+      };
+      scheduler.after(
+        timeoutMs,
+        guard(() => reject(new Error('request timed out'))),
+      );
+      scheduler.after(network.delayMs(), () => {
+        const target = there();
+        target?.process.guard(() => {
+          run(target).then(
+            (value) => respond(() => resolve(value)),
+            (error: unknown) => respond(() => reject(error)),
+          );
+        })();
+      });
+    });
+  }
+
+  /** Rejects in `observer` a network delay after `peer` has died, like a closed connection. */
+  #closedBy(peer: SimProcess, observer: SimProcess): Promise<never> {
+    const closed = new Promise<never>((_resolve, reject) => {
+      peer.onDeath(() => void observer.later(this.#network.delayMs(), () => reject(new Error('the peer is gone'))));
+    });
+    closed.catch(() => {});
+    return closed;
+  }
+}
+
+function infoOf({ handler, identity }: Endpoint): RemoteInfo {
+  return { clusterId: identity.clusterId, memberId: identity.memberId, ...handler.info() };
+}
+
+/** Copies a stream until it is `closed`. `travel` delays each chunk, and the end. */
+async function* relay(
+  chunks: SnapshotChunks,
+  closed: Promise<never>,
+  travel: (isEnd: boolean) => Promise<void>,
+): AsyncGenerator<Buffer> {
+  const all = chunks[Symbol.asyncIterator]();
+  try {
+    for (;;) {
+      const next = await Promise.race([all.next(), closed]);
+      await travel(next.done === true);
+      if (next.done === true) return;
+      yield Buffer.from(next.value);
+    }
+  } finally {
+    all.return?.(undefined).catch(() => {});
   }
 }
