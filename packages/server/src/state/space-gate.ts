@@ -113,11 +113,11 @@ export class SpaceGate {
     if (!isRaised) this.#retry();
     if ((!isRaised && this.#waiting.length === 0) || freeSpace()) {
       const nowMs = clock.nowMs();
-      this.#reject(new KvError('noSpace'), ({ untilMs }) => untilMs <= nowMs);
+      this.#endWaits(new KvError('noSpace'), ({ untilMs }) => untilMs <= nowMs);
     } else if (isRaised) {
-      this.#reject(new KvError('noSpace'));
+      this.#endWaits(new KvError('noSpace'));
     } else {
-      const reject = (): void => this.#reject(new KvError('noSpace'));
+      const reject = (): void => this.#endWaits(new KvError('noSpace'));
       this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, reject);
     }
   }
@@ -138,7 +138,7 @@ export class SpaceGate {
   stop(): void {
     this.#isStopped = true;
     this.#settle();
-    this.#reject(new KvError('stopped'));
+    this.#endWaits(new KvError('stopped'));
   }
 
   /**
@@ -146,14 +146,22 @@ export class SpaceGate {
    * alarm, and again while the leader is short of space too.
    */
   #freeSpaceForOthers(): void {
-    const { freeSpace, isLeader, memberId, quota, state } = this.#options;
-    const { alarms, backend, members } = state();
-    const isNeeded =
-      alarms.any(AlarmType.NOSPACE) &&
-      isLeader() &&
-      alarms.list(AlarmType.NOSPACE).some(({ memberID }) => memberID !== memberId && members.has(memberID));
+    const { freeSpace, quota, state } = this.#options;
+    const { backend, members } = state();
+    const isNeeded = this.#othersWithAlarm().some((member) => members.has(member));
     if (isNeeded && (!this.#hasFreedForOthers || !quota.hasHeadroom(backend.sizeInUseBytes()))) freeSpace();
     this.#hasFreedForOthers = isNeeded;
+  }
+
+  /** Returns the other members that have raised NOSPACE, if this one leads and so acts for them. */
+  #othersWithAlarm(): MemberId[] {
+    const { isLeader, memberId, state } = this.#options;
+    const { alarms } = state();
+    if (!alarms.any(AlarmType.NOSPACE) || !isLeader()) return [];
+    return alarms
+      .list(AlarmType.NOSPACE)
+      .map(({ memberID }) => memberID)
+      .filter((member) => member !== memberId);
   }
 
   /** Returns a member whose NOSPACE alarm can be disarmed, judging by local state. */
@@ -167,20 +175,18 @@ export class SpaceGate {
     const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
     if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;
     if (!isLeader()) return undefined;
-    const raised = alarms.list(AlarmType.NOSPACE).map(({ memberID }) => memberID);
-    const gone = raised.find((member) => !members.has(member));
-    return gone ?? (hasSpace ? this.#alarmOfOthers(raised) : undefined);
+    const others = this.#othersWithAlarm();
+    const gone = others.find((member) => !members.has(member));
+    return gone ?? (hasSpace ? this.#ifOverdue(others[0]) : undefined);
   }
 
   /**
-   * Returns another member whose alarm is overdue. Members disarm their own alarms unless they are
+   * Returns `other` if its alarm is overdue. Members disarm their own alarms unless they are
    * down or run an older version. If the leader has space, that member either has it too or will
    * raise the alarm again.
    */
-  #alarmOfOthers(raised: readonly MemberId[]): MemberId | undefined {
-    const { clock, memberId } = this.#options;
-    const other = raised.find((member) => member !== memberId);
-    const nowMs = clock.nowMs();
+  #ifOverdue(other: MemberId | undefined): MemberId | undefined {
+    const nowMs = this.#options.clock.nowMs();
     if (other === undefined) this.#othersSinceMs = undefined;
     else this.#othersSinceMs ??= nowMs;
     if (other === undefined || nowMs < Math.max(this.#othersSinceMs! + othersMs, this.#othersAgainMs)) return undefined;
@@ -201,11 +207,12 @@ export class SpaceGate {
     }
   }
 
-  #reject(error: KvError, shouldReject: (one: Waiting) => boolean = () => true): void {
+  /** Fails waiting requests. A retried write that lacks space goes to the log instead. */
+  #endWaits(error: KvError, shouldEnd: (one: Waiting) => boolean = () => true): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const one of waiting) {
-      if (!shouldReject(one)) this.#waiting.push(one);
+      if (!shouldEnd(one)) this.#waiting.push(one);
       else if (error.code === 'noSpace' && one.id !== undefined && one.id.attempt > 0) {
         // An earlier attempt may have been applied, so only the log can reject a retry.
         one.id.isOverQuota = true;
