@@ -63,7 +63,9 @@ class Hosts implements Workload {
       // A replacement can be below the size in a cluster that has grown, or 0 to only join.
       const expected = mustWait && chance(random, 50) ? 0 : members.length;
       const slots = shuffled(random, [...members.keys()]).slice(0, 1 + random.below((members.length - 1) / 2));
-      for (const slot of [...slots, ...(chance(random, 30) ? [pick(random, slots)] : [])]) {
+      // Until the cluster exists, only a minority of disks may be lost in total.
+      const again = chance(random, 30) && mustWait ? [pick(random, slots)] : [];
+      for (const slot of [...slots, ...again]) {
         await scheduler.sleep(random.below(2_000));
         if (scheduler.nowMs >= faultsMs) return;
         this.#loseDisk(slot, expected);
