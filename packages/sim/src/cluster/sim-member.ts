@@ -2,7 +2,7 @@
  * One member of a simulated cluster, whose disks persist across restarts. It runs the production
  * Member class; only the Runtime is simulated.
  */
-import { MemoryBackendFactory } from '@quorate/backend';
+import { type BackendFactory, MemoryBackendFactory } from '@quorate/backend';
 import {
   CorruptionError,
   type CrashPointName,
@@ -378,10 +378,10 @@ export class SimMember {
         isFull: () => this.conditions.isDiskFull,
         failsSyncs: () => this.conditions.failsSyncs,
       }),
-      backends: this.backends.forProcess({
-        crash,
-        schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor),
-      }),
+      backends: whileAlive(
+        simProcess,
+        this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor) }),
+      ),
       peers: new SimPeers(network, simProcess, this.url),
       findPeers: this.#options.findPeers,
       logger: logger ?? silentLogger,
@@ -398,4 +398,15 @@ export class SimMember {
       },
     };
   }
+}
+
+/** A pending promise can still run code of a dead process, which must not touch any store. */
+function whileAlive(simProcess: SimProcess, backends: BackendFactory): BackendFactory {
+  const guarded = <T>(call: () => Promise<T>): Promise<T> => (simProcess.alive ? call() : new Promise(() => {}));
+  return {
+    open: (name, reading) => guarded(() => backends.open(name, reading)),
+    exists: (name) => guarded(() => backends.exists(name)),
+    replace: (from, to) => guarded(() => backends.replace(from, to)),
+    remove: (name) => guarded(() => backends.remove(name)),
+  };
 }
