@@ -195,7 +195,11 @@ class Users implements Workload {
       attempt('a delete with the previous values', canRead && canWrite, kv.deleteRange, { key, prevKv: true }),
       attempt('a nested put', canWrite, kv.txn, nested({ requestPut: PutRequest.create({ key }) })),
       attempt('a nested range', canRead, kv.txn, nested({ requestRange: RangeRequest.create(range) })),
-      attempt('a comparison', canRead, kv.txn, { compare: [Compare.create({ key, version: 0 })] }),
+      // Without the put it would be serializable, and a lagging member may not know of any users.
+      attempt('a comparison', canRead && canWrite, kv.txn, {
+        compare: [Compare.create({ key, version: 0 })],
+        success: [RequestOp.create({ requestPut: PutRequest.create({ key }) })],
+      }),
       attempt('a put of another key', false, kv.put, { key: other }),
       attempt('a range beyond its keys', false, kv.range, { key, rangeEnd: Buffer.from('auth0') }),
       attempt('a range without an end', false, kv.range, { key, rangeEnd: Buffer.of(0) }),
