@@ -161,7 +161,14 @@ export class SeatKeeper implements SeatedMember {
     // Start at a random candidate, so that one that cannot be dialed is not chosen every time.
     const first = candidates.length > 1 ? this.#options.runtime.random.below(candidates.length) : 0;
     const rotated = [...candidates.slice(first), ...candidates.slice(0, first)];
-    return nextSeatStep({ ...this.#settings, leader: this.identity.memberId, members, candidates: rotated });
+    const isNewLeader = this.#isRecent(this.#leaderChangedMs);
+    return nextSeatStep({
+      ...this.#settings,
+      leader: this.identity.memberId,
+      isNewLeader,
+      members,
+      candidates: rotated,
+    });
   }
 
   #holderOf(member: MemberRecord): SeatHolder {

@@ -82,3 +82,14 @@ test('registers the new address of a voter that has moved', () => {
   const moved = member(3, { peerUrls: ['http://old:2380'] });
   expect(stepOf([moved])).toEqual({ at: 'update', id: 3n, peerUrls: ['http://h3:2380'] });
 });
+
+test('a new leader that is leaving waits for all reports, so that two such voters do not trade places forever', () => {
+  const stepWith = (other: SeatHolder, isNewLeader: boolean): SeatStep | undefined => {
+    const members = [member(1, { leaving: true }), member(2), member(3), other];
+    return nextSeatStep({ voters: 3, graceMs, leader: 1n, isNewLeader, members, candidates: [] });
+  };
+  expect(stepWith(member(4, { report: undefined }), true)).toBeUndefined();
+  expect(stepWith(member(4, { leaving: true }), true)).toMatchObject({ at: 'remove', id: 4n });
+  expect(stepWith(member(4), true)).toEqual({ at: 'transfer' });
+  expect(stepWith(member(4, { report: undefined }), false)).toEqual({ at: 'transfer' });
+});

@@ -28,6 +28,8 @@ export interface SeatHolder extends Pick<MemberRecord, 'id' | 'peerUrls' | 'inca
 
 export interface SeatView extends FleetSettings {
   readonly leader: MemberId;
+  /** Whether the leader was elected so recently that some reports may not have reached it. */
+  readonly isNewLeader?: boolean;
   readonly members: readonly SeatHolder[];
   /** The replicas without data that would accept a seat, in order of preference. */
   readonly candidates: readonly BootstrapPeer[];
@@ -106,12 +108,15 @@ function surplusStep(view: SeatView, voters: readonly SeatHolder[]): SeatStep | 
   return isSettled ? removal(view, followers.at(-1)!, 'there are more voters than the target') : undefined;
 }
 
-/** Returns undefined if the remaining voters would have no connected quorum. */
-function removal({ members, leader }: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
+/** Returns undefined if the remaining voters would have no connected quorum, or it is too early. */
+function removal({ members, leader, isNewLeader }: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
   const remaining = members.filter((one) => one !== member && !one.isLearner);
   const connected = remaining.filter(({ absentMs }) => absentMs === undefined);
   if (connected.length <= remaining.length / 2) return undefined;
-  return member.id === leader ? { at: 'transfer' } : { at: 'remove', id: member.id, reason };
+  if (member.id !== leader) return { at: 'remove', id: member.id, reason };
+  // A voter that has not reported may be leaving too, and would transfer the leadership back.
+  const mustWait = isNewLeader === true && connected.some(({ report }) => report === undefined);
+  return mustWait ? undefined : { at: 'transfer' };
 }
 
 function isLeaving({ report }: SeatHolder): boolean {
