@@ -61,16 +61,13 @@ class Operator implements Workload {
         .join(),
     );
     if (listed !== expected) return [`the members are ${listed}, expected ${expected}`];
-    // A removed member that knows no current member can neither learn of its removal nor disrupt.
-    const isLost = ({ serving }: SimMember): boolean =>
-      serving !== undefined && cluster.members.every(({ id }) => !serving.state.members.has(id!));
     const checker = cluster.network.raftCheckerOf(cluster.members[0]!.running!.identity);
     const leader = cluster.leaderOf(cluster.members);
     const term = leader?.term;
     const isSettled = checker.highestTerm === term;
     for (const member of this.#removed) member.start();
     await cluster.waitFor(() =>
-      this.#removed.find((member) => member.alive && !isLost(member))?.name.concat(' to exit'),
+      this.#removed.find((member) => member.alive && !this.#isLost(member))?.name.concat(' to exit'),
     );
     await scheduler.sleep(cluster.config.electionMs);
     if (isSettled && leader?.term !== term) return ['removed members caused an election'];
@@ -152,10 +149,15 @@ class Operator implements Workload {
     this.#removed.push(victim);
     // Keep it running: its vote may be needed until a peer confirms the removal.
     await this.#until(`${victim.name} has exited`, async () => {
-      if (wasToldOfRemoval(victim)) return true;
+      if (wasToldOfRemoval(victim) || this.#isLost(victim)) return true;
       victim.start();
       return undefined;
     });
+  }
+
+  /** A removed member that knows no current member can neither learn of its removal nor disrupt. */
+  #isLost({ serving }: SimMember): boolean {
+    return serving !== undefined && this.#context.cluster.members.every(({ id }) => !serving.state.members.has(id!));
   }
 
   async #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
