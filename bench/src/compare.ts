@@ -16,7 +16,7 @@ import { parseArgs } from 'node:util';
 import { count, times } from './format.ts';
 import { generatorOf } from './load/go-generator.ts';
 import type { Operation } from './load/requests.ts';
-import { markdownTable, medians } from './report.ts';
+import { markdownTable, median, medians } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { root } from './servers.ts';
 import { basePorts, compareNewServers, type Load } from './side-by-side.ts';
@@ -75,17 +75,24 @@ const rows = samples.flatMap((perBuild, i) => {
     ...loads[i]!,
     ...one,
     build: builds[build]!.name,
-    ratio: one.perSecond / figures[0]!.perSecond,
+    // The host's speed differs between rounds, so only samples of the same round are compared.
+    ratios: perBuild[build]!.map(({ perSecond }, round) => perSecond / perBuild[0]![round]!.perSecond),
   }));
 });
 const table = markdownTable(
   [
-    ...['operation', 'callers', 'target', 'value', 'build', 'requests/s', 'ratio', 'p50 (ms)', 'p99 (ms)'],
+    ...['operation', 'callers', 'target', 'value', 'build', 'requests/s', 'ratio', 'by round', 'p50 (ms)', 'p99 (ms)'],
     ...['CPU per request (µs)', 'RSS per member (MB)', 'failures'],
   ],
   rows.map((row) => [
     ...[row.operation, count(row.callers), row.over, `${row.valueBytes} B`, row.build],
-    ...[count(row.perSecond), times(row.ratio), row.p50Ms.toFixed(2), row.p99Ms.toFixed(2)],
+    ...[
+      count(row.perSecond),
+      times(median(row.ratios)),
+      row.ratios.map((ratio) => ratio.toFixed(2)).join(' '),
+      row.p50Ms.toFixed(2),
+      row.p99Ms.toFixed(2),
+    ],
     ...[count(row.cpuMicrosPerOperation), count(row.residentBytes / members / 1e6), count(row.failures)],
   ]),
 );

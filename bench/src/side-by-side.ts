@@ -133,7 +133,8 @@ export async function compareServers(
 
 /**
  * Starts a cluster of each build for every round and runs {@link compareServers}. Returns the
- * samples by load, build and round.
+ * samples by load, build and round. The order of the builds rotates, because a server inherits the
+ * disk activity of the one before it.
  */
 export async function compareNewServers(
   builds: readonly { readonly kind: Kind; readonly port: number; readonly program?: string }[],
@@ -142,16 +143,17 @@ export async function compareNewServers(
 ): Promise<Sample[][][]> {
   const samples = new Map(loads.map((load) => [load, builds.map((): Sample[] => [])]));
   for (let round = 0; round < settings.rounds; round++) {
+    const order = builds.map((_, i) => (i + round) % builds.length);
     for (const group of settings.isCold === true ? loads.map((load) => [load]) : [loads]) {
       const servers: Server[] = [];
       try {
-        for (const { kind, port, program } of builds) {
+        for (const { kind, port, program } of order.map((build) => builds[build]!)) {
           const directory = join(settings.directory, `${kind}-${port}`);
           servers.push(await startServer(kind, members, directory, port, { electionTimeoutMs, program }));
         }
         for (const [i, perBuild] of (await compareServers(servers, group, settings)).entries()) {
-          for (const [build, sample] of perBuild.entries())
-            samples.get(group[i]!)![build]!.push({ ...sample, members });
+          for (const [position, sample] of perBuild.entries())
+            samples.get(group[i]!)![order[position]!]!.push({ ...sample, members });
         }
       } finally {
         await Promise.all(servers.map((server) => server.stop()));
