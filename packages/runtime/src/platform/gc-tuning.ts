@@ -6,7 +6,7 @@
  *   triggers one too. That costs 20% of a follower's CPU time and 50% of a 16 KB read. A small heap
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
  * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That gains 7% at
- *   full load and nothing below it, so it is capped unless it fills up more than twice per second.
+ *   full load and nothing below it, so it is capped unless it fills up within two seconds.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
  */
@@ -47,7 +47,7 @@ const smallHeapBytes = 256 * mebibyte;
 /** Semi-spaces double in size, so they stop at 16 MiB, the maximum of Node.js 20 and 22. */
 const semiSpaceCappedBytes = 12 * mebibyte;
 /** The cap is lifted while the young generation is collected within this many checks. */
-export const busyChecks = 10;
+export const busyChecks = 40;
 /** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
 const forcedHeapBytesMax = 96 * mebibyte;
 /** The fraction of a container's limit that garbage may use. */
