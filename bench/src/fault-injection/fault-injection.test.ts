@@ -5,6 +5,12 @@ import { batchesOf, planSteps } from './plan.ts';
 import { StepResult } from './results.ts';
 import { steps } from './steps.ts';
 
+test('publishes only the chosen tallies', () => {
+  const result = new StepResult(['clusters']);
+  result.addOutput('tally {"clusters":2,"pages read":7}\n');
+  expect(String(result)).toBe('passed; 2 clusters');
+});
+
 test('sums the tallies of all batches, quotes summaries and ignores other lines', () => {
   const result = new StepResult();
   result.addOutput('other\ntally {"kills":4000,"recovery":[300,200]}\ntally broken\n\n9 passed, 0 failed, 2 skipped\n');

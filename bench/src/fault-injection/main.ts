@@ -74,7 +74,7 @@ async function runPlan(): Promise<void> {
 
 async function runStep(planned: PlannedStep, endMs: number, tested: string): Promise<StepResult> {
   const { step } = planned;
-  const result = new StepResult();
+  const result = new StepResult(step.tallies);
   const batches = batchesOf(planned, { seed, jobs }, () => Date.now() >= endMs);
   const drain = async (): Promise<void> => {
     for (const batch of batches) {

@@ -9,11 +9,18 @@ export class StepResult {
   readonly #summaries: string[] = [];
   readonly #counts = new Map<string, number>();
   readonly #timesMs = new Map<string, number[]>();
+  readonly #tallies: readonly string[] | undefined;
+
+  /** If `tallies` is set, other counts are ignored. */
+  constructor(tallies?: readonly string[]) {
+    this.#tallies = tallies;
+  }
 
   /** Adds what the tests printed with `tally` and `summarize`, and the number of skipped tests. */
   addOutput(output: string): void {
     for (const [, json] of output.matchAll(/^(?:.*\s)?tally (\{.*\})$/gm)) {
       for (const [name, value] of Object.entries(JSON.parse(json!) as Record<string, number | number[]>)) {
+        if (this.#tallies?.includes(name) === false) continue;
         if (typeof value === 'number') this.#count(name, value);
         else this.#timesMs.set(name, [...(this.#timesMs.get(name) ?? []), ...value]);
       }

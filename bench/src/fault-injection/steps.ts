@@ -21,6 +21,8 @@ export interface Step {
   readonly size: number;
   /** Batches that depend on timing are `serial`, and those that only use CPU time `parallel`. */
   readonly runs: 'once' | 'serial' | 'parallel';
+  /** The counts to publish. Default: all. */
+  readonly tallies?: readonly string[];
   /** Returns a shell command. */
   readonly command: (batch: Batch) => string;
 }
@@ -59,6 +61,7 @@ export const steps: readonly Step[] = [
       'lost, duplicated or reordered writes; stale reads; replica divergence; a healthy quorum that makes no progress',
     unit: 'seeds',
     size: 500,
+    tallies: ['clusters', 'faults', 'revisions', 'virtual seconds', 'snapshots installed'],
     runs: 'parallel',
     command: ({ seed, size }) => `npm run sim -- --first ${seed} --seeds ${size} --keep-going`,
   },
