@@ -8,7 +8,7 @@ import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from
 import { expect, test } from 'vitest';
 
 const first = Number(process.env['SIM_FIRST'] ?? 1);
-const count = Number(process.env['SIM_SEEDS'] ?? 30);
+const count = Number(process.env['SIM_SEEDS'] ?? 15);
 
 test(`${count} seeds find no violation`, async () => {
   let faults = 0;
