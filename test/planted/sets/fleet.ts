@@ -38,7 +38,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault: 'A leader that leaves never transfers leadership, so the cluster keeps one voter too many.',
     file: rules,
-    from: "member.id === leader ? { at: 'transfer' }",
-    to: 'member.id === leader ? undefined',
+    from: "mustWait ? undefined : { at: 'transfer' }",
+    to: 'undefined',
   },
 ];

@@ -5,8 +5,8 @@
  *   live just long enough to reach the old generation, and every 64 MB of off-heap value buffers
  *   triggers one too. That costs 20% of a follower's CPU time and 50% of a 16 KB read. A small heap
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
- * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That gains 7% at
- *   full load and nothing below it, so it is capped unless it fills up within two seconds.
+ * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That matters only
+ *   near full load, so it is capped unless it fills up within two seconds.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
  */

@@ -233,7 +233,7 @@ export class SimNetwork {
     this.#deliver(from, message.to, bytes);
   }
 
-  /** Returns the receiver of a snapshot, and whether its stream must break. Throws if unreachable. */
+  /** Returns a snapshot's receiver, and whether the stream must break. Throws if unreachable. */
   openSnapshotStream(from: MemberId, message: Message): { readonly target: Endpoint; readonly breaks: boolean } {
     const target = this.reached(from, message.to);
     if (target === undefined || this.#isRefused(this.#endpoints.get(from), target)) {

@@ -1,8 +1,8 @@
 /**
  * Grants leases, attaches keys, renews them through any member, and revokes or abandons some. A
- * lease must live for its TTL after the last successful renewal was sent, and for as long as a query
- * reported. It must expire on time under any stable leader, and take exactly its current keys with
- * it. Long leases must keep their remaining TTL across restarts.
+ * lease must live for its TTL after the last successful renewal was sent, and for as long as a
+ * query reported. It must expire on time under any stable leader, and take exactly its current keys
+ * with it. Long leases must keep their remaining TTL across restarts.
  */
 import type { LeaseId } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';

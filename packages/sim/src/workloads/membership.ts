@@ -29,7 +29,7 @@ class Operator implements Workload {
   readonly #context: WorkloadContext;
   /** Removed members, which keep their data. */
   readonly #removed: SimMember[] = [];
-  /** URLs that an attempt with an unknown outcome could add again. Their members are not removed. */
+  /** URLs that an attempt with an unknown outcome could add again, so they are not removed. */
   readonly #ambiguousUrls = new Set<string>();
   #addedCount = 0;
   #isHealed = false;

@@ -27,7 +27,7 @@ class Backups extends ClientWorkload {
   readonly #disk = new MemoryDisk();
   /** The files in which a power failure left a hole, with their size at that time. */
   readonly #holed = new Map<string, number>();
-  /** Share of the syncs during which the recorder crashes. Only then can it lose part of a write. */
+  /** Share of the syncs during which the recorder crashes, which can tear a write. */
   readonly #syncCrashPercent = pick(this.random, [0, 25, 50]);
   #stop = new AbortController();
   #hasCaughtUp = false;
