@@ -70,14 +70,11 @@ const samples = await compareNewServers(
 
 const fields = ['perSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerOperation', 'residentBytes', 'failures'] as const;
 const rows = samples.flatMap((perBuild, i) => {
-  const figures = perBuild.map((rounds) => medians(rounds, fields)!);
-  return figures.map((one, build) => ({
-    ...loads[i]!,
-    ...one,
-    build: builds[build]!.name,
+  return perBuild.map((rounds, build) => {
     // The host's speed differs between rounds, so only samples of the same round are compared.
-    ratios: perBuild[build]!.map(({ perSecond }, round) => perSecond / perBuild[0]![round]!.perSecond),
-  }));
+    const ratios = rounds.map(({ perSecond }, round) => perSecond / perBuild[0]![round]!.perSecond);
+    return { ...loads[i]!, ...medians(rounds, fields)!, build: builds[build]!.name, ratio: median(ratios), ratios };
+  });
 });
 const table = markdownTable(
   [
@@ -88,7 +85,7 @@ const table = markdownTable(
     ...[row.operation, count(row.callers), row.over, `${row.valueBytes} B`, row.build],
     ...[
       count(row.perSecond),
-      times(median(row.ratios)),
+      times(row.ratio),
       row.ratios.map((ratio) => ratio.toFixed(2)).join(' '),
       row.p50Ms.toFixed(2),
       row.p99Ms.toFixed(2),
