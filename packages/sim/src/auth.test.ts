@@ -42,7 +42,7 @@ class Call implements ServerCall {
   readonly metadata: ServerCall['metadata'];
   readonly queuedBytes = 0;
   cancelled = false;
-  readonly answers: Outcome[] = [];
+  readonly responses: Outcome[] = [];
   readonly #cancelListeners: (() => void)[] = [];
   readonly #method: ServiceMethod;
 
@@ -83,7 +83,7 @@ class Call implements ServerCall {
   sendHeaders(): void {}
   end(): void {}
   ok(message: unknown): void {
-    this.answers.push({ message, error: undefined });
+    this.responses.push({ message, error: undefined });
   }
   encoded(bytes: Buffer): void {
     this.ok(this.#method.response.decode(bytes));
@@ -100,7 +100,7 @@ class Call implements ServerCall {
     return true;
   }
   fail(error: unknown): void {
-    this.answers.push({ message: undefined, error: error as Error });
+    this.responses.push({ message: undefined, error: error as Error });
   }
 }
 
@@ -123,9 +123,9 @@ function begin(name: string, request: Record<string, unknown>, metadata = own, m
 
 async function send(name: string, request: Record<string, unknown> = {}, metadata = own, member = 0): Promise<Outcome> {
   const call = begin(name, request, metadata, member);
-  await cluster.runUntil(`a response to ${name}`, () => call.answers.length > 0, 20_000);
+  await cluster.runUntil(`a response to ${name}`, () => call.responses.length > 0, 20_000);
   call.leave();
-  return call.answers[0]!;
+  return call.responses[0]!;
 }
 
 async function must(name: string, request: Record<string, unknown> = {}): Promise<unknown> {
@@ -218,13 +218,13 @@ describe('auth on three members', () => {
     const putsDuring = async (name: string, request: Record<string, unknown>): Promise<string> => {
       const change = begin(name, request);
       const puts: Call[] = [];
-      while (change.answers.length === 0) {
+      while (change.responses.length === 0) {
         const text = key(`/a/${name} ${puts.length}`);
         puts.push(begin('KV/Put', { key: text, value: text }, writer, puts.length % 3));
         await cluster.run(1);
       }
-      await cluster.runUntil('answers', () => puts.every(({ answers }) => answers.length > 0), 20_000);
-      const verdicts = puts.map(({ answers }) => letterOf(answers[0]!));
+      await cluster.runUntil('responses', () => puts.every(({ responses }) => responses.length > 0), 20_000);
+      const verdicts = puts.map(({ responses }) => letterOf(responses[0]!));
       for (const [i, verdict] of verdicts.entries()) if (verdict === '.') stored.push(`/a/${name} ${i}`);
       return [...new Set(verdicts)].sort().join('');
     };
@@ -248,14 +248,14 @@ describe('auth on three members', () => {
     const root = begin('Watch/Watch', watch, await logIn('root'), 1);
     await cluster.runUntil(
       'both watches to be created',
-      () => watching.answers.length + root.answers.length === 2,
+      () => watching.responses.length + root.responses.length === 2,
       10_000,
     );
     await must('Auth/UserRevokeRole', { name: 'reader', role: 'reader' });
     await must('KV/Put', { key: key('/a/1'), value: key('secret') });
-    await cluster.runUntil('the event', () => root.answers.length === 2, 10_000);
-    expect(watching.answers.map(letterOf)).toEqual(['.', 'd']);
-    expect(root.answers.map(({ message }) => (message as WatchResponse).events.length)).toEqual([0, 1]);
+    await cluster.runUntil('the event', () => root.responses.length === 2, 10_000);
+    expect(watching.responses.map(letterOf)).toEqual(['.', 'd']);
+    expect(root.responses.map(({ message }) => (message as WatchResponse).events.length)).toEqual([0, 1]);
   });
 
   test('removes a lock waiter that loses its permission', async () => {
@@ -266,10 +266,10 @@ describe('auth on three members', () => {
     await must('Lock/Lock', { name: key('/a/line') });
     const waiting = begin('Lock/Lock', { name: key('/a/line') }, await logIn('other'));
     await cluster.run(1_000);
-    expect(waiting.answers).toEqual([]);
+    expect(waiting.responses).toEqual([]);
     await must('Auth/UserRevokeRole', { name: 'other', role: 'other' });
-    await cluster.runUntil('the call to finish', () => waiting.answers.length > 0, 10_000);
-    expect(letterOf(waiting.answers[0]!)).toBe('d');
+    await cluster.runUntil('the call to finish', () => waiting.responses.length > 0, 10_000);
+    expect(letterOf(waiting.responses[0]!)).toBe('d');
   });
 
   test('rejects an anonymous lock waiter once auth is enabled', async () => {
@@ -278,8 +278,8 @@ describe('auth on three members', () => {
     const waiting = begin('Lock/Lock', { name: key('/a/line') }, none);
     await cluster.run(1_000);
     await must('Auth/AuthEnable');
-    await cluster.runUntil('the call to finish', () => waiting.answers.length > 0, 10_000);
-    expect(letterOf(waiting.answers[0]!)).toBe('e');
+    await cluster.runUntil('the call to finish', () => waiting.responses.length > 0, 10_000);
+    expect(letterOf(waiting.responses[0]!)).toBe('e');
   });
 
   test('authenticates by client certificate without a token, except through the gateway', async () => {
@@ -288,8 +288,8 @@ describe('auth on three members', () => {
     const calls = [none, gateway, withToken('wrong.1')].map((metadata) =>
       new Call(range, metadata, 'reader').begin({ key: key('/a/1') }),
     );
-    await cluster.runUntil('answers', () => calls.every(({ answers }) => answers.length > 0), 10_000);
-    expect(calls.map(({ answers }) => letterOf(answers[0]!))).toEqual(['.', 'e', 't']);
+    await cluster.runUntil('responses', () => calls.every(({ responses }) => responses.length > 0), 10_000);
+    expect(calls.map(({ responses }) => letterOf(responses[0]!))).toEqual(['.', 'e', 't']);
   });
 });
 
@@ -348,8 +348,8 @@ test('enabling authentication cancels anonymous watches, but not those of the em
   await enable();
   await must('KV/Put', { key: key('/a/1') });
   await cluster.run(100);
-  const summary = ({ answers }: Call): (string | number)[] =>
-    answers.map(({ message }) =>
+  const summary = ({ responses }: Call): (string | number)[] =>
+    responses.map(({ message }) =>
       (message as WatchResponse).canceled ? 'canceled' : (message as WatchResponse).events.length,
     );
   expect([summary(embedded), summary(remote)]).toEqual([
@@ -368,7 +368,7 @@ test('a watch gets no events from a snapshot in which its caller lost read permi
   const lagging = (leader + 1) % 3;
   const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
   const watching = begin('Watch/Watch', watch, await logIn('reader'), lagging);
-  await cluster.runUntil('the watch to be created', () => watching.answers.length === 1, 10_000);
+  await cluster.runUntil('the watch to be created', () => watching.responses.length === 1, 10_000);
   cluster.network.cut(cluster.members[leader]!.id!, cluster.members[lagging]!.id!);
   await send('Auth/UserRevokeRole', { name: 'reader', role: 'reader' }, own, leader);
   for (let i = 0; i < 20; i++) await send('KV/Put', { key: key('/a/1'), value: key('secret') }, own, leader);
@@ -380,5 +380,5 @@ test('a watch gets no events from a snapshot in which its caller lost read permi
   await cluster.run(100);
 
   expect(cluster.hits.get('snapshotAfterSwap')).toBe(installedBefore + 1);
-  expect(watching.answers.map(letterOf)).toEqual(['.', 'd']);
+  expect(watching.responses.map(letterOf)).toEqual(['.', 'd']);
 });
