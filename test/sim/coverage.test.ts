@@ -15,8 +15,8 @@ const faults = [
 ].concat(
   ['partition', 'one-way-partition', 'partial-partition', 'slow-link', 'packet-loss'],
   ['slow-disk', 'stalled-disk', 'full-disk', 'failed-sync', 'compact', 'defragment', 'move-leader'],
-  ['clogged-links', 'lagging-failover', 'returning-leader', 'untimely-commit', 'broken-snapshot', 'failover-in-change'],
-  ['overtaken-leader', 'overtaken-snapshot', 'lagging-follower', 'isolated-leader', 'isolation-at-leaseRevoke'],
+  ['clogged-links', 'lagging-failover', 'returning-leader', 'untimely-commit', 'dropped-links'],
+  ['overtaken-leader', 'lagging-follower', 'isolated-leader'],
   ['corrupt-log', 'corrupt-store', 'lost-directory', 'swapped-directories'],
 );
 const tallies = ['successful requests', 'transactions', 'pages read', 'watch events', 'leases granted'].concat([

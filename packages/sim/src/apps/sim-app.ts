@@ -73,6 +73,8 @@ export class SimApp {
   #process: SimProcess | undefined;
   #startCount = 0;
   #isDone = false;
+  /** Number of requests that must still reach a member before the connections are reset. */
+  #requestsUntilReset = 0;
   #cuts: Cut[] = [];
   #flaky: { readonly perMille: number; readonly untilMs: number }[] = [];
 
@@ -149,6 +151,11 @@ export class SimApp {
     for (const connection of [...this.#connections]) connection.reset();
   }
 
+  /** Resets all connections when the `nth` request from now, of any method, reaches a member. */
+  resetAtRequest(nth: number): void {
+    this.#requestsUntilReset = nth;
+  }
+
   /** For `durationMs`, resets a connection at this share of its requests and responses. */
   makeFlaky(perMille: number, durationMs: number): void {
     this.#flaky.push({ perMille, untilMs: this.#network.scheduler.nowMs + durationMs });
@@ -158,6 +165,7 @@ export class SimApp {
   heal(): void {
     this.#cuts = [];
     this.#flaky = [];
+    this.#requestsUntilReset = 0;
     this.messageFaults = noMessageFaults;
     this.start();
   }
@@ -181,7 +189,10 @@ export class SimApp {
       onReset: () => {
         if (strikes(random, 10 * this.messageFaults.outagePercent)) this.cut(logUniform(random, 30, outageMsMax));
       },
-      onRequest: (path, request) => this.onRequest?.(path, request),
+      onRequest: (path, request) => {
+        this.onRequest?.(path, request);
+        if (--this.#requestsUntilReset === 0) scheduler.after(0, () => this.resetConnections());
+      },
     };
     const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
     return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });

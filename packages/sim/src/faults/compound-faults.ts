@@ -1,63 +1,33 @@
-/** Faults of several steps, or at particular moments, which independent faults rarely add up to. */
+/** Faults of several steps, which independent faults rarely add up to. */
 import { crashPointNames } from '@quorate/base';
-import {
-  ConfChange,
-  ConfChangeType,
-  type Entry,
-  EntryType,
-  InternalRaftRequest,
-  type Message,
-  MessageType,
-  services,
-} from '@quorate/proto';
+import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { probe } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
-const brokenSnapshot: FaultType = { name: 'broken-snapshot', weight: 12, trigger: isSnapshot, inject: dropLinks };
-
-export const compoundFaults: readonly FaultType[] = [
+/** Faults that end a leader's term, for workloads whose state the leader manages. */
+export const leaderFaults: readonly FaultType[] = [
   { name: 'lagging-failover', weight: 6, inject: failOver },
   { name: 'returning-leader', weight: 8, inject: moveLeaderAndBack },
-  { name: 'untimely-commit', weight: 8, restarts: true, inject: commitAndCrash },
   { name: 'isolated-leader', weight: 6, inject: isolateLeader },
   { name: 'overtaken-leader', weight: 4, inject: delayAndMoveLeader },
-  brokenSnapshot,
 ];
 
-/** Faults that make a follower need a snapshot, and then disturb its transfer. */
+const droppedLinks: FaultType = { name: 'dropped-links', weight: 12, inject: dropLinks };
+
+export const compoundFaults: readonly FaultType[] = [
+  ...leaderFaults,
+  { name: 'untimely-commit', weight: 8, restarts: true, inject: commitAndCrash },
+  droppedLinks,
+];
+
+/** Faults that make a follower need a snapshot, or that can interrupt its transfer. */
 export const snapshotFaults: readonly FaultType[] = [
-  { name: 'lagging-follower', weight: 12, inject: leaveBehind },
-  { name: 'overtaken-snapshot', weight: 12, trigger: isSnapshot, inject: delayAndMoveLeader },
-  brokenSnapshot,
+  { name: 'lagging-follower', weight: 24, inject: leaveBehind },
+  ...leaderFaults,
+  droppedLinks,
 ];
-
-/** Isolates the leader when it sends an entry with such a request, which may then be lost. */
-export function leaderIsolationAt(kind: keyof InternalRaftRequest): FaultType {
-  const isOfKind = ({ type, data }: Entry): boolean =>
-    type === EntryType.ENTRY_NORMAL && InternalRaftRequest.decode(data)[kind] !== undefined;
-  const trigger = ({ type, entries }: Message): boolean => type === MessageType.MSG_APP && entries.some(isOfKind);
-  return { name: `isolation-at-${kind}`, weight: 1, trigger, inject: isolateLeader };
-}
-
-/** Forces an election while the members disagree about who the voters are. */
-export const failoverInChange: FaultType = {
-  name: 'failover-in-change',
-  weight: 1,
-  trigger: ({ entries }) => entries.some(changesVoters),
-  inject: failOver,
-};
-
-function isSnapshot({ type }: Message): boolean {
-  return type === MessageType.MSG_SNAP;
-}
-
-function changesVoters({ type, data }: Entry): boolean {
-  if (type !== EntryType.ENTRY_CONF_CHANGE) return type === EntryType.ENTRY_CONF_CHANGE_V2;
-  const change = ConfChange.decode(data).type;
-  return change === ConfChangeType.CONF_CHANGE_ADD_NODE || change === ConfChangeType.CONF_CHANGE_REMOVE_NODE;
-}
 
 /** Cuts the leader off from one follower first, so that its log lags in the next election. */
 function failOver(context: FaultContext): string | undefined {

@@ -8,6 +8,7 @@ import type { Message } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import { type Trigger, TriggerDetector } from './triggers.ts';
 
 /** One kind of fault. */
 export interface FaultType {
@@ -16,8 +17,6 @@ export interface FaultType {
   readonly weight: number;
   /** Whether it can make a member restart, which clears any state that is stuck. */
   readonly restarts?: boolean;
-  /** Delays the fault until a matching Raft message is sent, and aims it at one of its ends. */
-  readonly trigger?: (message: Message) => boolean;
   /** Injects the fault now. Returns its description, or undefined if it does not apply. */
   inject(context: FaultContext): string | undefined;
 }
@@ -43,8 +42,8 @@ export interface PlannedFault {
   readonly seed: number;
   /** Prefers the leader as the victim, or spares it so that no election resets its state. */
   readonly aim?: 'leader' | 'follower' | undefined;
-  /** Delays the fault until a Raft message of this type is sent, and aims it at one of its ends. */
-  readonly trigger?: number | undefined;
+  /** Delays the fault until this event, and aims it at the sender or receiver of its message. */
+  readonly trigger?: Trigger | undefined;
 }
 
 /** A lasting effect of a fault. */
@@ -68,6 +67,7 @@ export class FaultInjector {
   readonly #conditions = new Map<Condition, Timer>();
   /** Members whose state the last {@link #refresh} set. */
   readonly #affected = new Set<SimMember>();
+  readonly #detector = new TriggerDetector();
   #waiting: PlannedFault[] = [];
   #triggeredMs: number | undefined;
   #isInjecting = true;
@@ -86,7 +86,7 @@ export class FaultInjector {
   schedule(plan: readonly PlannedFault[]): void {
     for (const fault of plan) {
       this.#cluster.scheduler.after(fault.atMs, () => {
-        if ((fault.type.trigger ?? fault.trigger) === undefined) this.#inject(fault);
+        if (fault.trigger === undefined) this.#inject(fault);
         else this.#waiting.push(fault);
       });
     }
@@ -130,10 +130,12 @@ export class FaultInjector {
   }
 
   #sent(message: Message, from: string, to: string | undefined): void {
+    if (!this.#isInjecting) return;
     const { members, scheduler } = this.#cluster;
+    const triggers = this.#detector.triggersOf(message);
     // A broadcast triggers only one fault.
-    if (this.#waiting.length === 0 || scheduler.nowMs === this.#triggeredMs) return;
-    const at = this.#waiting.findIndex(({ type, trigger }) => type.trigger?.(message) ?? trigger === message.type);
+    if (scheduler.nowMs === this.#triggeredMs) return;
+    const at = this.#waiting.findIndex(({ trigger }) => triggers.includes(trigger!));
     if (at < 0) return;
     const [fault] = this.#waiting.splice(at, 1);
     this.#triggeredMs = scheduler.nowMs;

@@ -1,30 +1,14 @@
-/** Draws a fault plan: which types occur, how often, when, and in reaction to which messages. */
+/** Draws a fault plan: which types occur, how often, when, and in reaction to which events. */
 import type { Random } from '@quorate/base';
-import { MessageType } from '@quorate/proto';
 import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
 import type { FaultType, PlannedFault } from './injector.ts';
+import { messageTriggers, rareTriggers } from './triggers.ts';
 
 export interface PlanOptions {
   readonly types: readonly FaultType[];
   readonly count: number;
   readonly durationMs: number;
 }
-
-/** Messages that mark a critical step of the protocol. */
-const triggers = [
-  MessageType.MSG_VOTE,
-  MessageType.MSG_VOTE_RESP,
-  MessageType.MSG_VOTE_RESP,
-  MessageType.MSG_PRE_VOTE_RESP,
-  MessageType.MSG_APP,
-  MessageType.MSG_APP_RESP,
-  MessageType.MSG_APP_RESP,
-  MessageType.MSG_PROP,
-  MessageType.MSG_READ_INDEX,
-  MessageType.MSG_TIMEOUT_NOW,
-  MessageType.MSG_SNAP,
-  MessageType.MSG_SNAP,
-];
 
 /**
  * Enables a random subset of `types`, with random weights. Leaving types out matters: frequent
@@ -58,7 +42,7 @@ export function planFaults(random: Random, { types, count, durationMs }: PlanOpt
     // Faults often come in bursts, so that one strikes during the recovery from another.
     const atMs = chance(random, 25) ? previousMs + logUniform(random, 1, 500) : random.below(durationMs);
     previousMs = atMs;
-    const trigger = chance(random, triggerPercent) ? pick(random, triggers) : undefined;
+    const trigger = chance(random, triggerPercent) ? pick(random, messageTriggers) : undefined;
     return {
       atMs,
       type: pickWeighted(random, weighted),
@@ -68,4 +52,27 @@ export function planFaults(random: Random, { types, count, durationMs }: PlanOpt
     };
   });
   return faults.sort((a, b) => a.atMs - b.atMs).map((fault, id) => ({ ...fault, id }));
+}
+
+/**
+ * Plans up to four faults for each of a random subset of the rare events, so that every kind of
+ * event gets the same share however rare it is. Those whose event never occurs have no effect.
+ */
+export function planReactions(
+  random: Random,
+  { types, durationMs }: Omit<PlanOptions, 'count'>,
+  firstId: number,
+): PlannedFault[] {
+  const weighted = types.map((type) => [type, type.weight] as const);
+  const percent = pick(random, [50, 100]);
+  return rareTriggers
+    .filter(() => chance(random, percent))
+    .flatMap((trigger) => Array.from({ length: 1 + random.below(4) }, () => trigger))
+    .map((trigger, i) => ({
+      id: firstId + i,
+      atMs: random.below(durationMs),
+      type: pickWeighted(random, weighted),
+      seed: random.below(2 ** 32),
+      trigger,
+    }));
 }

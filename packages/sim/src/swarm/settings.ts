@@ -7,7 +7,7 @@ import { chance, forkRandom, logUniform, pick, shuffled } from '../cluster/rando
 import type { SimConfig } from '../cluster/sim-cluster.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
-import { drawFaultTypes, planFaults } from '../faults/plan.ts';
+import { drawFaultTypes, planFaults, planReactions } from '../faults/plan.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
 import { workloadTypes } from '../workloads/workload-types.ts';
 
@@ -42,12 +42,18 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   const allowed = faultTypes
     .filter(({ restarts = false }) => mayRestart || !restarts)
     .filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
-  const count = Math.ceil(faultsMs / logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000));
-  const types = drawFaultTypes(random, allowed);
-  const own = drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]);
-  const plan = planFaults(random, { types: balanced(types, own), count, durationMs: faultsMs });
+  const types = balanced(
+    drawFaultTypes(random, allowed),
+    drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]),
+  );
+  // Rare events need a cluster that makes progress, so some seeds that wait for them are calmer.
+  const reacts = size > 1 && chance(random, 60);
+  const gapMs = logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000);
+  const count = Math.ceil(faultsMs / gapMs / (reacts ? pick(random, [1, 2, 4]) : 1));
+  const plan = planFaults(random, { types, count, durationMs: faultsMs });
   // A fault that is in progress when the quorum is healed stays in place outside of it.
   if (chance(random, 50)) plan.push({ ...plan.pop()!, atMs: faultsMs - logUniform(random, 1, 300) });
+  if (reacts) plan.push(...planReactions(random, { types, durationMs: faultsMs }, plan.length));
   return { size, config, isLowLatency: chance(random, 20), variesDisks: chance(random, 60), workloads, faultsMs, plan };
 }
 

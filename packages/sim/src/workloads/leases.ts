@@ -9,7 +9,7 @@ import type { Change } from '@quorate/mvcc';
 import { type PutRequest, services } from '@quorate/proto';
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import { leaderIsolationAt } from '../faults/compound-faults.ts';
+import { leaderFaults } from '../faults/compound-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const { kv, lease: leaseService } = services;
@@ -23,7 +23,7 @@ const checkpoint = { dueMs: 10_000, doneMs: 14_000 };
 export const leaseWorkload: WorkloadType = {
   name: 'leases',
   percent: 40,
-  faults: [leaderIsolationAt('leaseRevoke')],
+  faults: leaderFaults,
   // Every election extends all leases, and some must still expire during the faults.
   faultsMsMin: 9_000,
   start: (context) => new ShortLeases(context),

@@ -8,7 +8,7 @@ import { type Member as MemberInfo, type MethodInfo, services } from '@quorate/p
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import { failoverInChange } from '../faults/compound-faults.ts';
+import { leaderFaults } from '../faults/compound-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const { memberAdd, memberPromote, memberRemove, memberUpdate, memberList } = services.cluster.methods;
@@ -20,7 +20,7 @@ export const membershipWorkload: WorkloadType = {
   percent: 22,
   changesMembers: true,
   sizes: [1, 2, 2, 3, 3, 3, 4],
-  faults: [failoverInChange],
+  faults: leaderFaults,
   settings: (random) => ({ strictReconfigCheck: chance(random, 25), maxLearners: 2 }),
   start: (context) => new Operator(context),
 };

@@ -72,6 +72,8 @@ export abstract class ClientWorkload implements Workload {
   protected phase: 'faults' | 'healed' | 'stopped' = 'faults';
   /** The last revision before the quorum was healed. */
   protected healedRevision = 0;
+  /** Whether the applications can reach every member again. */
+  protected reachesAllMembers = false;
   readonly #name: string;
   readonly #apps: SimApp[] = [];
   readonly #loops: Loop[] = [];
@@ -81,6 +83,8 @@ export abstract class ClientWorkload implements Workload {
   readonly #disturbPercent: number;
   /** Whether a process has yet to crash after the quorum was healed. */
   #hasLastCrash: boolean;
+  /** The applications whose connections have yet to be reset after the quorum was healed. */
+  readonly #lastResets = new Set<SimApp>();
   #idCount = 0;
 
   constructor(context: WorkloadContext, name: string) {
@@ -104,9 +108,11 @@ export abstract class ClientWorkload implements Workload {
     this.phase = 'healed';
     this.healedRevision = this.context.cluster.truth.lastRevision;
     const others = this.context.cluster.members.filter((member) => !members.includes(member)).map(({ name }) => name);
+    this.reachesAllMembers = others.length === 0;
     for (const app of this.#apps) {
       app.heal();
       if (app.isTarget) app.messageFaults = jitter;
+      if (app.isTarget && chance(this.random, 50)) this.#lastResets.add(app);
       app.cut(Number.POSITIVE_INFINITY, others);
       if (others.length > 0 && chance(this.random, 85)) app.resetConnections();
     }
@@ -176,12 +182,17 @@ export abstract class ClientWorkload implements Workload {
 
   /**
    * Marks the start of a critical section, in which the process sometimes crashes, pauses or is
-   * partitioned. One crash may follow the healing, so that no later fault triggers the takeover.
+   * partitioned. One crash, and one connection reset per application, may follow the healing, so
+   * that no later fault helps the client recover.
    */
   protected disturb(actor: Actor): void {
     if (this.phase === 'healed' && this.#hasLastCrash) {
       this.#hasLastCrash = false;
       this.strike(actor, 'crashes');
+    } else if (this.phase === 'healed' && this.#lastResets.delete(actor.app)) {
+      const nth = 1 + this.random.below(4);
+      this.context.trace.addFault(`the connections of ${actor.id} will be reset at its request ${nth} from now`);
+      actor.app.resetAtRequest(nth);
     } else if (this.phase === 'faults' && chance(this.random, this.#disturbPercent)) {
       this.strike(actor, pick(this.random, ['crashes', 'pauses', 'is partitioned'] as const));
     }

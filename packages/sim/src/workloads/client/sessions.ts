@@ -17,10 +17,6 @@ class Sessions extends ClientWorkload {
   readonly #sessions = new Map<string, { readonly actor: Actor; readonly session: Session }>();
   /** When a member last received a grant or renewal of each lease. */
   readonly #renewedMs = new Map<bigint, number>();
-  /** The leases whose connection breaks when their next renewal reaches a member. */
-  readonly #breaking = new Set<bigint>();
-  /** Whether connections break during a renewal, or between two. */
-  readonly #breaksRenewals = chance(this.random, 50);
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
@@ -30,11 +26,9 @@ class Sessions extends ClientWorkload {
     this.spawn('tenant', 2, (actor) => {
       actor.app.onRequest = (path, request) => {
         if (path !== leaseGrant.path && path !== leaseKeepAlive.path) return;
-        const { id } = request as LeaseKeepAliveRequest;
-        this.#renewedMs.set(id, this.nowMs);
-        if (this.#breaking.delete(id)) context.scheduler.after(0, () => actor.app.resetConnections());
+        this.#renewedMs.set((request as LeaseKeepAliveRequest).id, this.nowMs);
       };
-      for (let i = 0; i < 2; i++) this.repeat(actor, 'keeping a session alive', () => this.#use(actor, i === 0));
+      for (let i = 0; i < 2; i++) this.repeat(actor, 'keeping a session alive', () => this.#use(actor));
     });
   }
 
@@ -43,8 +37,9 @@ class Sessions extends ClientWorkload {
     return kept && `the session of ${kept.key} to expire`;
   }
 
-  async #use(actor: Actor, breaksConnections: boolean): Promise<boolean> {
-    const { space, clock, app } = actor;
+  async #use(actor: Actor): Promise<boolean> {
+    const { space, clock } = actor;
+    const [openedMs, isHealthy] = [this.nowMs, this.reachesAllMembers];
     const ttl = 2 + this.random.below(2);
     const session = await Session.open(space, { ...this.limits(actor), ttl });
     const key = this.newId(actor);
@@ -54,12 +49,10 @@ class Sessions extends ClientWorkload {
       await space.kv.put(key, '', { lease: session.lease }, { retry: 'always', signal: session.done });
       this.disturb(actor);
       const endMs = this.nowMs + ttl * 1_000 * (this.phase === 'faults' ? this.random.below(4) : 1.2);
-      if (this.phase === 'healed' && breaksConnections) {
-        if (this.#breaksRenewals) this.#breaking.add(session.lease);
-        else clock.after(ttl * 400, () => app.resetConnections());
-      }
       while (this.nowMs < endMs && !session.done.aborted && this.phase !== 'stopped') await sleep(clock, 100);
       if (session.done.aborted) this.log(actor, `loses session ${key}: ${session.done.reason}`);
+      const mustSurvive = isHealthy && this.hasAccurateClocks && this.hasRunSince(actor, openedMs);
+      this.expect(session.isAlive || !mustSurvive, () => `${actor.id} lost session ${key} on a healthy cluster`);
       return session.isAlive;
     } finally {
       if (this.phase === 'faults' && chance(this.random, 30)) session.orphan();
