@@ -37,8 +37,12 @@ const waitMaxMs = 1_000;
 const ignoreMs = 5_000;
 /** A writer checks for a claim, in the background, once per this many writes of a key. */
 const writesPerCheck = 8;
-/** A writer that takes longer than this for those writes without a conflict skips the check. */
+/**
+ * A writer skips the check if those writes had no conflict, were spread over more than `hotRunMs`,
+ * and were in progress for less than `hotShare` of that time.
+ */
 const hotRunMs = 1_000;
+const hotShare = 0.25;
 /** After a writer has seen a claim, it checks on each of this many writes. */
 const contendedWrites = 32;
 /** When this many keys are tracked, all are forgotten. */
@@ -49,6 +53,8 @@ interface Contention {
   writes: number;
   /** When the current run of `writesPerCheck` writes began, or Infinity if it had a conflict. */
   countedSinceMs: number;
+  /** Total duration of the finished writes in that run. */
+  busyMs: number;
   /** Value of `writes` up to which every write checks for a claim. */
   contendedUntil: number;
   /** Whether the last check found a claim. */
@@ -71,6 +77,7 @@ export class StarvationGuard {
       contention = {
         writes: 0,
         countedSinceMs,
+        busyMs: 0,
         contendedUntil: 0,
         isClaimed: false,
         ignoreUntilMs: Number.NEGATIVE_INFINITY,
@@ -86,6 +93,7 @@ export class GuardedWrite {
   readonly #client: ClaimClient;
   readonly #key: Key;
   readonly #contention: Contention;
+  readonly #startedMs: number;
   #conflicts = 0;
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
@@ -94,6 +102,7 @@ export class GuardedWrite {
     this.#client = client;
     this.#key = key;
     this.#contention = contention;
+    this.#startedMs = client.clock.nowMs();
   }
 
   /**
@@ -123,8 +132,9 @@ export class GuardedWrite {
     this.#holdsClaim = Promise.all([this.#holdsClaim, granted]).then((results) => results.includes(true));
   }
 
-  /** Releases the claim, if this write holds it. */
+  /** Ends the write, and releases the claim if it holds it. */
   end(): void {
+    this.#contention.busyMs += this.#client.clock.nowMs() - this.#startedMs;
     if (this.#holdsClaim === undefined) return;
     // Other starving writers go before this client's next write.
     this.#record(true);
@@ -141,9 +151,10 @@ export class GuardedWrite {
   #endsHotRun(): boolean {
     const contention = this.#contention;
     if (contention.writes % writesPerCheck !== 0) return false;
-    const { countedSinceMs } = contention;
+    const { countedSinceMs, busyMs } = contention;
     contention.countedSinceMs = this.#client.clock.nowMs();
-    return contention.countedSinceMs - countedSinceMs < hotRunMs;
+    contention.busyMs = 0;
+    return contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
   }
 
   async #waitForRelease(): Promise<void> {

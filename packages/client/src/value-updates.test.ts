@@ -70,6 +70,8 @@ describe('Values.update', () => {
     { latenciesMs: [1, 2, 2], options: {} },
     { latenciesMs: [1, 2, 2], options: { ttl: 60 } },
     { latenciesMs: [1, 1, 2, 3, 20], options: {} },
+    { latenciesMs: [100, 150, 150], options: {} },
+    { latenciesMs: [100, 100], options: { ttl: 60 } },
   ])('no writer of a hot key starves: %o', async ({ latenciesMs, options }) => {
     const cluster = new MiniCluster();
     const { clock } = cluster;
