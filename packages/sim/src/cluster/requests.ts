@@ -2,8 +2,8 @@
  * Sends requests to a member's services, below the client and its retries. It tracks the open ones,
  * because a running member must eventually respond to each.
  */
-import { FatalError, silentMeter } from '@quorate/base';
-import { KvError, type KvErrorCode, type MethodInfo } from '@quorate/proto';
+import { FatalError, type MemberId, silentMeter } from '@quorate/base';
+import { KvError, type KvErrorCode, type MethodInfo, type MoveLeaderResponse, services } from '@quorate/proto';
 import type { ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
 import type { SimMember } from './sim-member.ts';
@@ -57,6 +57,11 @@ export class Requests {
         return false;
       });
     });
+  }
+
+  /** Asks `host` to transfer its leadership. */
+  moveLeader(host: SimMember, targetID: MemberId): Promise<Result<MoveLeaderResponse>> {
+    return this.send(host, services.maintenance.methods.moveLeader, { targetID });
   }
 
   /**

@@ -85,8 +85,7 @@ function delayAndMoveLeader({ cluster, random, injector }: FaultContext): string
   };
   injector.hold({ members: isDisk ? [lagging] : [leader, lagging], apply }, 2 * delayMs);
   cluster.scheduler.after(random.below(delayMs), () => {
-    if (injector.isInjecting)
-      void cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: successor.id! });
+    if (injector.isInjecting) void cluster.requests.moveLeader(leader, successor.id!);
   });
   const slow = isDisk ? `the disk of ${lagging.name}` : `the link ${leader.name}→${lagging.name}`;
   return `${slow} has ${delayMs} ms of delay, while leadership moves to ${successor.name}`;
@@ -99,10 +98,9 @@ function moveLeaderAndBack({ cluster, random, injector }: FaultContext): string 
   if (leader === undefined || others.length === 0) return undefined;
   const target = pick(random, others);
   const awayMs = logUniform(random, 30, 1_000);
-  const { moveLeader } = services.maintenance.methods;
-  void cluster.requests.send(leader, moveLeader, { targetID: target.id! });
+  void cluster.requests.moveLeader(leader, target.id!);
   cluster.scheduler.after(awayMs, () => {
-    if (injector.isInjecting) void cluster.requests.send(target, moveLeader, { targetID: leader.id! });
+    if (injector.isInjecting) void cluster.requests.moveLeader(target, leader.id!);
   });
   return `${leader.name} is asked to transfer leadership to ${target.name}, and to get it back after ${awayMs} ms`;
 }

@@ -152,7 +152,7 @@ export class HealthyQuorum {
     const leader = this.#cluster.leader();
     if (leader === undefined || id === undefined || !this.#members.includes(leader)) return;
     trace.addFault(`${leader.name} is asked to transfer leadership to ${name}`);
-    void requests.send(leader, services.maintenance.methods.moveLeader, { targetID: id });
+    void requests.moveLeader(leader, id);
   }
 
   #keepLeader(): void {

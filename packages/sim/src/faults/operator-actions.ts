@@ -35,6 +35,6 @@ function moveLeader({ cluster, random }: FaultContext): string | undefined {
   const others = cluster.members.filter((member) => member !== leader && member.id !== undefined);
   if (leader === undefined || others.length === 0) return undefined;
   const target = pick(random, others);
-  void cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: target.id! });
+  void cluster.requests.moveLeader(leader, target.id!);
   return `${leader.name} is asked to transfer leadership to ${target.name}`;
 }

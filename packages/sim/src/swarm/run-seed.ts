@@ -178,7 +178,7 @@ class SeedRun {
   /** Requires that no earlier failure blocks a defragmentation or a leadership transfer. */
   async #maintain(random: Random): Promise<void> {
     const { cluster } = this;
-    const { defragment, moveLeader } = services.maintenance.methods;
+    const { defragment } = services.maintenance.methods;
     await Promise.all(
       cluster.members.map((member) =>
         cluster.retry('a defragmentation', () => cluster.requests.send(member, defragment, {})),
@@ -190,7 +190,7 @@ class SeedRun {
     );
     cluster.trace.addFault(`leadership is transferred to ${target.name}`);
     await cluster.retry('a leadership transfer', () =>
-      cluster.requests.send(cluster.leader() ?? target, moveLeader, { targetID: target.id! }),
+      cluster.requests.moveLeader(cluster.leader() ?? target, target.id!),
     );
   }
 

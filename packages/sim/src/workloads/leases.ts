@@ -240,7 +240,7 @@ class ShortLeases implements Workload {
     const { cluster, trace } = this.#context;
     const leader = await cluster.converge();
     trace.addFault(`leadership is transferred to ${name} while a lease is running`);
-    await cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: id! });
+    await cluster.requests.moveLeader(leader, id!);
   }
 
   #newLease(): Lease {
