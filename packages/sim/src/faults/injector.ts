@@ -96,6 +96,8 @@ export class FaultInjector {
   hold(condition: Condition, forMs: number): void {
     const timer = this.#cluster.scheduler.after(forMs, () => this.#end([condition]));
     this.#conditions.set(condition, timer);
+    // A triggered fault can strike a member that has just left the cluster.
+    for (const member of condition.members) this.#affected.add(member);
     this.#refresh();
   }
 
