@@ -1,5 +1,5 @@
 import { type Client, type ClientReadableStream, Metadata, type ServiceError, status } from '@grpc/grpc-js';
-import { Deferred, type Meter, type MetricSpec, silentMeter } from '@quorate/base';
+import { Deferred, type Meter, type MetricSpec, StorageError, silentMeter } from '@quorate/base';
 import {
   KvError,
   LeaseKeepAliveRequest,
@@ -95,6 +95,21 @@ function drainStream(call: ClientReadableStream<Buffer>): Promise<{ messages: nu
     call.on('status', (end: { code: number }) => resolve({ messages, code: end.code }));
   });
 }
+
+test('reports the fatal error of a call or stream, and fails it with UNAVAILABLE', async () => {
+  const fatal = new StorageError('backend', 'write', 'ENOSPC');
+  const reported: unknown[] = [];
+  const client = await open(
+    serviceHandlers(services.maintenance, {
+      status: (_request, _call, reply) => reply.fail(fatal),
+      snapshot: (_request, _call, stream) => stream.fail(fatal),
+    }),
+    { onFatal: (error) => void reported.push(error) },
+  );
+  const unary = await failureOf(callUnary(client, statusPath, Buffer.alloc(0)));
+  const stream = await drainStream(client.makeServerStreamRequest(snapshotPath, same, same, Buffer.alloc(0)));
+  expect([unary.code, stream.code, reported]).toEqual([status.UNAVAILABLE, status.UNAVAILABLE, [fatal, fatal]]);
+});
 
 describe('counters', () => {
   test('counts started, received, sent and handled for unary calls', async () => {

@@ -2,8 +2,8 @@
  * Wraps method handlers with metrics, guards that can reject calls, and keepers that can terminate
  * streams.
  */
-import type { Clock, Meter } from '@quorate/base';
-import { type KvError, Status, type StatusCode } from '@quorate/proto';
+import { type Clock, FatalError, type Meter } from '@quorate/base';
+import { KvError, Status, type StatusCode } from '@quorate/proto';
 import { cancelCall, listenForCancel } from './cancellation.ts';
 import { statusCodeOf } from './error-status.ts';
 import { MethodStats } from './method-stats.ts';
@@ -39,6 +39,11 @@ export interface InstrumentOptions {
   readonly keepers: readonly StreamKeeper[];
   /** Set with `--metrics=extensive` to record call latency in `grpc_server_handling_seconds`. */
   readonly handlingClock?: Clock;
+  /**
+   * Receives a FatalError that a handler fails with, and the call then fails with UNAVAILABLE.
+   * Without it, the transport rethrows the error.
+   */
+  readonly onFatal?: (error: FatalError) => void;
 }
 
 /** Returns `methods` with their handlers wrapped in guards, keepers and metrics. */
@@ -46,7 +51,7 @@ export function instrument(methods: readonly ServiceMethod[], options: Instrumen
   return methods.map((method) => {
     const stats = new MethodStats(method, options.meter, options.handlingClock);
     return method.kind === 'unary'
-      ? { ...method, handler: unary(method, stats, options.guards) }
+      ? { ...method, handler: unary(method, stats, options) }
       : streaming(method, stats, options);
   });
 }
@@ -54,11 +59,11 @@ export function instrument(methods: readonly ServiceMethod[], options: Instrumen
 function unary(
   method: ServiceMethod,
   stats: MethodStats,
-  guards: readonly CallGuard[],
+  { guards, onFatal }: InstrumentOptions,
 ): UnaryHandler<unknown, unknown> {
   const handler = method.handler as UnaryHandler<unknown, unknown>;
   return (request, call, reply) => {
-    const observed = new ObservedReply(stats, reply);
+    const observed = new ObservedReply(stats, reply, onFatal);
     const rejection = firstRejection(guards, call, method, request);
     if (rejection !== undefined) {
       observed.fail(rejection);
@@ -113,6 +118,13 @@ function firstRejection(
   return undefined;
 }
 
+/** Reports a FatalError, and returns the error for the caller. */
+function withoutFatal(error: unknown, onFatal: InstrumentOptions['onFatal']): unknown {
+  if (onFatal === undefined || !(error instanceof FatalError)) return error;
+  onFatal(error);
+  return new KvError('stopped');
+}
+
 /**
  * Either a Reply or a ServerStream, depending on the method type. A handler uses only the matching
  * half.
@@ -125,11 +137,13 @@ type Out = Reply<unknown> & ServerStream<unknown>;
 class ObservedReply implements Reply<unknown> {
   private readonly stats: MethodStats;
   private readonly reply: Reply<unknown>;
+  private readonly onFatal: InstrumentOptions['onFatal'];
   private readonly beganMs: number;
 
-  constructor(stats: MethodStats, reply: Reply<unknown>) {
+  constructor(stats: MethodStats, reply: Reply<unknown>, onFatal: InstrumentOptions['onFatal']) {
     this.stats = stats;
     this.reply = reply;
+    this.onFatal = onFatal;
     this.beganMs = stats.begin();
     stats.received.add();
   }
@@ -157,8 +171,9 @@ class ObservedReply implements Reply<unknown> {
   }
 
   fail(error: unknown): void {
-    this.stats.end(statusCodeOf(error), this.beganMs);
-    this.reply.fail(error);
+    const reason = withoutFatal(error, this.onFatal);
+    this.stats.end(statusCodeOf(reason), this.beganMs);
+    this.reply.fail(reason);
   }
 }
 
@@ -275,8 +290,9 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
     this.#out.end();
   }
   fail(error: unknown): void {
-    this.#close(statusCodeOf(error));
-    this.#out.fail(error);
+    const reason = withoutFatal(error, this.#context.options.onFatal);
+    this.#close(statusCodeOf(reason));
+    this.#out.fail(reason);
   }
 
   onMessage(fn: (request: unknown) => void): void {

@@ -265,6 +265,11 @@ export class Member implements MemberServices {
     });
   }
 
+  /** Halts the member and reports a fatal error to the host, unless it is already stopping. */
+  fail(error: unknown): void {
+    this.#layers.runtime.onFatal(error);
+  }
+
   /** Samples of the current revision over time, oldest first. */
   get pastRevisions(): readonly RevisionNote[] {
     return this.#past.notes;

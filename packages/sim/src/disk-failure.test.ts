@@ -1,7 +1,10 @@
 /** A member's reaction to a disk that fails, in virtual time. */
-import { memberDefaults } from '@quorate/server';
+import { silentLogger, silentMeter } from '@quorate/base';
+import { openSessionMethod, Status } from '@quorate/proto';
+import { guardedMethods, MemberChannel, memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
+import { injectedError } from './cluster/sim-disk.ts';
 
 test('a member exits when the sync of the idle mark fails, although no request waits for it', async () => {
   const cluster = new SimCluster({ seed: 1, size: 1, config: memberDefaults });
@@ -15,4 +18,26 @@ test('a member exits when the sync of the idle mark fails, although no request w
   await cluster.run(memberDefaults.electionMs);
 
   expect([member.alive, cluster.trace.timeline()]).toEqual([false, expect.stringContaining('cannot sync wal')]);
+});
+
+test('a call that waits for a failing store commit gets UNAVAILABLE, and nothing is left unhandled', async () => {
+  const cluster = new SimCluster({ seed: 1, size: 1, config: memberDefaults });
+  const host = cluster.members[0]!;
+  cluster.start();
+  await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
+  await cluster.run(1_000);
+  const clock = host.clock.forProcess(host.process!.guard);
+  const { methods } = guardedMethods(host.running!, [], { clock, meter: silentMeter, guards: [] });
+  const channel = new MemberChannel(methods, { clock, logger: silentLogger });
+  host.at('backendBeforeCommit', () => {
+    throw injectedError('backend', 'ENOSPC');
+  });
+  const attempt = { timeoutMs: undefined, signal: undefined, metadata: {} };
+  let failure: unknown;
+
+  // The first session enables exactly-once writes, which waits for a commit.
+  channel.unary(openSessionMethod.path, Buffer.alloc(0), attempt).catch((error: unknown) => (failure = error));
+  await cluster.run(1_000);
+
+  expect([host.alive, failure]).toMatchObject([false, { status: Status.UNAVAILABLE }]);
 });

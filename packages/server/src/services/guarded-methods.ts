@@ -12,6 +12,7 @@ export interface GuardedMember extends Pick<MemberServices, 'access' | 'sessions
   readonly config: { readonly electionMs: number };
   readonly leadership: { readonly leaderlessSinceMs: number | undefined };
   readonly isLearner: boolean;
+  fail(error: unknown): void;
 }
 
 export interface GuardedMethods {
@@ -27,16 +28,23 @@ export interface GuardedMethods {
 export function guardedMethods(
   member: GuardedMember,
   methods: readonly ServiceMethod[],
-  { clock, guards, ...options }: Omit<InstrumentOptions, 'keepers'> & { readonly clock: Clock },
+  { clock, guards, ...options }: Omit<InstrumentOptions, 'keepers' | 'onFatal'> & { readonly clock: Clock },
 ): GuardedMethods {
   const { electionMs } = member.config;
   const leaderlessSinceMs = (): number | undefined => member.leadership.leaderlessSinceMs;
   const monitor = new LeaderMonitor({ clock, electionMs, leaderlessSinceMs });
   monitor.start();
   const learner = learnerGuard(() => member.isLearner);
-  const guarded = instrument(methods, { ...options, guards: [learner, ...guards, monitor.guard], keepers: [monitor] });
+  // A rethrown error would crash an application that handles fatal errors itself.
+  const onFatal = (error: unknown): void => member.fail(error);
+  const guarded = instrument(methods, {
+    ...options,
+    onFatal,
+    guards: [learner, ...guards, monitor.guard],
+    keepers: [monitor],
+  });
   // The gRPC metrics list only etcd's methods.
-  const unmetered = { meter: silentMeter, guards: [learner, monitor.guard], keepers: [] };
+  const unmetered = { meter: silentMeter, onFatal, guards: [learner, monitor.guard], keepers: [] };
   return {
     methods: [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)],
     stop: () => monitor.stop(),
