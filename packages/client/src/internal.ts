@@ -10,7 +10,7 @@ export type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './check-options.ts';
 export { Turns } from './conflict-turns.ts';
 export { type Endpoint, parseEndpoint, type Security } from './endpoint.ts';
-export { isNoSpace, isTooLarge, isTransient } from './error-kinds.ts';
+export { isNoSpace, isRejection, isTooLarge, isTransient } from './error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './errors.ts';
 export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './http2-channel.ts';
 export { callListener, warn } from './listener.ts';

@@ -111,6 +111,23 @@ describe('a cache', () => {
     expect(await value(waiting)).toBe('Ada');
   });
 
+  test('does not renew a claim that a delayed request recreated after its retry', async () => {
+    const { cluster, clock, here, value } = await setUp();
+    const { network } = cluster;
+    const isTxn = ({ path }: { path: string }): boolean => path.endsWith('/Txn');
+    cluster.beforeCall = (path) => {
+      if (isTxn({ path }) && network.seen.filter(isTxn).length === 1)
+        throw new RpcError({ status: StatusCode.UNAVAILABLE, details: 'connection reset', endpoint: '', sent: true });
+    };
+    expect(await value(here.get('1', () => 'Ada'))).toBe('Ada');
+    await value(here.delete('1'));
+    const { endpoint, path, request } = network.seen.find(isTxn)!;
+    await network.serveUnary(endpoint, path, request);
+    await clock.run(30_000);
+    const renewals = [...network.openStreams].filter((stream) => stream.path.endsWith('/LeaseKeepAlive'));
+    expect([Object.keys(cluster.state), renewals.length]).toEqual([['cache/users/claims/1'], 0]);
+  });
+
   test('evicts the least recently used values from memory', async () => {
     const { cluster, here, value } = await setUp({ localBytesMax: 3_000 });
     const name = 'x'.repeat(1_000);

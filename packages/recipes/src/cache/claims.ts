@@ -3,7 +3,7 @@
  * process, so it disappears when the process crashes.
  */
 import { CompactedError, compare, KvError, op, Session, type ValueSpace } from '@quorate/client';
-import { isTransient, system } from '@quorate/client/internal';
+import { isRejection, isTransient, system } from '@quorate/client/internal';
 
 type Condition = ReturnType<typeof compare.version>;
 
@@ -11,6 +11,11 @@ export interface Claim {
   readonly key: string;
   readonly revision: number;
   readonly session: Session;
+  /**
+   * Whether an attempt had an unknown outcome. It may still arrive after the release and recreate
+   * the claim, so the holder must then orphan the session.
+   */
+  readonly wasRetried: boolean;
 }
 
 /** Seconds from the crash of a process until another one can take over its loads. */
@@ -35,18 +40,27 @@ export async function takeClaim(
     success: [op.put(key, id, { lease: session.lease })],
     failure: [op.get(key)],
   };
-  const response = await db.kv.txn(request, { timeoutMs, retry: 'always' }).catch((error) => {
+  const deadlineMs = db.clock.nowMs() + timeoutMs;
+  let wasRetried = false;
+  const sent = db.kv.txn(request, { timeoutMs }).catch((error) => {
+    const leftMs = deadlineMs - db.clock.nowMs();
+    if (isRejection(error) || leftMs <= 0) throw error;
+    wasRetried = true;
+    return db.kv.txn(request, { timeoutMs: leftMs, retry: 'always' });
+  });
+  const response = await sent.catch((error) => {
     const isLeaseLost = error instanceof KvError && error.code === 'leaseNotFound';
     // After a timeout the claim may exist, and would block other processes while the session lives.
-    if (isLeaseLost || isTransient(error)) session.orphan();
+    if (isLeaseLost || wasRetried || isTransient(error)) session.orphan();
     if (!isLeaseLost) throw error;
   });
   if (response === undefined) return undefined;
   const { succeeded, header, responses } = response;
-  if (succeeded) return { key, revision: header.revision, session };
+  if (succeeded) return { key, revision: header.revision, session, wasRetried };
   const present = responses[0]?.responseRange?.kvs[0];
   // An earlier attempt took effect, but its response was lost.
-  if (present?.value.toString() === id) return { key, revision: present.createRevision, session };
+  if (present?.value.toString() === id) return { key, revision: present.createRevision, session, wasRetried };
+  if (wasRetried) session.orphan();
   if (present !== undefined) await deleted(db, key, header.revision + 1);
   return undefined;
 }

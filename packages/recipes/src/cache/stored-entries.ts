@@ -66,6 +66,7 @@ export class StoredEntries<Value> {
     } finally {
       this.#claimed.delete(key);
       if (claim !== undefined && revision <= 0) void releaseClaim(this.#db, claim, outageTimeoutMs);
+      if (claim?.wasRetried) claim.session.orphan();
     }
   }
 
