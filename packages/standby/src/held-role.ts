@@ -1,13 +1,9 @@
-/**
- * The role of an active member from acquisition to release, and the state it passes to its
- * successor.
- */
-
+/** The role of an active member from acquisition to release. */
 import { Deferred, type Timer } from '@quorate/base';
-import { type Bytes, compare, type Limits, op, type Space } from '@quorate/client';
-import { toBuffer } from '@quorate/client/internal';
+import { type Bytes, compare, type Limits, type Space } from '@quorate/client';
 import type { Compare } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
+import { StateWriter } from './state-writer.ts';
 
 /**
  * The reason that an active member must stop.
@@ -100,16 +96,6 @@ export interface HeldRole extends ActiveRole {
   release(options?: { readonly failed?: string }): Promise<void>;
 }
 
-/** An operation was not performed because the member no longer holds the role. */
-export class RoleLostError extends Error {
-  constructor() {
-    super('this member is no longer active');
-    this.name = 'RoleLostError';
-  }
-}
-
-const stateBytesMax = 1024 * 1024;
-
 /** The details of a newly acquired role. */
 export interface RoleOrigin extends Pick<ActiveRole, 'slot' | 'token' | 'state'> {
   readonly keys: GroupKeys;
@@ -133,6 +119,7 @@ export class Role implements HeldRole {
   leavingMs: number | undefined;
   readonly #space: Space;
   readonly #origin: RoleOrigin;
+  readonly #stateWriter: StateWriter;
   readonly #stop = new AbortController();
   readonly #released = new Deferred<string | undefined>();
   readonly #over = new Deferred<void>();
@@ -147,6 +134,7 @@ export class Role implements HeldRole {
     this.token = origin.token;
     this.state = origin.state;
     this.key = origin.keys.active(origin.slot);
+    this.#stateWriter = new StateWriter(space, origin.keys.state(origin.slot), this);
     this.isReady = !origin.isStarting;
     this.phase = origin.isStarting ? 'starting' : undefined;
   }
@@ -188,17 +176,7 @@ export class Role implements HeldRole {
   }
 
   // Arrow functions, so that applications can destructure the role.
-  readonly saveState = async (state: Bytes, limits: Limits = {}): Promise<void> => {
-    const bytes = toBuffer(state, 'state');
-    if (bytes.length > stateBytesMax)
-      throw new RangeError(`the state is ${bytes.length} bytes; the limit is ${stateBytesMax}`);
-    const put = op.put(this.#origin.keys.state(this.slot), bytes);
-    const { succeeded } = await this.#space.kv.txn(
-      { compare: [this.isActive()], success: [put] },
-      { ...limits, retry: 'always' },
-    );
-    if (!succeeded) throw new RoleLostError();
-  };
+  readonly saveState = (state: Bytes, limits?: Limits): Promise<void> => this.#stateWriter.save(state, limits);
 
   readonly ready = (): void => {
     this.isReady = true;

@@ -7,7 +7,7 @@
 export { StandbyAdmin } from './admin.ts';
 export { StandbyFleet, type StandbyMove } from './fleet.ts';
 export { StandbyGroup } from './group.ts';
-export { type ActiveRole, type HeldRole, RoleLostError, StandbyStop, type StandbyStopReason } from './held-role.ts';
+export { type ActiveRole, type HeldRole, StandbyStop, type StandbyStopReason } from './held-role.ts';
 export { StandbyMember } from './member.ts';
 export type { StandbyChange, StandbyMemberEvents, StandbyMemberOptions, StandbyRole } from './member-options.ts';
 export type {
@@ -19,5 +19,6 @@ export type {
   StandbyTrouble,
 } from './overview.ts';
 export { parseStandbySettings, type StandbySettings, standbyDefaults } from './settings.ts';
+export { RoleLostError } from './state-writer.ts';
 export type { StandbyCondition, StandbyMemberStatus, StandbySlot, StandbyStatus } from './status.ts';
 export { StandbyOperationError, StandbyOrderError } from './switchover.ts';

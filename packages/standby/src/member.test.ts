@@ -3,9 +3,10 @@ import { op } from '@quorate/client';
 import { describe, expect, test } from 'vitest';
 import { StandbyAdmin } from './admin.ts';
 import type { ActiveRole } from './held-role.ts';
-import { RoleLostError, StandbyStop } from './held-role.ts';
+import { StandbyStop } from './held-role.ts';
 import { StandbyMember } from './member.ts';
 import type { StandbyMemberOptions } from './member-options.ts';
+import { RoleLostError } from './state-writer.ts';
 import { aborted, Machine } from './testing/machine.ts';
 import { World } from './testing/world.ts';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ManualClock } from '@quorate/base/testing';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { RoleLostError } from '../held-role.ts';
+import { RoleLostError } from '../state-writer.ts';
 import { StateFile } from './state-file.ts';
 
 let directory: string;

@@ -5,7 +5,8 @@
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { Clock, Timer } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
-import { type ActiveRole, RoleLostError } from '../held-role.ts';
+import type { ActiveRole } from '../held-role.ts';
+import { RoleLostError } from '../state-writer.ts';
 
 /** Maximum size of a role's saved state. */
 const bytesMax = 1024 * 1024;
