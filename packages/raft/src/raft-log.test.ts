@@ -251,6 +251,17 @@ describe('configuration changes in the log', () => {
     expect([log.applied, log.hasUnappliedConfChange()]).toEqual([0, false]);
   });
 
+  test('treats entries offloaded before their apply acknowledgment as applied', () => {
+    const storage = new MemoryStorage();
+    storage.append([entry(1, 1), change(2), entry(1, 3), change(4)]);
+    const log = new RaftLog(storage, silentLogger, unlimited);
+    log.commitTo(3);
+    storage.offload(2, () => []);
+    expect([log.applied, log.hasUnappliedConfChange()]).toEqual([0, false]);
+    log.commitTo(4);
+    expect(log.hasUnappliedConfChange()).toBe(true);
+  });
+
   test('infers that the second-to-last change is committed', () => {
     const storage = new MemoryStorage();
     storage.append([entry(1, 1), change(2), entry(1, 3), change(4), entry(1, 5)]);

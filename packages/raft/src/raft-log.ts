@@ -286,8 +286,8 @@ export class RaftLog {
 
   /** Whether a configuration change is committed and not applied. */
   hasUnappliedConfChange(): boolean {
-    // Compacted entries have been applied, even if the acknowledgment has not arrived yet.
-    const lo = Math.max(this.#applied + 1, this.firstIndex());
+    // Entries that have left memory are applied, even if the acknowledgment has not arrived yet.
+    const lo = Math.max(this.#applied + 1, this.firstIndex(), this.#storage.firstInMemory());
     return this.#scan(lo, this.#committed + 1, (entry) => entry.type !== EntryType.ENTRY_NORMAL);
   }
 
@@ -313,6 +313,7 @@ export class RaftLog {
   #scan(lo: number, hi: number, test: (entry: Entry) => boolean): boolean {
     for (let from = lo; from < hi; ) {
       const page = this.slice(from, hi, this.#applyingBytesMax);
+      invariant(page.length > 0, 'scan of entries that are not in memory', { from, hi });
       if (page.some(test)) return true;
       from += page.length;
     }

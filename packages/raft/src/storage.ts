@@ -14,8 +14,8 @@ export interface Storage {
   /** Returns the stored hard state and the configuration as of the initial applied index. */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState };
   /**
-   * Returns entries [lo, hi), limited to `maxBytes` but at least one entry. The range must be
-   * within the log. The caller owns the returned array.
+   * Returns entries [lo, hi), limited to `maxBytes`. The range must be within the log. The result
+   * can be empty only if `lo` is before firstInMemory(). The caller owns the returned array.
    */
   entries(lo: number, hi: number, maxBytes: number): Entry[];
   /**
@@ -25,6 +25,8 @@ export interface Storage {
   term(index: number): number | undefined;
   /** First index that entries() can return. */
   firstIndex(): number;
+  /** First index whose entry is in memory. All earlier entries have been applied. */
+  firstInMemory(): number;
   /** Last index; firstIndex() - 1 when the log is empty. */
   lastIndex(): number;
   /**
@@ -162,13 +164,12 @@ export class MemoryStorage implements Storage {
     return true;
   }
 
-  /** First index whose entry is in memory. */
   firstInMemory(): number {
     return Math.max(this.firstIndex(), this.#offloadedTo + 1);
   }
 
   /**
-   * Offloads long-applied entries up to `index` from memory. They are read from `source` when a
+   * Offloads applied entries up to `index` from memory. They are read from `source` when a
    * lagging follower needs them.
    */
   offload(index: number, source: EntrySource): void {

@@ -117,6 +117,7 @@ export class ChaosMember implements Witness {
       entries: (lo, hi, maxBytes) => storage.entries(lo, hi, maxBytes),
       term: (index) => storage.term(index),
       firstIndex: () => storage.firstIndex(),
+      firstInMemory: () => storage.firstInMemory(),
       lastIndex: () => storage.lastIndex(),
       snapshot: () => [undefined, storage.snapshot(), this.#snapshotNow()][this.#world.random.below(3)],
     };

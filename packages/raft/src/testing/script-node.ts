@@ -46,6 +46,7 @@ export class ScriptNode {
       entries: (lo, hi, maxBytes) => storage.entries(lo, hi, maxBytes),
       term: (index) => storage.term(index),
       firstIndex: () => storage.firstIndex(),
+      firstInMemory: () => storage.firstInMemory(),
       lastIndex: () => storage.lastIndex(),
       snapshot: () => history.at(-1) ?? storage.snapshot(),
     };
