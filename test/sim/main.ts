@@ -4,7 +4,9 @@ import { parseArgs } from 'node:util';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { tally } from '../support/tally.ts';
+import { cpuSeconds, startHangWatchdog } from './hang-watchdog.ts';
 
+const hangSeconds = 120;
 const usage = `Usage: npm run sim -- [options]
 
   --seeds COUNT     run this many seeds (default: 100)
@@ -16,7 +18,8 @@ const usage = `Usage: npm run sim -- [options]
   --no-shrink       print a failure without shrinking it
   --keep-going      continue after a failure, and print one line for each
 
-Exits with 1 if a seed fails, and with 2 for invalid options.`;
+Exits with 1 if a seed fails, and with 2 for invalid options. A seed that uses ${hangSeconds} s of CPU time
+counts as an infinite loop: it is printed, and the process is killed.`;
 
 const flags = parseFlags();
 const cpuLimit = numberOf('cpu-seconds');
@@ -42,9 +45,11 @@ const totals = new Map([
   ['clusters', 0],
   ['failures', 0],
 ]);
+const announce = startHangWatchdog(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
   add('clusters', 1);
+  announce(seed);
   try {
     const { tallies } = await runSeed({ seed, workload: flags.workload, only, onCluster: (one) => (current = one) });
     for (const [name, value] of tallies) add(name, value);
@@ -54,6 +59,7 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
     process.exitCode = 1;
     console.log(`seed ${seed} failed after ${cpuSeconds().toFixed(1)} s of CPU: ${error.violation.split('\n')[0]}`);
     if (flags['keep-going'] === true) continue;
+    announce(undefined);
     const smallest = flags['no-shrink'] === true || only !== undefined ? error : await shrinkSeed(error);
     console.log(`\n${smallest.message}\n`);
     if (single !== undefined) console.log(smallest.cause);
@@ -100,9 +106,4 @@ function reject(message: string): never {
 
 function add(name: string, value: number): void {
   totals.set(name, (totals.get(name) ?? 0) + value);
-}
-
-function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
 }
