@@ -38,6 +38,12 @@ const prefix = 'kv/';
 const endOfAll = Buffer.from('kv0');
 /** Clients with more keys than this never delete all of them at once. */
 const fewKeys = 12;
+const valueBytesMax = 1_500;
+/**
+ * Share of a quota that current values may fill. Compaction cannot free them, and the liveness
+ * checks expect writes to succeed.
+ */
+const quotaFraction = 0.25;
 
 /** Time after which a client sends its next call. A later response is still recorded. */
 const patienceMs = 500;
@@ -81,6 +87,7 @@ export class Client {
   readonly #weights: readonly (readonly [Call['kind'], number])[];
   readonly #name: string;
   readonly #largePercent: number;
+  readonly #largeBytesMax: number;
   #calls = 0;
   #stopped = false;
   /** The last mod revision that this client saw for each key, so that its swaps can succeed. */
@@ -90,6 +97,9 @@ export class Client {
     this.#name = name;
     this.#options = options;
     this.#largePercent = pick(options.random, [0, 5, 5, 60]);
+    const { quotaBackendBytes } = options.cluster.config;
+    const budgetBytes = quotaBackendBytes > 0 ? quotaFraction * quotaBackendBytes : Number.POSITIVE_INFINITY;
+    this.#largeBytesMax = Math.min(valueBytesMax, Math.ceil(budgetBytes / options.keyCount));
     options.cluster.truth.expectUniqueValues(prefix);
     const weights = { put: 12, get: 8, swap: 4, delete: 3, list: 2, clear: options.keyCount > fewKeys ? 0 : 1 };
     this.#weights = Object.entries(weights).map(([kind, weight]) => [
@@ -128,7 +138,7 @@ export class Client {
     const key = `${prefix}${random.below(keyCount)}`;
     // Some values span several disk sectors, so that a power failure can tear them.
     const value = `${this.#name}-${++this.#calls}`.padEnd(
-      chance(random, this.#largePercent) ? random.below(1_500) : 0,
+      chance(random, this.#largePercent) ? random.below(this.#largeBytesMax) : 0,
       '.',
     );
     const kind = pickWeighted(random, this.#weights);
