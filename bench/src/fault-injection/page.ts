@@ -14,8 +14,8 @@ const introduction = `# Fault-injection results
 
 **Each row covers its own commit and no later code.** Randomized testing can find bugs but cannot prove their absence.
 After clean runs of 0.7.0, serious bugs were found and fixed, including store corruption and two standby instances being
-active at the same time on etcd. The planted bugs are known to the simulator's authors; it
-[found fewer](internals/testing.md#planted-bugs) when they were new.
+active at the same time on etcd. Long simulator runs [still find new failures](internals/testing.md#simulation).
+The planted bugs are known to the simulator's authors; it [found fewer](internals/testing.md#planted-bugs) when they were new.
 
 To repeat a row, run its command at its commit. [Testing](internals/testing.md#fault-injection) explains how this page is
 generated. Shorter versions of most steps [run on every change](internals/checks.md).
