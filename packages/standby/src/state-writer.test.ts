@@ -1,4 +1,4 @@
-import { RpcError, StatusCode } from '@quorate/client';
+import { compare, RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { expect, test } from 'vitest';
 import { RoleLostError, StateWriter } from './state-writer.ts';
@@ -7,7 +7,8 @@ async function setUp() {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const { header } = await client.kv.put('role', '');
-  const writer = new StateWriter(client, 'state', { key: 'role', token: header.revision });
+  const isActive = () => compare.createRevision('role', '=', header.revision);
+  const writer = new StateWriter(client, 'state', { key: 'role', token: header.revision, isActive });
   const txns = () => cluster.network.seen.filter(({ path }) => path.endsWith('/Txn'));
   /** Resets the connection of the next transaction, and returns a function that delivers it. */
   const delayNext = (): (() => unknown) => {

@@ -5,6 +5,7 @@
  */
 import { type Bytes, compare, type Limits, op, type Space } from '@quorate/client';
 import { toBuffer } from '@quorate/client/internal';
+import type { Compare } from '@quorate/proto';
 
 /** An operation was not performed because the member no longer holds the role. */
 export class RoleLostError extends Error {
@@ -14,10 +15,11 @@ export class RoleLostError extends Error {
   }
 }
 
-/** The key of a role and its create revision. */
+/** The key of a role, its create revision, and the comparison that holds while it is active. */
 interface Fence {
   readonly key: string;
   readonly token: number;
+  isActive(): Compare;
 }
 
 const stateBytesMax = 1024 * 1024;
@@ -61,7 +63,7 @@ export class StateWriter {
     const { sequence, bytes } = this.#latest;
     const { succeeded, header, responses } = await this.#space.kv.txn(
       {
-        compare: [compare.createRevision(key, '=', token), compare.modRevision(this.#key, '<', this.#seenRevision + 1)],
+        compare: [this.#fence.isActive(), compare.modRevision(this.#key, '<', this.#seenRevision + 1)],
         success: [op.put(this.#key, bytes)],
         failure: [op.get(key, { keysOnly: true })],
       },
