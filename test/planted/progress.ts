@@ -1,5 +1,6 @@
 /** The messages that a simulator process sends to the runner, as JSON lines. */
 import { writeSync } from 'node:fs';
+import { cpuSeconds } from '../support/cpu-time.ts';
 
 export interface Progress {
   /** CPU time of the process so far, over all of its threads. */
@@ -14,7 +15,6 @@ export const progressFd = 3;
 
 /** Writes synchronously, so that the message survives a crash or an infinite loop. */
 export function reportProgress(event: Omit<Progress, 'cpuSeconds'> = {}): void {
-  const { user, system } = process.cpuUsage();
-  const progress: Progress = { cpuSeconds: (user + system) / 1e6, ...event };
+  const progress: Progress = { cpuSeconds: cpuSeconds(), ...event };
   writeSync(progressFd, `${JSON.stringify(progress)}\n`);
 }

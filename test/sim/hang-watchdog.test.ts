@@ -2,9 +2,11 @@ import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 
 const watchdog = new URL('../dist/sim/hang-watchdog.js', import.meta.url).href;
+const cpuTime = new URL('../dist/support/cpu-time.js', import.meta.url).href;
 
 function run(body: string) {
-  const source = `import('${watchdog}').then(({ cpuSeconds, startHangWatchdog }) => { ${body} })`;
+  const imports = `Promise.all([import('${watchdog}'), import('${cpuTime}')])`;
+  const source = `${imports}.then(([{ startHangWatchdog }, { cpuSeconds }]) => { ${body} })`;
   const { status, signal, stdout } = spawnSync(process.execPath, ['--eval', source], { encoding: 'utf8' });
   return { status, signal, stdout };
 }

@@ -4,6 +4,7 @@
  */
 import { writeSync } from 'node:fs';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
+import { cpuSeconds } from '../support/cpu-time.ts';
 
 /**
  * Returns a function that announces the seed that starts now, or undefined to suspend the limit.
@@ -13,12 +14,6 @@ export function startHangWatchdog(cpuSecondsMax: number): (seed: number | undefi
   const worker = new Worker(new URL(import.meta.url), { workerData: cpuSecondsMax });
   worker.unref();
   return (seed) => worker.postMessage(seed);
-}
-
-/** Returns the CPU time of all threads of this process. */
-export function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
 }
 
 function watch(cpuSecondsMax: number): void {

@@ -3,8 +3,9 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
+import { cpuSeconds } from '../support/cpu-time.ts';
 import { tally } from '../support/tally.ts';
-import { cpuSeconds, startHangWatchdog } from './hang-watchdog.ts';
+import { startHangWatchdog } from './hang-watchdog.ts';
 
 const hangSeconds = 120;
 const usage = `Usage: npm run sim -- [options]
