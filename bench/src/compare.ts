@@ -16,7 +16,7 @@ import { parseArgs } from 'node:util';
 import { count, times } from './format.ts';
 import { generatorOf } from './load/go-generator.ts';
 import type { Operation } from './load/requests.ts';
-import { markdownTable, median, medians } from './report.ts';
+import { markdownTable, median, medianInterval, medians } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { root } from './servers.ts';
 import { basePorts, compareNewServers, type Load } from './side-by-side.ts';
@@ -78,14 +78,15 @@ const rows = samples.flatMap((perBuild, i) => {
 });
 const table = markdownTable(
   [
-    ...['operation', 'callers', 'target', 'value', 'build', 'requests/s', 'ratio', 'by round', 'p50 (ms)', 'p99 (ms)'],
-    ...['CPU per request (µs)', 'RSS per member (MB)', 'failures'],
+    ...['operation', 'callers', 'target', 'value', 'build', 'requests/s', 'ratio', '95% interval', 'by round'],
+    ...['p50 (ms)', 'p99 (ms)', 'CPU per request (µs)', 'RSS per member (MB)', 'failures'],
   ],
   rows.map((row) => [
     ...[row.operation, count(row.callers), row.over, `${row.valueBytes} B`, row.build],
     ...[
       count(row.perSecond),
       times(row.ratio),
+      medianInterval(row.ratios)?.map(times).join(' to ') ?? '–',
       row.ratios.map((ratio) => ratio.toFixed(2)).join(' '),
       row.p50Ms.toFixed(2),
       row.p99Ms.toFixed(2),

@@ -84,6 +84,22 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
+/**
+ * Returns a confidence interval of at least 95% for the median, from order statistics, so it assumes
+ * no distribution. Fewer than six values have none.
+ */
+export function medianInterval(values: readonly number[]): readonly [low: number, high: number] | undefined {
+  const sorted = [...values].sort((a, b) => a - b);
+  // The number of values below the true median is binomial.
+  let rank = 0;
+  let probability = 0.5 ** sorted.length;
+  for (let tail = probability; tail <= 0.025 && rank < sorted.length / 2; tail += probability) {
+    probability *= (sorted.length - rank) / (rank + 1);
+    rank++;
+  }
+  return rank === 0 ? undefined : [sorted[rank - 1]!, sorted.at(-rank)!];
+}
+
 export function markdownTable(head: readonly string[], lines: readonly (readonly string[])[]): string {
   return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
