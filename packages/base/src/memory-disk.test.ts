@@ -41,6 +41,34 @@ test('a crash leaves an unsynced sector with either its old or its new content',
   expect([...seen].sort()).toEqual(['nn', 'no', 'on', 'oo']);
 });
 
+test('a crash tears a sector in smaller units on request, and keeps its synced bytes', async () => {
+  const seen = new Set<string>();
+  for (const seed of seeds) {
+    const disk = new MemoryDisk();
+    const file = await disk.create('a');
+    await file.writeAndSync(0, [Buffer.from('kept....')]);
+    await disk.syncDirectory('');
+    await file.write(4, Buffer.from('aabb'));
+    disk.crash(new SeededRandom(seed), 2);
+    seen.add(disk.contents().get('a')!.toString());
+  }
+  expect([...seen].sort()).toEqual(['kept....', 'kept..bb', 'keptaa..', 'keptaabb']);
+});
+
+test('a crash may keep only the first sectors of an append', async () => {
+  const sizes = new Set<number>();
+  for (const seed of seeds) {
+    const contents = await afterCrash(seed, async (disk) => {
+      const file = await disk.create('a');
+      await file.writeAndSync(0, [Buffer.alloc(100)]);
+      await disk.syncDirectory('');
+      await file.write(100, Buffer.alloc(900));
+    });
+    sizes.add(contents.get('a')!.length);
+  }
+  expect(sizes).toEqual(new Set([100, 512, 1_000]));
+});
+
 test('a crash may undo an unsynced create, rename or remove', async () => {
   const created = new Set<boolean>();
   const removed = new Set<boolean>();

@@ -120,16 +120,18 @@ export class MemoryDisk implements Disk {
 
   /**
    * Simulates a power failure. Each unsynced sector and each unsynced directory change is randomly
-   * kept or lost. Existing file handles become invalid.
+   * kept or lost. Existing file handles become invalid. `atomicBytes` splits sectors into smaller
+   * units, so that short writes tear as often as realistic ones do.
    */
-  crash(random: Random): void {
+  crash(random: Random, atomicBytes: number = sectorBytes): void {
+    invariant(sectorBytes % atomicBytes === 0, 'the unit does not divide a sector', { atomicBytes });
     const paths = new Set([...this.#names.keys(), ...this.#durableNames.keys()]);
     for (const path of [...paths].sort()) {
       if (this.#names.get(path) !== this.#durableNames.get(path) && random.below(2) === 0) this.#settleName(path);
     }
     const survivors = new Map<string, Inode>();
     for (const path of [...this.#durableNames.keys()].sort()) {
-      const inode = tornCopy(this.#durableNames.get(path)!, random);
+      const inode = tornCopy(this.#durableNames.get(path)!, random, atomicBytes);
       survivors.set(path, inode);
       this.#durableNames.set(path, inode);
     }
@@ -222,20 +224,25 @@ class MemoryFile implements DiskFile {
   }
 }
 
-/**
- * Returns the inode after a power failure. Its size and each unsynced sector are randomly old or
- * new.
- */
-function tornCopy({ cached, durable, dirty }: Inode, random: Random): Inode {
-  const keepSize = cached.sizeBytes === durable.sizeBytes || random.below(2) === 0;
-  const content = Buffer.alloc(keepSize ? cached.sizeBytes : durable.sizeBytes);
+/** Returns the inode after a power failure. Each unit of an unsynced sector is old or new. */
+function tornCopy({ cached, durable, dirty }: Inode, random: Random, atomicBytes: number): Inode {
+  const content = Buffer.alloc(tornSize(durable.sizeBytes, cached.sizeBytes, random, atomicBytes));
   durable.view().copy(content);
   for (const sector of [...dirty].sort((a, b) => a - b)) {
-    const from = sector * sectorBytes;
-    if (from >= content.length) continue;
-    if (random.below(2) === 0) cached.view(from, from + sectorBytes).copy(content, from);
+    const end = Math.min((sector + 1) * sectorBytes, content.length);
+    for (let from = sector * sectorBytes; from < end; from += atomicBytes) {
+      if (random.below(2) === 0) cached.view(from, from + atomicBytes).copy(content, from);
+    }
   }
   return { cached: new Content(content), durable: new Content(Buffer.from(content)), dirty: new Set() };
+}
+
+/** Returns the old or the new size or, for a file that grew, a unit boundary in between. */
+function tornSize(oldBytes: number, newBytes: number, random: Random, atomicBytes: number): number {
+  if (oldBytes === newBytes || random.below(2) === 0) return newBytes;
+  if (newBytes < oldBytes || random.below(2) === 0) return oldBytes;
+  const bytes = oldBytes + random.below(newBytes - oldBytes);
+  return Math.max(oldBytes, bytes - (bytes % atomicBytes));
 }
 
 function parentOf(path: string): string {
