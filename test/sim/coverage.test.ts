@@ -16,7 +16,7 @@ const faults = [
   ['partition', 'one-way-partition', 'partial-partition', 'slow-link', 'packet-loss'],
   ['slow-disk', 'stalled-disk', 'full-disk', 'failed-sync', 'compact', 'defragment', 'move-leader'],
   ['clogged-links', 'lagging-failover', 'returning-leader', 'untimely-commit', 'dropped-links'],
-  ['overtaken-leader', 'lagging-follower', 'isolated-leader'],
+  ['overtaken-leader', 'lagging-follower', 'isolated-leader', 'interrupted-sync'],
   ['corrupt-log', 'corrupt-store', 'lost-directory', 'swapped-directories'],
 );
 const tallies = ['successful requests', 'transactions', 'pages read', 'watch events', 'leases granted'].concat([

@@ -89,6 +89,7 @@ function partsOf({ state }: Member): [string, string][] {
       ),
     ],
     ['the auth revision', text([auth.enabled, auth.revision])],
+    ['their users and roles', text([auth.userNames.map((user) => [user, auth.rightsOf(user)!.roles]), auth.roleNames])],
     ['their member lists', text(members.list())],
     ['their alarms', text(alarms.list())],
   ];

@@ -3,7 +3,15 @@
  * Writes reach the cache first and become durable when the sync completes, so a crash in between
  * can tear them.
  */
-import { type Disk, type DiskFile, type MemoryDisk, StorageError, type StorageSubject } from '@quorate/base';
+import {
+  type Disk,
+  type DiskFile,
+  type MemoryDisk,
+  type Random,
+  StorageError,
+  type StorageSubject,
+} from '@quorate/base';
+import { pick } from './random.ts';
 
 /** The hardware below a disk, whose behavior faults change. */
 export interface Device {
@@ -30,6 +38,11 @@ export function injectedError(subject: StorageSubject, code: 'ENOSPC' | 'EIO'): 
 /** Whether an injected I/O error caused `error`. */
 export function isInjected(error: unknown): boolean {
   return error instanceof InjectedError || (error instanceof Error && isInjected(error.cause));
+}
+
+/** Draws the unit in which a power failure tears writes. Most simulated ones fit in one sector. */
+export function drawAtomicBytes(random: Random): number {
+  return pick(random, [32, 128, 512]);
 }
 
 export class SimDisk implements Disk {

@@ -23,7 +23,7 @@ import { HostClock } from './host-clock.ts';
 import { SimProcess } from './process.ts';
 import { logUniform } from './random.ts';
 import { checkKeys } from './replica-checks.ts';
-import { injectedError, isInjected, SimDisk } from './sim-disk.ts';
+import { drawAtomicBytes, injectedError, isInjected, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimPeers } from './sim-peers.ts';
 import type { Trace } from './trace.ts';
@@ -39,7 +39,7 @@ export interface SimMemberOptions {
   readonly logger?: Logger;
   /** Counts how often each crash point is reached. */
   readonly hits?: Map<string, number>;
-  /** Whether to draw the disk's latencies instead of using one for everything. */
+  /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisk?: boolean;
   /** Peer discovery for automatic bootstrap. */
   readonly findPeers?: Runtime['findPeers'];
@@ -75,6 +75,9 @@ export const normalDiskMs = 1;
 /** Whether only the process crashes, or its host loses power. */
 export type CrashKind = 'process' | 'power';
 
+/** A crash point, or the start of any file's sync. */
+export type Moment = CrashPointName | 'sync';
+
 /** The lasting faults of a host. */
 export interface HostConditions {
   /** Whether the supervisor leaves the process down. */
@@ -105,8 +108,17 @@ export class Volume {
    * `corruptStore`, it is restarted with `--rebuild-store`.
    */
   defect: 'unusable' | 'empty' | 'corruptStore' | 'rebuilding' | undefined;
+  /** The WAL segment that a fault corrupted. */
+  corruptFile: string | undefined;
   /** A log index by which this directory knew the incarnations of all members. */
   joinedIndex: number | undefined;
+
+  /** Whether the defect justifies `error`. A corrupt WAL must be reported with file and offset. */
+  explains(error: unknown): boolean {
+    if (this.defect === undefined) return false;
+    if (!(error instanceof CorruptionError)) return error instanceof UnsupportedError;
+    return this.corruptFile === undefined || error.message.includes(`file=${this.corruptFile}, offset=`);
+  }
 }
 
 export class SimMember {
@@ -126,8 +138,7 @@ export class SimMember {
   readonly #diskStall: Gate;
   /** Armed crash points and their remaining hits. They stay armed across restarts. */
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
-  /** Actions for the next hit of a crash point. */
-  readonly #actions = new Map<CrashPointName, () => void>();
+  readonly #actions = new Map<Moment, () => void>();
   #process: SimProcess | undefined;
   #member: Member | undefined;
   #program: Program | undefined;
@@ -252,9 +263,9 @@ export class SimMember {
     this.#armed.set(name, { hits: nth, kind });
   }
 
-  /** Runs `action` when the process next reaches the crash point `name`. */
-  at(name: CrashPointName, action: () => void): void {
-    this.#actions.set(name, action);
+  /** Runs `action` when the process next reaches `moment`. */
+  at(moment: Moment, action: () => void): void {
+    this.#actions.set(moment, action);
   }
 
   /** Disarms all crash points. */
@@ -289,8 +300,9 @@ export class SimMember {
     if (this.#memberId !== undefined) this.#options.network.died(this.#memberId);
     this.#member = undefined;
     if (kind === 'power') {
-      this.disk.crash(this.#options.random);
-      this.backends.crash({ keepUnflushed: this.#options.random.below(3) });
+      const { random, variesDisk = false } = this.#options;
+      this.disk.crash(random, variesDisk ? drawAtomicBytes(random) : undefined);
+      this.backends.crash({ keepUnflushed: random.below(3) });
     } else {
       this.backends.crash({ keepUnflushed: true });
     }
@@ -327,8 +339,7 @@ export class SimMember {
       return;
     }
     const { volume } = this;
-    const isExplained =
-      volume.defect !== undefined && (error instanceof CorruptionError || error instanceof UnsupportedError);
+    const isExplained = volume.explains(error);
     if (isExplained && volume.defect === 'corruptStore') volume.defect = 'rebuilding';
     if (isExplained || isInjected(error)) {
       this.#died(simProcess, 'process', `exits: ${(error as Error).message}`);
@@ -343,14 +354,18 @@ export class SimMember {
     const { hits } = this.#options;
     hits?.set(name, (hits.get(name) ?? 0) + 1);
     if (name === 'backendBeforeCommit' && this.conditions.isDiskFull) throw injectedError('backend', 'ENOSPC');
-    const action = this.#actions.get(name);
-    this.#actions.delete(name);
-    action?.();
+    this.#reach(name);
     const armed = this.#armed.get(name);
     if (armed === undefined || --armed.hits > 0) return;
     this.#armed.delete(name);
     this.#died(simProcess, armed.kind, `crashes at ${name} (${armed.kind})`);
     throw new SimulatedCrash(name);
+  }
+
+  #reach(moment: Moment): void {
+    const action = this.#actions.get(moment);
+    this.#actions.delete(moment);
+    action?.();
   }
 
   /** Runs `run` after a fraction of the disk's latency, and after any stall has ended. */
@@ -374,7 +389,10 @@ export class SimMember {
       clock: this.clock.forProcess(simProcess.guard),
       random,
       disk: new SimDisk(this.disk, {
-        wait: (fraction) => new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve, vary(8))),
+        wait: (fraction) => {
+          if (fraction === 1 && simProcess.alive) this.#reach('sync');
+          return new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve, vary(8)));
+        },
         isFull: () => this.conditions.isDiskFull,
         failsSyncs: () => this.conditions.failsSyncs,
       }),

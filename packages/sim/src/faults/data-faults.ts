@@ -28,14 +28,15 @@ function ifTolerable(inject: FaultType['inject']): FaultType['inject'] {
   };
 }
 
-/** Flips a bit of the log. The member must refuse to start until the operator restores it. */
+/** Flips a bit of the log. The member must report the file, and not start until it is restored. */
 function corruptLog({ cluster, victim, random, injector, forMs }: FaultContext): string | undefined {
   const { volume } = victim;
   const segments = [...volume.disk.contents()].filter(
     ([path]) => path.startsWith(walDirectory) && path.endsWith('.wal'),
   );
   segments.sort(([a], [b]) => (a < b ? -1 : 1));
-  const [path, bytes] = pick(random, segments);
+  // A long log would otherwise dilute its newest segment, which recovery treats differently.
+  const [path, bytes] = chance(random, 50) ? segments.at(-1)! : pick(random, segments);
   // Corruption of the last group cannot be told from a torn write.
   const offset = random.below(lastGroupOffset(bytes));
   const mask = 1 << random.below(8);
@@ -45,10 +46,12 @@ function corruptLog({ cluster, victim, random, injector, forMs }: FaultContext):
   // A power failure must not roll back the file, or the operator would repair the wrong one.
   cluster.spawn(volume.disk.syncDirectory(walDirectory));
   volume.defect = 'unusable';
+  volume.corruptFile = path;
   const end = (): void => {
     victim.crash('process');
     flip();
     volume.defect = undefined;
+    volume.corruptFile = undefined;
   };
   injector.hold({ members: [victim], end }, forMs);
   return `${victim.name} crashes, and byte ${offset} of ${path} is corrupt for ${forMs} ms`;

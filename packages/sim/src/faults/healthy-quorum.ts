@@ -209,11 +209,15 @@ export class HealthyQuorum {
   }
 }
 
-/** Picks a minimal quorum, which often includes the leader so that its state is not reset. */
+/**
+ * Picks a minimal quorum. It usually includes the leader, so that its state is not reset, and
+ * otherwise leaves it with the lasting faults.
+ */
 function drawQuorum(cluster: SimCluster, random: Random): SimMember[] {
-  const leader = chance(random, 60) ? cluster.leader() : undefined;
+  const leader = cluster.leader();
+  const leaderRank = chance(random, 60) ? -1 : 1;
   // A store can only be rebuilt from a quorum of the other members.
-  const rankOf = (member: SimMember): number => (member.needsRebuild ? 2 : Number(member !== leader));
+  const rankOf = (member: SimMember): number => (member.needsRebuild ? 2 : member === leader ? leaderRank : 0);
   const ranked = shuffled(random, cluster.members).sort((a, b) => rankOf(a) - rankOf(b));
   const quorum = ranked.slice(0, Math.floor(ranked.length / 2) + 1);
   return cluster.members.filter((member) => quorum.includes(member));

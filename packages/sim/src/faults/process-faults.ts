@@ -10,6 +10,7 @@ export const clockDriftMax = 0.1;
 export const processFaults: readonly FaultType[] = [
   { name: 'crash', weight: 8, restarts: true, inject: (context) => crash(context, [context.victim], 'process') },
   { name: 'power-failure', weight: 12, restarts: true, inject: (context) => crash(context, [context.victim], 'power') },
+  { name: 'interrupted-sync', weight: 12, restarts: true, inject: interruptSync },
   {
     name: 'outage',
     weight: 4,
@@ -35,6 +36,16 @@ function crash(context: FaultContext, members: readonly SimMember[], kind: Crash
   }
   const who = members.length === 1 ? members[0]!.name : 'every member';
   return `${who} ${kind === 'power' ? 'loses power' : 'crashes'} and is down for ${context.forMs} ms`;
+}
+
+/** A disk is idle most of the time, so a power failure at a random time rarely tears a write. */
+function interruptSync(context: FaultContext): string {
+  const { victim, cluster, injector } = context;
+  const losePower = (): void => {
+    if (injector.isInjecting) cluster.trace.addFault(crash(context, [victim], 'power'));
+  };
+  victim.at('sync', () => cluster.scheduler.after(0, losePower));
+  return `${victim.name} will lose power during its next sync`;
 }
 
 function drawCrashKind({ random }: FaultContext): CrashKind {

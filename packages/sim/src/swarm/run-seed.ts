@@ -145,7 +145,7 @@ class SeedRun {
 
     for (const workload of this.#workloads) await workload.probe?.();
     if (chance(random, 30)) await this.#maintain(random);
-    if (chance(random, 50)) await this.#restartAll(random);
+    await this.#restart(random);
     for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
     await this.#checkMembers();
     mustHold(cluster.checkAll());
@@ -194,14 +194,20 @@ class SeedRun {
     );
   }
 
-  /** A power failure discards unsynced files, and a process crash leaves stale ones behind. */
-  async #restartAll(random: Random): Promise<void> {
+  /**
+   * Restarts all members, or only one, which must then match those that kept their state in memory.
+   * A power failure discards unsynced files, and a process crash leaves stale ones behind.
+   */
+  async #restart(random: Random): Promise<void> {
     const { cluster } = this;
     const testsClient = this.#settings.workloads.some((type) => type.testsClient === true);
     if (chance(random, 60) && !testsClient) await this.#compact(random);
     const kind = pick(random, ['power', 'process'] as const);
-    cluster.trace.addFault(`every member ${kind === 'power' ? 'loses power' : 'crashes'} and restarts`);
-    for (const member of cluster.members) member.crash(kind);
+    const one = chance(random, 50) ? pick(random, cluster.members) : undefined;
+    cluster.trace.addFault(
+      `${one?.name ?? 'every member'} ${kind === 'power' ? 'loses power' : 'crashes'} and restarts`,
+    );
+    for (const member of one === undefined ? cluster.members : [one]) member.crash(kind);
     await cluster.converge();
   }
 

@@ -49,8 +49,14 @@ export function drawSettings(seed: number, required?: string): SeedSettings {
   // Rare events need a cluster that makes progress, so some seeds that wait for them are calmer.
   const reacts = size > 1 && chance(random, 60);
   const gapMs = logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000);
-  const count = Math.ceil(faultsMs / gapMs / (reacts ? pick(random, [1, 2, 4]) : 1));
-  const plan = planFaults(random, { types, count, durationMs: faultsMs });
+  // Without a calm start, few faults would hit a settled leader or state that takes time to build.
+  const calmMs = Math.round(faultsMs * pick(random, [0, 0.2, 0.4]));
+  const durationMs = faultsMs - calmMs;
+  const count = Math.ceil(durationMs / gapMs / (reacts ? pick(random, [1, 2, 4]) : 1));
+  const plan = planFaults(random, { types, count, durationMs }).map((fault) => ({
+    ...fault,
+    atMs: calmMs + fault.atMs,
+  }));
   // A fault that is in progress when the quorum is healed stays in place outside of it.
   if (chance(random, 50)) plan.push({ ...plan.pop()!, atMs: faultsMs - logUniform(random, 1, 300) });
   if (reacts) plan.push(...planReactions(random, { types, durationMs: faultsMs }, plan.length));
@@ -97,7 +103,7 @@ function drawConfig(random: Random): SimConfig {
   const between = (min: number, max: number): number => logUniform(random, min, max);
   return {
     electionMs: pick(random, [500, 500, 1_000]),
-    requestTimeoutBaseMs: pick(random, [0, 500, 5_000, 5_000]),
+    requestTimeoutBaseMs: pick(random, [0, 0, 500, 5_000, 5_000]),
     preVote: chance(random, 90),
     initialElectionTickAdvance: chance(random, 80),
     snapshotCount: chance(random, 55) ? between(2, 100) : 10_000,

@@ -5,6 +5,7 @@
  * with it. Long leases must keep their remaining TTL across restarts.
  */
 import type { LeaseId } from '@quorate/base';
+import { minimumTtl } from '@quorate/lease';
 import type { Change } from '@quorate/mvcc';
 import { type PutRequest, services } from '@quorate/proto';
 import { chance, pick, shuffled } from '../cluster/random.ts';
@@ -244,7 +245,9 @@ class ShortLeases implements Workload {
   }
 
   #newLease(): Lease {
-    const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), 2 + this.#context.random.below(2));
+    const { cluster, random } = this.#context;
+    const ttl = minimumTtl(cluster.config.electionMs) + pick(random, [0, 0, 1]);
+    const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), ttl);
     this.#leases.set(`${lease.id}`, lease);
     return lease;
   }

@@ -16,7 +16,7 @@ import { op } from '@quorate/client';
 import { KeyValue } from '@quorate/proto';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
-import { SimDisk } from '../../cluster/sim-disk.ts';
+import { drawAtomicBytes, SimDisk } from '../../cluster/sim-disk.ts';
 import type { Truth } from '../../cluster/truth.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
@@ -148,7 +148,7 @@ class Backups extends ClientWorkload {
   /** A power failure can keep a file's new size, but not all of the sectors that were unsynced. */
   #losePower(): void {
     const before = this.#disk.contents();
-    this.#disk.crash(this.random);
+    this.#disk.crash(this.random, drawAtomicBytes(this.random));
     this.context.trace.addFault('the host of the recorder loses power');
     for (const [name, bytes] of this.#disk.contents()) {
       if (before.get(name)?.subarray(0, bytes.length).equals(bytes) === false && !this.#holed.has(name))
