@@ -200,7 +200,9 @@ class ShortLeases implements Workload {
     if (leader?.serving === undefined) return 'a leader';
     if (leader.term !== this.#leadership.term) this.#leadership = { term: leader.term, sinceMs: scheduler.nowMs };
     const { leases } = leader.serving.state;
-    const left = [...this.#leases.values()].filter(({ id }) => leases.has(id));
+    // A grant can still be in flight. It may wait for a member outside the quorum until faults end.
+    const isOpen = ({ settledMs }: Lease): boolean => this.#isStopped && settledMs === Number.POSITIVE_INFINITY;
+    const left = [...this.#leases.values()].filter((lease) => leases.has(lease.id) || isOpen(lease));
     for (const lease of left) {
       const fromMs = Math.max(lease.settledMs, this.#leadership.sinceMs + cluster.config.electionMs);
       if (scheduler.nowMs > fromMs + lease.ttlMs / (1 - cluster.clockDrift) + latenessMs)
