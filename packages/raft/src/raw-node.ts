@@ -337,6 +337,11 @@ export class RawNode {
     return this.core.term;
   }
 
+  /** The member that received this member's vote in this term; 0n if none did. */
+  get vote(): MemberId {
+    return this.core.vote;
+  }
+
   /** The leader of this term; 0n when none is known. */
   get leader(): MemberId {
     return this.core.leader;

@@ -2,7 +2,7 @@
  * Starts an election as soon as the leader is known to have failed, for example because its process
  * exited. Plain Raft waits a random one to two election timeouts to avoid split votes.
  */
-import { formatId, type MemberId } from '@quorate/base';
+import { formatId, type MemberId, noMember } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
@@ -11,7 +11,10 @@ import type { RaftNode } from './raft-node.ts';
 export interface EarlyElectionOptions {
   readonly config: Pick<MemberConfig, 'electionMs' | 'heartbeatMs' | 'preVote'>;
   readonly runtime: Pick<Runtime, 'clock' | 'random' | 'logger'>;
-  readonly rawNode: Pick<RawNode, 'leader' | 'hasLeader' | 'isLeaderSilent' | 'learner' | 'forgetLeader' | 'campaign'>;
+  readonly rawNode: Pick<
+    RawNode,
+    'id' | 'term' | 'vote' | 'leader' | 'hasLeader' | 'isLeaderSilent' | 'learner' | 'forgetLeader' | 'campaign'
+  >;
   readonly node: Pick<RaftNode, 'call'>;
 }
 
@@ -48,15 +51,18 @@ export class EarlyElection {
   /**
    * Campaigns after a random delay, and retries until there is a leader so that a split vote does
    * not cost a full election timeout. Retries back off because a vote may be waiting on a slow
-   * disk.
+   * disk. As in plain Raft, a vote for another member restarts the wait, so that its election can
+   * finish.
    */
   #campaignSoon(spreadMs: number): void {
     const { config, runtime, rawNode, node } = this.#options;
     if (spreadMs > config.electionMs) return;
+    const { term } = rawNode;
     runtime.clock.after(config.heartbeatMs / 2 + runtime.random.below(spreadMs), () => {
       node.call(() => {
         if (rawNode.hasLeader) return;
-        rawNode.campaign();
+        const hasVoted = rawNode.term > term && rawNode.vote !== noMember && rawNode.vote !== rawNode.id;
+        if (!hasVoted) rawNode.campaign();
         this.#campaignSoon(2 * spreadMs);
       });
     });
