@@ -7,13 +7,15 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
-import { describe, test } from 'vitest';
+import { describe, type TestContext, test } from 'vitest';
 
 const directory = fileURLToPath(new URL('../faults/', import.meta.url));
 /** The scripts time out on their own slightly earlier. */
 const deadlineMs = 120_000;
-/** These scripts take half a minute; the others take seconds. */
-const longest = ['delete-250000-keys.sh', 'paused-leader.sh'];
+/** This script saturates the CPUs for half a minute, so it starts first. */
+const longest = 'delete-250000-keys.sh';
+/** This script counts terms, so it runs alone: members that are starved of CPU split their votes. */
+const exclusive = 'paused-leader.sh';
 
 /** The last line that a script prints, which is its verdict. */
 function verdictOf(script: string): Promise<string> {
@@ -24,14 +26,16 @@ function verdictOf(script: string): Promise<string> {
   });
 }
 
+async function run(script: string, { expect, skip }: TestContext): Promise<void> {
+  const verdict = await verdictOf(script);
+  skip(verdict.startsWith('skipped: '), verdict.replace('skipped: ', ''));
+  expect(verdict).toBe('right');
+}
+
 // The scripts mostly wait for elections, timeouts and exits. One that misses a deadline on a busy
 // host is retried once.
-describe.concurrent('what users do', { timeout: 2 * deadlineMs, retry: 1, ...needs('bash') }, () => {
-  const all = readdirSync(directory).filter((name) => name.endsWith('.sh'));
-  const scripts = all.toSorted((a, b) => Number(longest.includes(b)) - Number(longest.includes(a)));
-  test.for(scripts)('%s', async (script, { expect, skip }) => {
-    const verdict = await verdictOf(script);
-    skip(verdict.startsWith('skipped: '), verdict.replace('skipped: ', ''));
-    expect(verdict).toBe('right');
-  });
+describe('what users do', { timeout: 2 * deadlineMs, retry: 1, ...needs('bash') }, () => {
+  const others = readdirSync(directory).filter((name) => name.endsWith('.sh') && ![longest, exclusive].includes(name));
+  test.concurrent.for([longest, ...others])('%s', run);
+  test.for([exclusive])('%s', run);
 });
