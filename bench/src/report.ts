@@ -93,7 +93,7 @@ export function medianInterval(values: readonly number[]): readonly [low: number
   // The number of values below the true median is binomial.
   let rank = 0;
   let probability = 0.5 ** sorted.length;
-  for (let tail = probability; tail <= 0.025 && rank < sorted.length / 2; tail += probability) {
+  for (let tail = probability; tail <= 0.025; tail += probability) {
     probability *= (sorted.length - rank) / (rank + 1);
     rank++;
   }
