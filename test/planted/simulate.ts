@@ -5,9 +5,11 @@
 import { Worker } from 'node:worker_threads';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster } from '@quorate/sim';
+import { tuneSimulatorHeap } from '../support/simulator-heap.ts';
 import { reportProgress } from './progress.ts';
 
 const [first = 0, count = 0] = process.argv.slice(2).map(Number);
+tuneSimulatorHeap();
 new Worker(new URL('cpu-meter.mjs', import.meta.url)).unref();
 let current: SimCluster | undefined;
 // An unhandled rejection would crash a real member, so it fails the seed.

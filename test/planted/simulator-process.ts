@@ -36,7 +36,7 @@ export interface Build {
 /** Runs seeds in a new process, and stops at the first failure. */
 export type Simulator = (seeds: Seeds) => Promise<Outcome>;
 
-const nodeFlags = ['--max-semi-space-size=32', '--max-old-space-size=2048'];
+const nodeFlags = ['--max-semi-space-size=32', '--initial-old-space-size=512', '--max-old-space-size=2048'];
 /** Wall-clock limit of one seed, for a process that is blocked and uses no CPU time. */
 const blockedMsMax = 10 * 60_000;
 const stderrLengthMax = 64 * 1024;

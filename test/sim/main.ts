@@ -4,6 +4,7 @@ import { parseArgs } from 'node:util';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { cpuSeconds } from '../support/cpu-time.ts';
+import { tuneSimulatorHeap } from '../support/simulator-heap.ts';
 import { tally } from '../support/tally.ts';
 import { startHangWatchdog } from './hang-watchdog.ts';
 
@@ -46,6 +47,7 @@ const totals = new Map([
   ['clusters', 0],
   ['failures', 0],
 ]);
+tuneSimulatorHeap();
 const announce = startHangWatchdog(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
