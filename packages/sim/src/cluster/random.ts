@@ -13,6 +13,18 @@ export function chance(random: Random, percent: number): boolean {
   return random.below(100) < percent;
 }
 
+/**
+ * Like {@link chance}, but evenly spread over consecutive seeds, so that a short run has its share
+ * of every choice. Each `dimension` steps by the square root of another prime, which keeps the
+ * choices independent (a Richtmyer sequence).
+ */
+export function evenChance(seed: number, dimension: number, percent: number): boolean {
+  const primes: number[] = [];
+  for (let n = 2; primes.length <= dimension; n++) if (primes.every((prime) => n % prime !== 0)) primes.push(n);
+  const step = Math.floor(Math.sqrt(primes[dimension]!) * 2 ** 32);
+  return (Math.imul(seed + 1, step) >>> 0) / 2 ** 32 < percent / 100;
+}
+
 /** Picks one item of a non-empty list. */
 export function pick<T>(random: Random, items: readonly T[]): T {
   return items[random.below(items.length)]!;

@@ -3,7 +3,7 @@
  * fault plan. Each seed enables only a subset of what exists, which is known as swarm testing.
  */
 import type { Random } from '@quorate/base';
-import { chance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
+import { chance, evenChance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { SimConfig } from '../cluster/sim-cluster.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
@@ -78,10 +78,10 @@ function drawWorkloads(seed: number, required: string | undefined): WorkloadType
     throw new Error(`unknown workload ${required}; use one of ${workloadTypes.map(({ name }) => name).join(', ')}`);
   }
   const isClientSeed =
-    required === undefined ? chance(forkRandom(seed, 'kind'), clientSeedPercent) : chosen[0]!.testsClient === true;
+    required === undefined ? evenChance(seed, 0, clientSeedPercent) : chosen[0]!.testsClient === true;
   const drawn = workloadTypes
-    .filter(({ testsClient = false }) => testsClient === isClientSeed)
-    .filter(({ name, percent }) => chance(forkRandom(seed, `runs ${name}`), percent));
+    .filter(({ percent }, i) => evenChance(seed, i + 1, percent))
+    .filter(({ testsClient = false }) => testsClient === isClientSeed);
   // A workload with few companions goes first, or the others would nearly always rule it out.
   const rankOf = ({ companions }: WorkloadType): number => (companions === undefined ? 1 : 0);
   for (const type of shuffled(forkRandom(seed, 'workloads'), drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
