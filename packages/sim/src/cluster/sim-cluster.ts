@@ -289,6 +289,11 @@ export class SimCluster {
   }
 }
 
+/** Throws an error that lists the first violations, if there are any. */
+export function mustHold(violations: readonly string[]): void {
+  if (violations.length > 0) throw new Error(violations.slice(0, 5).join('\n'));
+}
+
 function describe({ text, operations }: Finding): string {
   return `${operations.map(({ id, call }) => `operation ${id} (${JSON.stringify(call)})`).join(' and ')}: ${text}`;
 }

@@ -13,10 +13,13 @@ import {
 } from '@quorate/base';
 import { pick } from './random.ts';
 
+/** The latency of a file's sync and of any other access, as a share of the disk's sync latency. */
+export const latencyShares = { sync: 1, other: 0.25 } as const;
+
 /** The hardware below a disk, whose behavior faults change. */
 export interface Device {
-  /** Resolves after this fraction of a sync's latency. Never settles if the process is dead. */
-  wait(fraction: number): Promise<void>;
+  /** Resolves after the latency of `access`. Never settles if the process is dead. */
+  wait(access: keyof typeof latencyShares): Promise<void>;
   isFull(): boolean;
   failsSyncs(): boolean;
 }
@@ -99,7 +102,7 @@ export class SimDisk implements Disk {
   }
 
   #wait(): Promise<void> {
-    return this.#device.wait(1 / 4);
+    return this.#device.wait('other');
   }
 
   #wrap(file: DiskFile): DiskFile {
@@ -113,7 +116,7 @@ export class SimDisk implements Disk {
       throw injectedError('wal', 'ENOSPC');
     };
     const sync = async (): Promise<void> => {
-      await device.wait(1);
+      await device.wait('sync');
       if (device.failsSyncs()) throw injectedError('wal', 'EIO');
       await file.sync();
     };

@@ -2,18 +2,16 @@
  * One member of a simulated cluster, whose disks persist across restarts. It runs the production
  * Member class; only the Runtime is simulated.
  */
-import { type BackendFactory, MemoryBackendFactory } from '@quorate/backend';
+import type { BackendFactory, MemoryBackendFactory } from '@quorate/backend';
 import {
-  CorruptionError,
   type CrashPointName,
   type Logger,
   type MemberId,
-  MemoryDisk,
+  type MemoryDisk,
   type Random,
   SimulatedCrash,
   silentLogger,
   silentMeter,
-  UnsupportedError,
 } from '@quorate/base';
 import { Member, type MemberConfig, type PasswordHasher, type Runtime, StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
@@ -23,11 +21,12 @@ import { HostClock } from './host-clock.ts';
 import { SimProcess } from './process.ts';
 import { logUniform } from './random.ts';
 import { checkKeys } from './replica-checks.ts';
-import { drawAtomicBytes, injectedError, isInjected, SimDisk } from './sim-disk.ts';
+import { drawAtomicBytes, injectedError, isInjected, latencyShares, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimPeers } from './sim-peers.ts';
 import type { Trace } from './trace.ts';
 import type { Truth } from './truth.ts';
+import { Volume } from './volume.ts';
 
 export interface SimMemberOptions {
   readonly config: MemberConfig;
@@ -98,28 +97,6 @@ const healthy: Readonly<HostConditions> = {
   isDiskFull: false,
   failsSyncs: false,
 };
-
-/** A data directory: the log and other files, and the stores. */
-export class Volume {
-  readonly disk: MemoryDisk = new MemoryDisk();
-  readonly backends: MemoryBackendFactory = new MemoryBackendFactory();
-  /**
-   * What a fault did to it. A member must refuse to start on an `unusable` one. When it reports a
-   * `corruptStore`, it is restarted with `--rebuild-store`.
-   */
-  defect: 'unusable' | 'empty' | 'corruptStore' | 'rebuilding' | undefined;
-  /** The WAL segment that a fault corrupted. */
-  corruptFile: string | undefined;
-  /** A log index by which this directory knew the incarnations of all members. */
-  joinedIndex: number | undefined;
-
-  /** Whether the defect justifies `error`. A corrupt WAL must be reported with file and offset. */
-  explains(error: unknown): boolean {
-    if (this.defect === undefined) return false;
-    if (!(error instanceof CorruptionError)) return error instanceof UnsupportedError;
-    return this.corruptFile === undefined || error.message.includes(`file=${this.corruptFile}, offset=`);
-  }
-}
 
 export class SimMember {
   readonly name: string;
@@ -389,9 +366,9 @@ export class SimMember {
       clock: this.clock.forProcess(simProcess.guard),
       random,
       disk: new SimDisk(this.disk, {
-        wait: (fraction) => {
-          if (fraction === 1 && simProcess.alive) this.#reach('sync');
-          return new Promise((resolve) => this.#afterDisk(simProcess, fraction, resolve, vary(8)));
+        wait: (access) => {
+          if (access === 'sync' && simProcess.alive) this.#reach('sync');
+          return new Promise((resolve) => this.#afterDisk(simProcess, latencyShares[access], resolve, vary(8)));
         },
         isFull: () => this.conditions.isDiskFull,
         failsSyncs: () => this.conditions.failsSyncs,

@@ -7,8 +7,15 @@ import type { MemoryDisk, Random } from '@quorate/base';
 import { storeName, walDirectory } from '@quorate/server';
 import { chance, pick } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import { Volume } from '../cluster/sim-member.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
+import { Volume } from '../cluster/volume.ts';
 import type { FaultContext, FaultType } from './injector.ts';
+
+export interface LogCorruption {
+  /** Describes the corrupt byte. */
+  readonly where: string;
+  repair(): void;
+}
 
 export const dataFaults: readonly FaultType[] = [
   { name: 'corrupt-log', weight: 3, inject: ifTolerable(corruptLog) },
@@ -28,33 +35,44 @@ function ifTolerable(inject: FaultType['inject']): FaultType['inject'] {
   };
 }
 
-/** Flips a bit of the log. The member must report the file, and not start until it is restored. */
-function corruptLog({ cluster, victim, random, injector, forMs }: FaultContext): string | undefined {
+function corruptLog({ cluster, victim, random, injector, forMs }: FaultContext): string {
+  const { where, repair } = crashWithCorruptLog(cluster, victim, random);
+  injector.hold({ members: [victim], end: repair }, forMs);
+  return `${victim.name} crashes, and ${where} is corrupt for ${forMs} ms`;
+}
+
+/**
+ * Crashes `victim` and flips a bit of its log. Until the repair, the member must not start, and
+ * must report the file and leave it unchanged.
+ */
+export function crashWithCorruptLog(cluster: SimCluster, victim: SimMember, random: Random): LogCorruption {
   const { volume } = victim;
   const segments = [...volume.disk.contents()].filter(
     ([path]) => path.startsWith(walDirectory) && path.endsWith('.wal'),
   );
-  segments.sort(([a], [b]) => (a < b ? -1 : 1));
-  // A long log would otherwise dilute its newest segment, which recovery treats differently.
-  const [path, bytes] = chance(random, 50) ? segments.at(-1)! : pick(random, segments);
+  const [path, bytes] = pick(random, segments);
   // Corruption of the last group cannot be told from a torn write.
   const offset = random.below(lastGroupOffset(bytes));
   const mask = 1 << random.below(8);
-  const flip = (): void => cluster.spawn(flipBits(volume.disk, path, offset, mask));
+  const flip = (): void => {
+    bytes[offset]! ^= mask;
+    cluster.spawn(writeByte(volume.disk, path, offset, bytes[offset]!));
+  };
   victim.crash('process');
   flip();
   // A power failure must not roll back the file, or the operator would repair the wrong one.
   cluster.spawn(volume.disk.syncDirectory(walDirectory));
   volume.defect = 'unusable';
   volume.corruptFile = path;
-  const end = (): void => {
+  const repair = (): void => {
     victim.crash('process');
+    if (volume.disk.contents().get(path)?.equals(bytes) !== true)
+      cluster.scheduler.fail(new Error(`${victim.name} modified the corrupt file ${path}`));
     flip();
     volume.defect = undefined;
     volume.corruptFile = undefined;
   };
-  injector.hold({ members: [victim], end }, forMs);
-  return `${victim.name} crashes, and byte ${offset} of ${path} is corrupt for ${forMs} ms`;
+  return { where: `byte ${offset} of ${path}`, repair };
 }
 
 /** Flips a bit of a stored value, or deletes the store. The operator rebuilds it from a peer. */
@@ -125,10 +143,9 @@ function lastGroupOffset(segment: Buffer): number {
   return start;
 }
 
-async function flipBits(disk: MemoryDisk, path: string, offset: number, mask: number): Promise<void> {
+async function writeByte(disk: MemoryDisk, path: string, offset: number, byte: number): Promise<void> {
   const file = await disk.open(path, { write: true });
-  const [byte] = await file.read(offset, 1);
-  await file.writeAndSync(offset, [Buffer.of(byte! ^ mask)]);
+  await file.writeAndSync(offset, [Buffer.of(byte)]);
 }
 
 async function corruptRow({ backends }: Volume, random: Random): Promise<void> {

@@ -6,12 +6,13 @@ import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
 import { RaftMonitor } from '../cluster/raft-monitor.ts';
 import { chance, pick } from '../cluster/random.ts';
-import { SimCluster } from '../cluster/sim-cluster.ts';
+import { mustHold, SimCluster } from '../cluster/sim-cluster.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import { HealthyQuorum } from '../faults/healthy-quorum.ts';
 import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
+import { RecoveryDrills } from './recovery-drills.ts';
 import { drawSettings, type SeedSettings } from './settings.ts';
 
 export interface SeedOptions {
@@ -145,10 +146,13 @@ class SeedRun {
 
     for (const workload of this.#workloads) await workload.probe?.();
     if (chance(random, 30)) await this.#maintain(random);
-    await this.#restart(random);
+    const testsClient = workloads.some((type) => type.testsClient === true);
+    const drills = new RecoveryDrills(cluster, cluster.fork('drills'));
+    await (testsClient ? drills.restart() : drills.changeAndRestart());
     for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
     await this.#checkMembers();
     mustHold(cluster.checkAll());
+    if (!testsClient) await drills.corruptLog();
   }
 
   report(): SeedReport {
@@ -194,38 +198,7 @@ class SeedRun {
     );
   }
 
-  /**
-   * Restarts all members, or only one, which must then match those that kept their state in memory.
-   * A power failure discards unsynced files, and a process crash leaves stale ones behind.
-   */
-  async #restart(random: Random): Promise<void> {
-    const { cluster } = this;
-    const testsClient = this.#settings.workloads.some((type) => type.testsClient === true);
-    if (chance(random, 60) && !testsClient) await this.#compact(random);
-    const kind = pick(random, ['power', 'process'] as const);
-    const one = chance(random, 50) ? pick(random, cluster.members) : undefined;
-    cluster.trace.addFault(
-      `${one?.name ?? 'every member'} ${kind === 'power' ? 'loses power' : 'crashes'} and restarts`,
-    );
-    for (const member of one === undefined ? cluster.members : [one]) member.crash(kind);
-    await cluster.converge();
-  }
-
-  /** Compacts all history, so that a restart cannot rely on it. */
-  async #compact(random: Random): Promise<void> {
-    const { requests, trace, truth } = this.cluster;
-    const leader = await this.cluster.converge();
-    const revision = truth.lastRevision;
-    trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
-    await requests.send(leader, services.kv.methods.compact, { revision, physical: true });
-    if (chance(random, 70)) mustHold(await this.cluster.compareReplicas());
-  }
-
   #tally(name: string, count: number): void {
     this.#tallies.set(name, (this.#tallies.get(name) ?? 0) + count);
   }
-}
-
-function mustHold(violations: readonly string[]): void {
-  if (violations.length > 0) throw new Error(violations.slice(0, 5).join('\n'));
 }

@@ -4,7 +4,7 @@ import type { WorkloadType } from './workload.ts';
 
 export const corruptionWorkload: WorkloadType = {
   name: 'corruption',
-  percent: 30,
+  percent: 20,
   needsFixedMembers: true,
   sizes: [3, 3, 5],
   faults: dataFaults,

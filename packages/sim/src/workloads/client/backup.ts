@@ -16,7 +16,7 @@ import { op } from '@quorate/client';
 import { KeyValue } from '@quorate/proto';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
-import { drawAtomicBytes, SimDisk } from '../../cluster/sim-disk.ts';
+import { type Device, drawAtomicBytes, latencyShares, SimDisk } from '../../cluster/sim-disk.ts';
 import type { Truth } from '../../cluster/truth.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
@@ -184,9 +184,9 @@ export function recorderDisk(
   syncMs: () => number,
   onAccess?: (isSync: boolean) => void,
 ): SimDisk {
-  const wait = (part: number): Promise<void> => {
-    if (simProcess.alive) onAccess?.(part === 1);
-    return simProcess.later(part * syncMs(), () => {});
+  const wait: Device['wait'] = (access) => {
+    if (simProcess.alive) onAccess?.(access === 'sync');
+    return simProcess.later(latencyShares[access] * syncMs(), () => {});
   };
   return new SimDisk(disk, { wait, isFull: () => false, failsSyncs: () => false });
 }

@@ -13,7 +13,7 @@ import { type MemberRecord, MessageType } from '@quorate/proto';
 import type { FleetSettings, Member } from '@quorate/server';
 import { chance } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import { Volume } from '../../cluster/sim-member.ts';
+import { Volume } from '../../cluster/volume.ts';
 import type { WorkloadContext } from '../workload.ts';
 import { type HostFleet, ReplicaHost } from './replica-host.ts';
 
