@@ -20,7 +20,7 @@ function setUp({ voters = [1n, 2n, 3n], second = {} }: { voters?: MemberId[]; se
   const done: string[] = [];
   /** The last durable index of each member. */
   const matches = new Map<MemberId, number>([2n, 3n, 4n].map((id) => [id, 10]));
-  const replicating = { state: ProgressState.replicate, recentActive: true };
+  const replicating = { state: ProgressState.replicate, recentActive: true, inflight: 1 };
   const leadershipTransfer = new LeadershipTransfer({
     memberId: 1n,
     clock,
@@ -146,7 +146,7 @@ describe('a leader with a stalled disk', () => {
   });
 
   test('counts a voter that it cannot probe after a long stall, but never one that is stalled too', () => {
-    for (const second of [{ recentActive: false }, { state: ProgressState.snapshot }]) {
+    for (const second of [{ recentActive: false }, { state: ProgressState.snapshot }, { inflight: 0 }]) {
       expect(hanging({ forMs: 10_000, writes: [3n], second }).did()).toEqual([]);
       expect(hanging({ forMs: 10_500, writes: [3n], second }).did()).toEqual(['transfer to 3']);
       expect(hanging({ forMs: 30_000, writes: [], second }).did()).toEqual([]);

@@ -151,10 +151,13 @@ export class LeadershipTransfer {
     return this.#options.rawNode.confState().voters;
   }
 
-  /** Whether the voter responds and is sent new entries, so that only its disk can hold it up. */
+  /**
+   * Whether the voter responds and has entries to write, so that only its disk can hold it up. A
+   * voter that needs spilled entries gets none, because they are on the stalled disk.
+   */
   #isReplicating(id: MemberId): boolean {
     const progress = this.#options.rawNode.progress(id);
-    return progress?.recentActive === true && progress.state === ProgressState.replicate;
+    return progress?.recentActive === true && progress.state === ProgressState.replicate && progress.inflight > 0;
   }
 
   #matchOf(id: MemberId): number {
