@@ -74,6 +74,23 @@ test('a stopping leader tries the next candidate when the first one disconnects'
   expect(done).toEqual(['transfer to 3', 'transfer to 2']);
 });
 
+test('a leader that is halted during a transfer stops polling', async () => {
+  const { clock, leadership, leadershipTransfer } = setUp();
+  leadership.changed(1n);
+  const handed = leadershipTransfer.toBestCandidate();
+  const waitFor = leadership.waitFor.bind(leadership);
+  let pollCount = 0;
+  // Time passes with each poll, so that a busy loop fails the test instead of hanging it.
+  leadership.waitFor = (condition, timeoutMs) => {
+    pollCount++;
+    clock.advance(1);
+    return waitFor(condition, timeoutMs);
+  };
+  leadership.stop();
+  await handed;
+  expect(pollCount).toBe(0);
+});
+
 test('a stopping leader prefers the voter with the longest log', async () => {
   const { leadership, matches, done, leadershipTransfer } = setUp();
   leadership.changed(1n);

@@ -19,7 +19,7 @@ export interface LeadershipTransferOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly leadership: Pick<Leadership, 'leader' | 'isLeader' | 'waitFor'>;
+  readonly leadership: Pick<Leadership, 'leader' | 'isLeader' | 'isStopped' | 'waitFor'>;
   readonly electionMs: number;
   readonly peers: Pick<PeerTransport, 'connectedSinceMs'>;
   readonly rawNode: Pick<RawNode, 'confState' | 'progress' | 'propose' | 'stepDown' | 'transferLeader'>;
@@ -73,7 +73,7 @@ export class LeadershipTransfer {
       transferee = leadership.isLeader ? this.#pickTransferee() : undefined;
       if (transferee === undefined) return;
       this.transfer(transferee);
-    } while (!(await leadership.waitFor(isAnother, pollMs)) && clock.nowMs() < endMs);
+    } while (!(await leadership.waitFor(isAnother, pollMs)) && !leadership.isStopped && clock.nowMs() < endMs);
   }
 
   /**

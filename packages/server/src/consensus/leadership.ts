@@ -70,6 +70,11 @@ export class Leadership {
     return this.#leader === this.#options.memberId;
   }
 
+  /** Whether {@link waitFor} no longer waits. A loop around it must end then. */
+  get isStopped(): boolean {
+    return this.#stopped;
+  }
+
   /** Calls `listener` after every change, with the new leader or noMember. */
   onChange(listener: (leader: MemberId) => void): void {
     this.#listeners.add(listener);
