@@ -48,7 +48,7 @@ function corruptLog({ cluster, victim, random, injector, forMs }: FaultContext):
 export function crashWithCorruptLog(cluster: SimCluster, victim: SimMember, random: Random): LogCorruption {
   const { volume } = victim;
   const segments = [...volume.disk.contents()].filter(
-    ([path]) => path.startsWith(walDirectory) && path.endsWith('.wal'),
+    ([path]) => path.startsWith(`${walDirectory}/`) && path.endsWith('.wal'),
   );
   const [path, bytes] = pick(random, segments);
   // Corruption of the last group cannot be told from a torn write.
