@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { busyChecks, GcTuner, type HeapFlags, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
+import { busyChecks, GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
 /** Returns a function that changes the heap, runs checks and returns what the tuner did. */
-function tuned(limitBytes?: number, otherFlags: Partial<HeapFlags> = {}) {
+function tuned(limitBytes?: number) {
   const [usedBytes, externalBytes, committedBytes] = [20 * megabyte, 10 * megabyte, 30 * megabyte];
   let sample: HeapSample = {
     usedBytes,
@@ -22,7 +22,7 @@ function tuned(limitBytes?: number, otherFlags: Partial<HeapFlags> = {}) {
     collect: (shrink: boolean) => void actions.push(shrink ? 'shrink' : 'collect'),
   };
   const flags = { small: ['small'], large: ['large'], growing: ['growing'], capped: ['capped'] };
-  const tuner = new GcTuner(heap, { ...flags, busy: [], quiet: [], ...otherFlags }, limitBytes);
+  const tuner = new GcTuner(heap, flags, limitBytes);
   const check = (change: Partial<HeapSample>, count = 1): string[] => {
     sample = { ...sample, ...change };
     for (let i = 0; i < count; i++) tuner.check();
@@ -44,15 +44,6 @@ test('caps the young generation, and lets it grow again after V8 has shrunk it',
   expect(check({ semiSpaceBytes: 8 * megabyte })).toEqual([]);
   expect(check({ semiSpaceBytes: 15.9 * megabyte }, 2)).toEqual(['capped']);
   expect(check({ semiSpaceBytes: megabyte })).toEqual(['growing']);
-});
-
-test('disables the memory reducer only while the member is busy and its heap is small', () => {
-  const check = tuned(undefined, { busy: ['busy'], quiet: ['quiet'] });
-  const cycle = (): string[] => [...check({ youngBytes: megabyte }), ...check({ youngBytes: 0 })];
-  expect([...cycle(), ...cycle(), ...cycle()]).toEqual(['busy']);
-  expect(check({ usedBytes: 97 * megabyte })).toEqual(['quiet']);
-  expect(check({ usedBytes: 20 * megabyte })).toEqual(['busy']);
-  expect(check({}, busyChecks)).toEqual(['quiet']);
 });
 
 test.each([

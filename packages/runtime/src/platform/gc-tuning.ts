@@ -7,8 +7,6 @@
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
  * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That matters only
  *   near full load, so it is capped unless it fills up within two seconds.
- * - V8's memory reducer takes a short lull for idleness, and shrinks the young generation to 1 MB.
- *   A bursty load is then 10 to 15% slower for seconds, so a busy member keeps its memory.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
  */
@@ -41,19 +39,14 @@ export interface Heap {
   collect(shrink: boolean): void;
 }
 
-/**
- * Three pairs of V8 flags: for a small or large heap, for a young generation below or at its cap,
- * and for a busy or quiet member.
- */
-export type HeapFlags = Readonly<Record<Mode, readonly string[]>>;
-
-type Mode = 'small' | 'large' | 'growing' | 'capped' | 'busy' | 'quiet';
+/** The V8 flags for a small and a large heap, and for a young generation below and at its cap. */
+export type HeapFlags = Readonly<Record<'small' | 'large' | 'growing' | 'capped', readonly string[]>>;
 
 const mebibyte = 1024 * 1024;
 const smallHeapBytes = 256 * mebibyte;
 /** Semi-spaces double in size, so they stop at 16 MiB, the maximum of Node.js 20 and 22. */
 const semiSpaceCappedBytes = 12 * mebibyte;
-/** A member is busy while the young generation is collected within this many checks. */
+/** The cap is lifted while the young generation is collected within this many checks. */
 export const busyChecks = 40;
 /** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
 const forcedHeapBytesMax = 96 * mebibyte;
@@ -72,8 +65,7 @@ const idleUtilizationMax = 0.1;
  */
 export function heapFlags(v8Version: string): HeapFlags {
   if (Number.parseInt(v8Version, 10) < 13) {
-    const unsupported = { growing: [], capped: [], busy: [], quiet: [] };
-    return { small: ['--heap-growing-percent=400'], large: ['--heap-growing-percent=0'], ...unsupported };
+    return { small: ['--heap-growing-percent=400'], large: ['--heap-growing-percent=0'], growing: [], capped: [] };
   }
   return {
     small: ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=100'],
@@ -81,8 +73,6 @@ export function heapFlags(v8Version: string): HeapFlags {
     // V8 reads --max-semi-space-size only at startup.
     growing: ['--semi-space-growth-factor=2'],
     capped: ['--semi-space-growth-factor=1'],
-    busy: ['--memory-reducer-gc-count=0'],
-    quiet: ['--memory-reducer-gc-count=2'],
   };
 }
 
@@ -90,8 +80,8 @@ export class GcTuner {
   readonly #heap: Heap;
   readonly #flags: HeapFlags;
   readonly #garbageBytesMax: number;
-  /** The modes whose flags are in effect. V8 starts with these two. */
-  #modes: readonly Mode[] = ['growing', 'quiet'];
+  #oldFlags: readonly string[] | undefined;
+  #youngFlags: readonly string[];
   /** The lowest size of objects and buffers since the last forced collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
   /** The lowest allocated size since memory was last returned. */
@@ -105,6 +95,7 @@ export class GcTuner {
   constructor(heap: Heap, flags: HeapFlags, limitBytes: number = Number.POSITIVE_INFINITY) {
     this.#heap = heap;
     this.#flags = flags;
+    this.#youngFlags = flags.growing;
     this.#garbageBytesMax = limitBytes * garbageShare;
   }
 
@@ -124,17 +115,16 @@ export class GcTuner {
   }
 
   #applyFlags({ usedBytes, semiSpaceBytes }: HeapSample): void {
+    const { small, large, growing, capped } = this.#flags;
+    const oldFlags = usedBytes < smallHeapBytes ? small : large;
     const isBusy = Math.max(this.#youngAge, this.#youngInterval) < busyChecks;
     // After doubling, its garbage must stay well below the size that forces a full collection.
     const isAffordable = 4 * semiSpaceBytes <= this.#garbageBytesMax;
-    const modes: Mode[] = [
-      usedBytes < smallHeapBytes ? 'small' : 'large',
-      semiSpaceBytes < semiSpaceCappedBytes || (isBusy && isAffordable) ? 'growing' : 'capped',
-      // Only the memory reducer returns the memory of a heap that is too large to force.
-      isBusy && usedBytes <= forcedHeapBytesMax ? 'busy' : 'quiet',
-    ];
-    for (const mode of modes) if (!this.#modes.includes(mode)) this.#heap.setFlags(this.#flags[mode]);
-    this.#modes = modes;
+    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes || (isBusy && isAffordable) ? growing : capped;
+    if (oldFlags !== this.#oldFlags) this.#heap.setFlags(oldFlags);
+    if (youngFlags !== this.#youngFlags) this.#heap.setFlags(youngFlags);
+    this.#oldFlags = oldFlags;
+    this.#youngFlags = youngFlags;
   }
 
   #limitGarbage({ usedBytes, externalBytes }: HeapSample): void {
