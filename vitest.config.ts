@@ -6,7 +6,7 @@
  *
  * | group | projects | workers |
  * |---|---|---|
- * | 0 | unit tests, also on newer versions of Node.js | all cores but one, at least 2 |
+ * | 0 | unit tests, also on newer versions of Node.js, and a sample of simulator seeds | all cores but one, at least 2 |
  * | 1 | tests that start processes and spend most of their time waiting | 3 |
  * | 2 | tests that assert deadlines, alongside CPU-bound tests at a lower priority | 3 |
  * | 3 | fault scripts, which time out on a busy host | 1 |
@@ -31,6 +31,7 @@ const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: 
     except: ['packages/*/src/**/*fuzz.test.ts', 'packages/backup/src/continuous/continuity.test.ts'],
   },
   'unit-alone': { suite: 'quick', except: ['test/{legacy-history,suites,summary-reporter}.test.ts'] },
+  'sim-sample': { suite: 'quick', except: [] },
   sim: { suite: 'full', except: ['test/sim/{crash-replay,swarm}.test.ts'] },
   crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },
   e2e: { suite: 'full', except: ['test/e2e/{backup-restore,client-watch,cluster,daemon,embedded,queue,tls}.test.ts'] },
@@ -61,8 +62,9 @@ const group2 = { ...built, sequence: { groupOrder: 2 }, maxWorkers: 3 };
 
 const lowPriority = processPool('low-priority', { program: process.execPath, nice: 15 });
 // The simulator runs 20% faster on newer versions of Node.js.
-const simulator = processPool('simulator', { program: otherNodes()[0]?.program ?? process.execPath, nice: 15 });
+const simulatorNode = otherNodes()[0]?.program ?? process.execPath;
 
+const simulatorSample = 'test/sim/sample.test.ts';
 const faults = 'test/e2e/faults.test.ts';
 /** Run by `test/e2e/install.test.ts` against the installed package. */
 const integrations = 'test/e2e/integrations.test.ts';
@@ -136,6 +138,16 @@ function projects(mode: string) {
     })),
     {
       test: {
+        // No test of this group asserts a deadline, so the sample can run at normal priority.
+        ...group0,
+        ...built,
+        name: 'sim-sample',
+        pool: processPool('sim-sample', { program: simulatorNode }),
+        include: [simulatorSample],
+      },
+    },
+    {
+      test: {
         ...group1,
         name: 'e2e',
         env: { ...built.env, ...(downloadCertificates === undefined ? {} : { downloadCertificates }) },
@@ -158,10 +170,11 @@ function projects(mode: string) {
         // In the quick suite, the simulator uses the CPU time that end-to-end tests leave idle.
         ...(mode === 'quick' ? group1 : group2),
         name: 'sim',
-        pool: simulator,
+        pool: processPool('simulator', { program: simulatorNode, nice: 15 }),
         // Reusing a process for the next file keeps its JIT-compiled code.
         isolate: false,
         include: ['test/sim/**/*.test.ts'],
+        exclude: [simulatorSample],
       },
     },
     { test: { ...group2, name: 'differential', pool: lowPriority, include: ['test/differential/**/*.test.ts'] } },

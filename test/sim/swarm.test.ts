@@ -1,20 +1,8 @@
-/**
- * Runs a fixed sample of simulator seeds, and tests the simulator's determinism, shrinking and
- * command. `SIM_SEEDS` sets the size of the sample and `SIM_FIRST` its first seed.
- */
+/** Tests the simulator's determinism, shrinking and command. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { expect, test } from 'vitest';
-
-const first = Number(process.env['SIM_FIRST'] ?? 1);
-const count = Number(process.env['SIM_SEEDS'] ?? 15);
-
-test(`${count} seeds find no violation`, async () => {
-  let faults = 0;
-  for (let seed = first; seed < first + count; seed++) faults += (await runSeed({ seed })).tallies.get('faults') ?? 0;
-  expect(faults).toBeGreaterThan(count);
-});
 
 test.each(workloadTypes.map(({ name }, i) => [name, i + 1] as const))(
   'a seed with the workload %s produces an identical run twice',
