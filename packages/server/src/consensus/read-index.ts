@@ -31,11 +31,21 @@ export interface ReadIndexOptions {
   readonly state: Pick<ReplicatedStateMachine, 'appliedIndex'>;
 }
 
-interface Read {
+/**
+ * A pending read. After a burst, V8 may allocate all objects of a literal in the old generation,
+ * where a finished read would retain its call until the next full GC. It never does so for a class.
+ */
+class Read {
   readonly startedMs: number;
   readonly done: ReadDone;
   /** Whether the read runs without waiting for the read index to be applied. */
   readonly isEager: boolean;
+
+  constructor(startedMs: number, done: ReadDone, isEager: boolean) {
+    this.startedMs = startedMs;
+    this.done = done;
+    this.isEager = isEager;
+  }
 }
 
 interface Round {
@@ -95,7 +105,7 @@ export class ReadIndex {
       return;
     }
     this.#nowMs ??= this.#options.clock.nowMs();
-    this.#arriving.push({ startedMs: this.#nowMs, done, isEager });
+    this.#arriving.push(new Read(this.#nowMs, done, isEager));
     this.#options.node.wake();
   }
 
