@@ -136,7 +136,7 @@ export async function startServer(
     suspend: (endpoint) => signal('SIGSTOP', endpoint),
     resume: (endpoint) => signal('SIGCONT', endpoint),
     pids: byLeader.map(({ pid }) => pid!),
-    usage: () => usageOf(children),
+    usage: () => usageOf(children, directory),
     diskBytes: () => diskBytesOf(directory),
     queryProbes: <T>() => Promise.all(isProbed ? byLeader.map((child) => reportOf<T>(child)) : []),
     stop: () => stopAll(children),
@@ -245,10 +245,12 @@ async function leaderFirst(members: readonly MemberAddresses[]): Promise<MemberA
 const ticksPerSecond = 100;
 const pageBytes = 4096;
 
-function usageOf(children: readonly ChildProcess[]): Usage {
+function usageOf(children: readonly ChildProcess[], directory: string): Usage {
   let ticks = 0;
   let pages = 0;
   for (const child of children) {
+    const exit = child.exitCode ?? child.signalCode;
+    if (exit !== null) throw new Error(`a member exited with ${exit}; see the logs in ${directory}`);
     const fields = readFileSync(`/proc/${child.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
     ticks += Number(fields[11]) + Number(fields[12]);
     pages += Number(fields[21]);
