@@ -91,7 +91,7 @@ const nodeVersionTests = [
   'packages/{quorate,rpc,runtime}/src/**/*.test.ts',
   'packages/backend/src/lmdb/lmdb-backend.test.ts',
   'packages/backup/src/restore/staged-directory.test.ts',
-  'packages/client/src/{bad-responses,grpc-proxy,transport}.test.ts',
+  'packages/client/src/transport/{bad-responses,grpc-proxy,transport}.test.ts',
   'packages/kvctl/src/process.test.ts',
   'packages/kvd/src/config.test.ts',
   'packages/server/src/peers/*.test.ts',

@@ -99,7 +99,7 @@ function fileOf(file, specifier) {
   return join(packages, name, exports[['.', ...part].join('/')].types);
 }
 
-/** `packages/client/dist/kv.d.ts` becomes `client/kv.d.ts`. */
+/** `packages/client/dist/client.d.ts` becomes `client/client.d.ts`. */
 function targetPathOf(file) {
   const [name, , ...path] = relative(packages, file).split(sep);
   return join(name, ...path);

@@ -1,13 +1,13 @@
 /** Bugs in the client: duplicate writes, locks with two holders, and gaps in watches. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
-const watchTest = 'packages/client/src/watch.test.ts';
-const leaseTest = 'packages/client/src/lease.test.ts';
-const ticketTest = 'packages/client/src/lock-ticket.test.ts';
-const mutexTest = 'packages/client/src/mutex.test.ts';
+const watchTest = 'packages/client/src/watches/watch.test.ts';
+const leaseTest = 'packages/client/src/leases/lease.test.ts';
+const ticketTest = 'packages/client/src/locks/lock-ticket.test.ts';
+const mutexTest = 'packages/client/src/locks/mutex.test.ts';
 
 export const client: readonly Mutant[] = [
-  ...faultsIn('packages/client/src/call-retry.ts', 'packages/client/src/call-retry.test.ts', [
+  ...faultsIn('packages/client/src/calls/call-retry.ts', 'packages/client/src/calls/call-retry.test.ts', [
     {
       id: 'unsafe-write-retry',
       fault: 'A write with an unknown outcome is retried and executes twice.',
@@ -15,7 +15,7 @@ export const client: readonly Mutant[] = [
       to: 'return isUnsent || call.mode !== undefined;',
     },
   ]),
-  ...faultsIn('packages/client/src/watch-state.ts', watchTest, [
+  ...faultsIn('packages/client/src/watches/watch-state.ts', watchTest, [
     {
       id: 'reconnect-loses-events',
       fault: 'A watch without a start revision loses the events that occur during a reconnect.',
@@ -36,16 +36,16 @@ export const client: readonly Mutant[] = [
       to: 'detach(): void {',
     },
   ]),
-  ...faultsIn('packages/client/src/watch-streams.ts', watchTest, [
+  ...faultsIn('packages/client/src/watches/watch-streams.ts', watchTest, [
     {
       id: 'watch-of-a-replaced-store',
       fault: 'A watch waits forever for revisions that a restored cluster has not reached.',
       from: 'else if (header.revision < newest.revision) this.#check.verify(watch, newest.revision);',
       to: '',
-      test: 'packages/client/src/store-check.test.ts',
+      test: 'packages/client/src/watches/store-check.test.ts',
     },
   ]),
-  ...faultsIn('packages/client/src/keep-alive.ts', leaseTest, [
+  ...faultsIn('packages/client/src/leases/keep-alive.ts', leaseTest, [
     {
       id: 'ttl-measured-from-response',
       fault: 'The client measures the TTL from the response, so its lease deadline is later than the server’s.',
@@ -59,7 +59,7 @@ export const client: readonly Mutant[] = [
       to: '',
     },
   ]),
-  ...faultsIn('packages/client/src/lock-queue.ts', mutexTest, [
+  ...faultsIn('packages/client/src/locks/lock-queue.ts', mutexTest, [
     {
       id: 'lock-after-its-lease',
       fault: 'A lock is granted to a caller whose lease expired while it waited.',
@@ -79,7 +79,7 @@ export const client: readonly Mutant[] = [
       to: 'isFirst: owner === undefined || owner.createRevision <= revision,',
     },
   ]),
-  ...faultsIn('packages/client/src/lock-ticket.ts', ticketTest, [
+  ...faultsIn('packages/client/src/locks/lock-ticket.ts', ticketTest, [
     {
       id: 'callers-share-a-lock-key',
       fault: 'Concurrent calls of one client use the same key, so the first release frees the lock for all.',
@@ -93,7 +93,7 @@ export const client: readonly Mutant[] = [
       to: '',
     },
   ]),
-  ...faultsIn('packages/client/src/lock-lease.ts', ticketTest, [
+  ...faultsIn('packages/client/src/locks/lock-lease.ts', ticketTest, [
     {
       id: 'tickets-share-a-revision',
       fault: 'Two keys of one lock are created in one revision, so both callers hold it with the same token.',
@@ -120,7 +120,7 @@ export const client: readonly Mutant[] = [
       to: 'continue;',
     },
   ]),
-  ...faultsIn('packages/client/src/lock-waiters.ts', ticketTest, [
+  ...faultsIn('packages/client/src/locks/lock-waiters.ts', ticketTest, [
     {
       id: 'waiter-past-the-queue',
       fault: 'A waiter takes the lock as soon as it sees its own key.',
@@ -128,7 +128,7 @@ export const client: readonly Mutant[] = [
       to: 'else if (front !== undefined) turn.resolve();',
     },
   ]),
-  ...faultsIn('packages/client/src/endpoint-pool.ts', 'packages/client/src/endpoint-pool.test.ts', [
+  ...faultsIn('packages/client/src/calls/endpoint-pool.ts', 'packages/client/src/calls/endpoint-pool.test.ts', [
     {
       id: 'unresponsive-member-gets-calls',
       fault: 'Calls are still routed to an unresponsive member, and each one times out.',

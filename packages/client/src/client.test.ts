@@ -10,9 +10,9 @@ import {
   StatusResponse,
 } from '@quorate/proto';
 import { describe, expect, test, vi } from 'vitest';
-import { RpcError } from './errors.ts';
-import { LazyChannel } from './lazy-channel.ts';
+import { RpcError } from './common/errors.ts';
 import { fakeClient, rejection } from './testing/fake-client.ts';
+import { LazyChannel } from './transport/lazy-channel.ts';
 
 const header = ResponseHeader.create({ revision: 7 });
 const encodedPut = PutResponse.encode(PutResponse.create({ header }));

@@ -1,11 +1,11 @@
 /** The cluster client, which offers all services over one connection per member. */
 import type { MethodInfo } from '@quorate/proto';
-import type { CallOptions } from './call-options.ts';
-import type { BidiCall, Caller } from './caller.ts';
-import { Calls } from './calls.ts';
-import { type ClientOptions, checkedOptions } from './client-options.ts';
+import type { CallOptions } from './calls/call-options.ts';
+import type { BidiCall, Caller } from './calls/caller.ts';
+import { Calls } from './calls/calls.ts';
+import { type ClientOptions, checkedOptions } from './calls/client-options.ts';
+import type { Limits } from './common/time-limits.ts';
 import { Services } from './services.ts';
-import type { Limits } from './time-limits.ts';
 
 /**
  * A client for one cluster. It connects on the first call.

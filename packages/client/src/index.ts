@@ -5,24 +5,17 @@
  */
 export type { Clock, Logger, Random, Timer } from '@quorate/base';
 export { KvError, PermissionType } from '@quorate/proto';
-export { AlarmType, EventType, type ResponseWithHeader, StatusCode, type WatchEvent } from './api.ts';
-export {
-  type Atomic,
-  type AtomicOptions,
-  type AtomicPutOptions,
-  type AtomicValues,
-  atomically,
-  type Isolation,
-} from './atomically.ts';
-export { type Access, Auth } from './auth.ts';
-export type { Bytes } from './bytes.ts';
-export type { CallOptions } from './call-options.ts';
-export type { RetryMode } from './call-retry.ts';
+export { type Access, Auth } from './admin/auth.ts';
+export { Cluster } from './admin/cluster.ts';
+export { Maintenance } from './admin/maintenance.ts';
+export { AlarmType, EventType, type ResponseWithHeader, StatusCode, type WatchEvent } from './calls/api.ts';
+export type { CallOptions } from './calls/call-options.ts';
+export type { RetryMode } from './calls/call-retry.ts';
+export type { ClientOptions } from './calls/client-options.ts';
+export type { UserOptions } from './calls/login.ts';
+export type { Stubs } from './calls/stubs.ts';
 export { Client } from './client.ts';
-export type { ClientOptions } from './client-options.ts';
-export { Cluster } from './cluster.ts';
-export { Election, type LeaderUpdate } from './election.ts';
-export { EndpointError } from './endpoint.ts';
+export type { Bytes } from './common/bytes.ts';
 export {
   ClosedError,
   CompactedError,
@@ -30,33 +23,41 @@ export {
   RpcError,
   StoreReplacedError,
   WatchCanceledError,
-} from './errors.ts';
-export { grpcTransport } from './grpc-channel.ts';
-export type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
-export { Kv } from './kv.ts';
-export { Lease } from './lease.ts';
-export { LiveMap, type LiveMapOptions, type MapChange } from './live-map.ts';
-export { LockNameConflictError, type QueuePosition } from './lock-queue.ts';
-export type { UserOptions } from './login.ts';
-export type { AsyncReader } from './mailbox.ts';
-export { Maintenance } from './maintenance.ts';
+} from './common/errors.ts';
+export type { AsyncReader } from './common/mailbox.ts';
+export type { Limits } from './common/time-limits.ts';
+export type { CallTraceEvent, LockTraceEvent, TraceEvent } from './common/tracing.ts';
+export { Kv } from './kv/kv.ts';
+export type { DeleteOptions, GetOptions, KeyRange, PutOptions, SortOrder, SortTarget } from './kv/ranges.ts';
+export { type CompareOperator, compare, op, type Transaction } from './kv/txn.ts';
+export type { KeepAlive, KeepAliveOptions } from './leases/keep-alive.ts';
+export { Lease } from './leases/lease.ts';
+export { Election, type LeaderUpdate } from './locks/election.ts';
+export { LockNameConflictError, type QueuePosition } from './locks/lock-queue.ts';
+export { Mutex } from './locks/mutex.ts';
+export { Session, SessionClosedError, SessionExpiredError, type SessionOptions } from './locks/session.ts';
+export { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './locks/with-lock.ts';
 export type * from './messages.ts';
-export { Mirror, type MirrorOptions } from './mirror.ts';
-export { Mutex } from './mutex.ts';
-export type { DeleteOptions, GetOptions, KeyRange, PutOptions, SortOrder, SortTarget } from './ranges.ts';
 export { Namespace } from './services.ts';
-export { Session, SessionClosedError, SessionExpiredError, type SessionOptions } from './session.ts';
-export type { Space } from './space.ts';
-export type { StandardSchema } from './standard-schema.ts';
-export type { Stubs } from './stubs.ts';
-export type { Limits } from './time-limits.ts';
-export type { CallTraceEvent, LockTraceEvent, TraceEvent } from './tracing.ts';
-export type { GrpcOptions, TlsOptions } from './transport-options.ts';
-export { type CompareOperator, compare, op, type Transaction } from './txn.ts';
-export { InvalidValueError, type ValueCodec } from './value-codec.ts';
-export { type ClosableSpace, ValueSpace } from './value-space.ts';
-export type { Change, UpdateOptions } from './value-updates.ts';
-export { type ValueChange, ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
+export { Mirror, type MirrorOptions } from './space/mirror.ts';
+export type { Space } from './space/space.ts';
+export { EndpointError } from './transport/endpoint.ts';
+export { grpcTransport } from './transport/grpc-channel.ts';
+export type { GrpcOptions, TlsOptions } from './transport/transport-options.ts';
+export {
+  type Atomic,
+  type AtomicOptions,
+  type AtomicPutOptions,
+  type AtomicValues,
+  atomically,
+  type Isolation,
+} from './values/atomically.ts';
+export { LiveMap, type LiveMapOptions, type MapChange } from './values/live-map.ts';
+export type { StandardSchema } from './values/standard-schema.ts';
+export { InvalidValueError, type ValueCodec } from './values/value-codec.ts';
+export { type ClosableSpace, ValueSpace } from './values/value-space.ts';
+export type { Change, UpdateOptions } from './values/value-updates.ts';
+export { type ValueChange, ValueWatcher, type ValueWatchOptions } from './values/value-watcher.ts';
 export {
   type Entry,
   type IfRevision,
@@ -64,6 +65,5 @@ export {
   type PutValueOptions,
   type ScanOptions,
   Values,
-} from './values.ts';
-export type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
-export { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './with-lock.ts';
+} from './values/values.ts';
+export type { Watcher, WatchOptions, WatchUpdate } from './watches/watch.ts';

@@ -1,20 +1,20 @@
 /** The high-level API shared by clients, embedded members and namespaces. */
 import type { Clock } from '@quorate/base';
 import { maintenanceService, type StatusResponse } from '@quorate/proto';
-import { Auth } from './auth.ts';
-import { type Bytes, toBuffer } from './bytes.ts';
-import type { CallOptions } from './call-options.ts';
-import type { Caller } from './caller.ts';
-import { Cluster } from './cluster.ts';
-import { Kv } from './kv.ts';
-import { Lease } from './lease.ts';
-import { Maintenance } from './maintenance.ts';
-import { PrefixingCaller } from './prefixing-caller.ts';
-import { saveSnapshot } from './snapshot-file.ts';
-import { type Stubs, stubsOf } from './stubs.ts';
-import { ValueSpace } from './value-space.ts';
-import type { Watcher, WatchOptions } from './watch.ts';
-import { Watches } from './watch-streams.ts';
+import { Auth } from './admin/auth.ts';
+import { Cluster } from './admin/cluster.ts';
+import { Maintenance } from './admin/maintenance.ts';
+import { saveSnapshot } from './admin/snapshot-file.ts';
+import type { CallOptions } from './calls/call-options.ts';
+import type { Caller } from './calls/caller.ts';
+import { PrefixingCaller } from './calls/prefixing-caller.ts';
+import { type Stubs, stubsOf } from './calls/stubs.ts';
+import { type Bytes, toBuffer } from './common/bytes.ts';
+import { Kv } from './kv/kv.ts';
+import { Lease } from './leases/lease.ts';
+import { ValueSpace } from './values/value-space.ts';
+import type { Watcher, WatchOptions } from './watches/watch.ts';
+import { Watches } from './watches/watch-streams.ts';
 
 /** Keys, leases, watches and locks. */
 export class KeyServices extends ValueSpace {

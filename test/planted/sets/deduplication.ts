@@ -47,7 +47,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'safety',
     origin: dissertation,
     fault: 'The client sends a write of unknown outcome again under a new ID once its session is gone.',
-    file: 'packages/client/src/retriable-write.ts',
+    file: 'packages/client/src/calls/retriable-write.ts',
     from: 'this.unknownOutcome !== undefined && !isAlways',
     to: "this.unknownOutcome !== undefined && !isAlways && code !== 'requestIdExpired'",
   },

@@ -1,7 +1,7 @@
 /** A client on a fake network and a manual clock. */
 import { SeededRandom } from '@quorate/base';
+import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
-import type { ClientOptions } from '../client-options.ts';
 import { FakeNetwork } from './fake-network.ts';
 import { VirtualClock } from './virtual-clock.ts';
 

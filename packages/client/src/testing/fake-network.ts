@@ -1,10 +1,10 @@
 /** Scripted members for testing the client above its transport. */
 import type { Clock } from '@quorate/base';
 import { Status, type StatusCode } from '@quorate/proto';
-import type { Attempt, BidiStream, Channel, OpenChannel } from '../channel.ts';
-import type { Endpoint } from '../endpoint.ts';
-import { deadlineError, RpcError } from '../errors.ts';
-import { Mailbox } from '../mailbox.ts';
+import { deadlineError, RpcError } from '../common/errors.ts';
+import { Mailbox } from '../common/mailbox.ts';
+import type { Attempt, BidiStream, Channel, OpenChannel } from '../transport/channel.ts';
+import type { Endpoint } from '../transport/endpoint.ts';
 
 /**
  * How a member handles calls. A Buffer is a fixed response, and `serves` delegates to

@@ -38,9 +38,9 @@ import {
   TxnResponse,
   watchService,
 } from '@quorate/proto';
+import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
-import type { ClientOptions } from '../client-options.ts';
-import { RpcError } from '../errors.ts';
+import { RpcError } from '../common/errors.ts';
 import { FakeNetwork, type FakeStream } from './fake-network.ts';
 import { VirtualClock } from './virtual-clock.ts';
 import { WatchMembers } from './watch-members.ts';

@@ -1,0 +1,83 @@
+/** The options of `new Client` and their validation. */
+import type { Clock, Logger, Random } from '@quorate/base';
+import { checkNames, type OptionTable } from '../common/check-options.ts';
+import type { OpenChannel } from '../transport/channel.ts';
+import type { GrpcOptions } from '../transport/transport-options.ts';
+import type { UserOptions } from './login.ts';
+
+/** Options for connecting to a cluster. */
+export interface ClientOptions extends GrpcOptions, UserOptions {
+  /**
+   * One or more endpoints, as `host:port`, `http(s)://host:port` or `unix:///path`. The
+   * {@link Client} constructor defaults to 127.0.0.1:2379.
+   */
+  readonly endpoints: readonly string[];
+  /**
+   * Timeout of a connection attempt in milliseconds, after which the next endpoint is tried
+   * (etcdctl --dial-timeout). Default: 2,000.
+   */
+  readonly dialTimeoutMs?: number;
+  /**
+   * Default timeout of calls in milliseconds. Without it, a call waits indefinitely for the
+   * response, but fails if no endpoint is reachable for 10 seconds.
+   */
+  readonly timeoutMs?: number;
+  /** Maximum request size in bytes (etcdctl --max-request-bytes). Default: 2 MiB. */
+  readonly requestBytesMax?: number;
+  /**
+   * Receives debug messages about failed connections and retries, and a warning when no endpoint is
+   * reachable. `console` is a valid logger.
+   */
+  readonly logger?: Omit<Logger, 'with'>;
+  readonly clock?: Clock;
+  readonly random?: Random;
+  /**
+   * Replaces the built-in transport, for example with `grpcTransport()`, which uses @grpc/grpc-js.
+   */
+  readonly transport?: OpenChannel;
+}
+
+/** The default client address of kvd and etcd. */
+const defaultEndpoints = ['127.0.0.1:2379'];
+
+/**
+ * Validates the options and fills in the default endpoints. Throws TypeError for an invalid option.
+ */
+export function checkedOptions(given: Partial<ClientOptions>): ClientOptions {
+  // Other etcd clients take the user name and password as `auth`.
+  checkNames('Client', given, clientNames, { auth: true });
+  const options = { endpoints: defaultEndpoints, ...given };
+  const { endpoints, username, password, logger } = options;
+  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== 'string'))
+    throw new TypeError("endpoints must be a list, such as ['127.0.0.1:2379']");
+  if (endpoints.length === 0) throw new Error('etcdclient: no available endpoints');
+  // An unset environment variable must not silently produce an anonymous client.
+  if ((username === undefined) !== (password === undefined)) {
+    throw new TypeError(
+      `username and password must be set together: ${username === undefined ? 'username' : 'password'} is undefined`,
+    );
+  }
+  if (password !== undefined && typeof password !== 'string')
+    throw new TypeError(`password must be a string, not a ${typeof password}`);
+  if (logger !== undefined && (typeof logger?.debug !== 'function' || typeof logger.warn !== 'function'))
+    throw new TypeError('logger must have the methods debug, info, warn and error, like console');
+  return options;
+}
+
+const clientNames: OptionTable<ClientOptions> = {
+  endpoints: true,
+  dialTimeoutMs: 'number',
+  timeoutMs: 'number',
+  requestBytesMax: 'number',
+  responseBytesMax: 'number',
+  keepaliveTimeMs: 'number',
+  keepaliveTimeoutMs: 'number',
+  tls: true,
+  username: true,
+  password: true,
+  token: true,
+  logger: true,
+  clock: true,
+  random: true,
+  transport: true,
+};

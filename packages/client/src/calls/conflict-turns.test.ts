@@ -1,0 +1,51 @@
+import { expect, test } from 'vitest';
+import { VirtualClock } from '../testing/virtual-clock.ts';
+import { type Turn, Turns } from './conflict-turns.ts';
+
+function setUp() {
+  const clock = new VirtualClock();
+  const turns = new Turns();
+  const came: string[] = [];
+  const take = async (name: string, keys: string, { signal = new AbortController().signal, of = turns } = {}) => {
+    const turn: Turn = await of.take(keys, { clock, signal });
+    came.push(name);
+    return turn;
+  };
+  return { clock, turns, came, take };
+}
+
+test('serializes callers per key in FIFO order without blocking other keys', async () => {
+  const { clock, turns, came, take } = setUp();
+  const first = await take('first', 'ab');
+  void take('second', 'bc');
+  void take('third', 'c');
+  void take('in a namespace', 'b', { of: turns.under('x/') });
+  await clock.run(1);
+  expect(came).toEqual(['first', 'in a namespace']);
+  first.end();
+  await clock.run(1);
+  expect(came).toEqual(['first', 'in a namespace', 'second']);
+});
+
+test('an aborted waiter does not let later ones overtake the current holder', async () => {
+  const { clock, came, take } = setUp();
+  const abort = new AbortController();
+  const first = await take('first', 'a');
+  const leaving = take('leaving', 'a', { signal: abort.signal });
+  void take('last', 'a');
+  abort.abort(new Error('enough'));
+  await expect(leaving).rejects.toThrow('enough');
+  await clock.run(1);
+  expect(came).toEqual(['first']);
+  first.end();
+  await clock.run(1);
+  expect(came).toEqual(['first', 'last']);
+});
+
+test('a turn that is never ended expires', async () => {
+  const { clock, came, take } = setUp();
+  await take('waits for the other', 'a');
+  void take('other', 'a');
+  await clock.run(1_000);
+  expect(came).toEqual(['waits for the other', 'other']);
+});

@@ -1,0 +1,310 @@
+/**
+ * Balances calls round robin across the connected endpoints. The first call connects to all of them
+ * in the background, so an unresponsive endpoint delays no call while another one works. A failed
+ * endpoint is retried with exponential backoff, and an unresponsive one gets no calls until a new
+ * connection succeeds.
+ */
+import { type Backoff, backoffDelayMs, type Clock, type Random } from '@quorate/base';
+import { Status } from '@quorate/proto';
+import { ClosedError, deadlineError, RpcError } from '../common/errors.ts';
+import type { Channel, OpenChannel } from '../transport/channel.ts';
+import type { Endpoint } from '../transport/endpoint.ts';
+import type { WriteSession } from './write-session.ts';
+
+/** An endpoint with its connection and health. */
+export interface Slot {
+  readonly endpoint: Endpoint;
+  /** The channel, opened on first use. */
+  channel: Channel | undefined;
+  isDialing: boolean;
+  /** Number of connection attempts so far. */
+  dials: number;
+  /** Number of consecutive failed connection attempts. */
+  misses: number;
+  failures: number;
+  /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
+  downUntilMs: number;
+  /** Start time of the first call since the last response, or undefined if there was none. */
+  pendingSinceMs: number | undefined;
+  lastError: unknown;
+  /** Issues request IDs. Created by the first write. */
+  session: WriteSession | undefined;
+  /** Callbacks that interrupt the streams on this connection. */
+  readonly streams: Set<(reason: unknown) => void>;
+}
+
+/**
+ * Limits on how long a call waits for a connection. Unless `isUnbounded` is set, the call also
+ * fails after {@link roundsMax} attempts per endpoint.
+ */
+export interface WaitLimits {
+  /** The call's deadline in monotonic time. */
+  readonly deadlineMs: number | undefined;
+  /** Deadline for reaching an endpoint. The call itself may take longer. */
+  readonly reachByMs: number | undefined;
+  /** True if the caller passed an infinite timeout. */
+  readonly isUnbounded?: boolean;
+  readonly signal: AbortSignal | undefined;
+}
+
+export interface PoolOptions {
+  readonly endpoints: readonly Endpoint[];
+  readonly open: OpenChannel;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly dialTimeoutMs: number;
+  /** Called for every failed connection and call. */
+  readonly onFailure: (endpoint: Endpoint, error: unknown) => void;
+  /** Called once per outage, when every endpoint has failed two connection attempts in a row. */
+  readonly onOutage: (endpoint: Endpoint, error: unknown) => void;
+}
+
+const endpointBackoff: Backoff = { initialMs: 50, maxMs: 3_000 };
+const roundsMax = 100;
+
+export class EndpointPool {
+  readonly #options: PoolOptions;
+  readonly #slots: readonly Slot[];
+  /** Slots for endpoints outside the configured list. */
+  readonly #others: Slot[] = [];
+  /** Callbacks to run after each connection attempt. They receive the slot if it was refused. */
+  readonly #wakers = new Set<(refused: Slot | undefined) => void>();
+  #cursor = 0;
+  #isOutage = false;
+  #closed = false;
+
+  constructor(options: PoolOptions) {
+    this.#options = options;
+    this.#slots = options.endpoints.map(newSlot);
+  }
+
+  get endpoints(): readonly Endpoint[] {
+    return this.#slots.map((slot) => slot.endpoint);
+  }
+
+  /** Returns the slot for a specific endpoint, which need not be in the configured list. */
+  slotOf(endpoint: Endpoint): Slot {
+    const same = (slot: Slot): boolean => slot.endpoint.text === endpoint.text;
+    const known = this.#slots.find(same) ?? this.#others.find(same);
+    if (known !== undefined) return known;
+    const slot = newSlot(endpoint);
+    this.#others.push(slot);
+    return slot;
+  }
+
+  /**
+   * Returns the next connected slot, or undefined if the caller has to use {@link acquire}. Starts
+   * connecting the slots that it skips.
+   */
+  ready(only: Slot | undefined): Slot | undefined {
+    if (this.#closed) return undefined;
+    const slots = only === undefined ? this.#slots : [only];
+    const now = this.#options.clock.nowMs();
+    const first = this.#cursor;
+    for (let i = 0; i < slots.length; i += 1) {
+      const slot = slots[(first + i) % slots.length]!;
+      if (slot.downUntilMs > now) continue;
+      if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);
+      if (slot.channel?.isConnected === true) {
+        // Calls to a specific endpoint do not advance the round robin.
+        if (only === undefined) this.#cursor = (first + i + 1) % slots.length;
+        slot.pendingSinceMs ??= now;
+        return slot;
+      }
+      this.#dial(slot);
+    }
+    return undefined;
+  }
+
+  /**
+   * Resolves with a slot whose channel is connected or will fail immediately with the reason.
+   * Rejects with RpcError when a deadline passes first.
+   */
+  async acquire(only: Slot | undefined, waitLimits: WaitLimits): Promise<Slot> {
+    const slots = only === undefined ? this.#slots : [only];
+    const dialsMax = dialsOf(slots) + roundsMax * slots.length;
+    for (;;) {
+      this.#throwIfOver(waitLimits, slots);
+      if (waitLimits.isUnbounded !== true && dialsOf(slots) > dialsMax) throw this.#unreachable(slots);
+      const connected = this.ready(only);
+      if (connected !== undefined) return connected;
+      const refused = await this.#change(slots, waitLimits);
+      // If no other endpoint is connected, use the refused one so that the call fails with the
+      // reason.
+      if (refused !== undefined && !this.#closed) return this.ready(only) ?? refused;
+    }
+  }
+
+  /** Backs off from the endpoint, for 50 ms at first and up to 3 s, less up to 50% jitter. */
+  failed(slot: Slot, error: unknown): void {
+    slot.lastError = error;
+    this.#options.onFailure(slot.endpoint, error);
+    this.#backOff(slot);
+    // A single refused connection may only mean that the member is starting.
+    if (this.#isOutage || !this.#slots.every(({ misses }) => misses > 1)) return;
+    this.#isOutage = true;
+    this.#options.onOutage(slot.endpoint, error);
+  }
+
+  /** Records a response from the endpoint. */
+  succeeded(slot: Slot): void {
+    slot.failures = 0;
+    slot.downUntilMs = 0;
+    slot.pendingSinceMs = undefined;
+    this.#isOutage = false;
+  }
+
+  /**
+   * Replaces the connection to an unresponsive endpoint, which gets no calls until the new one is
+   * ready. Calls in flight may still complete.
+   */
+  unresponsive(slot: Slot): void {
+    slot.pendingSinceMs = undefined;
+    // Calls can outlive a closed client, and a connection opened for them would leak.
+    if (slot.isDialing || this.#closed) return;
+    slot.channel?.close();
+    slot.channel = undefined;
+    this.#dial(slot);
+  }
+
+  /**
+   * Rejects the calls that are waiting for a connection, and closes all connections. One with
+   * writes that wait for their session is closed once they have been sent.
+   */
+  close(): void {
+    this.#closed = true;
+    this.#wake(undefined);
+    for (const slot of [...this.#slots, ...this.#others]) {
+      const opened = slot.session?.opened;
+      if (opened === undefined) slot.channel?.close();
+      else void opened.then(() => slot.channel?.close());
+    }
+  }
+
+  #backOff(slot: Slot): void {
+    const { clock, random } = this.#options;
+    // All calls in flight fail together when a member goes down. Count them as one failure.
+    if (slot.downUntilMs > clock.nowMs()) return;
+    const downMs = backoffDelayMs(endpointBackoff, slot.failures);
+    slot.failures += 1;
+    // Jitter keeps clients that lost the same member from reconnecting simultaneously.
+    slot.downUntilMs = clock.nowMs() + downMs * (0.5 + random.below(1_000) / 2_000);
+  }
+
+  /** Connects in the background. */
+  #dial(slot: Slot): void {
+    if (slot.isDialing) return;
+    const { open, dialTimeoutMs } = this.#options;
+    slot.isDialing = true;
+    slot.dials += 1;
+    slot.channel ??= open(slot.endpoint);
+    const { channel } = slot;
+    channel.connect(dialTimeoutMs, undefined).then(
+      () => this.#dialed(slot, channel.isConnected ? 'connected' : 'refused'),
+      (error: unknown) => this.#dialed(slot, 'silent', error),
+    );
+  }
+
+  #dialed(slot: Slot, outcome: 'connected' | 'refused' | 'silent', error?: unknown): void {
+    slot.isDialing = false;
+    slot.misses = outcome === 'connected' ? 0 : slot.misses + 1;
+    if (this.#closed) return;
+    // A call that finds no other endpoint will report the reason.
+    if (outcome === 'refused') this.#backOff(slot);
+    if (outcome === 'silent') this.failed(slot, error);
+    if (outcome !== 'connected') {
+      // Any open streams belong to the previous, unresponsive connection.
+      const lost = unreachable(slot.endpoint.text, 'the member is not responding');
+      for (const end of [...slot.streams]) end(lost);
+    }
+    this.#wake(outcome === 'refused' ? slot : undefined);
+  }
+
+  #wake(refused: Slot | undefined): void {
+    for (const wake of [...this.#wakers]) wake(refused);
+  }
+
+  #throwIfOver({ deadlineMs, reachByMs, signal }: WaitLimits, slots: readonly Slot[]): void {
+    signal?.throwIfAborted();
+    if (this.#closed) throw new ClosedError();
+    const now = this.#options.clock.nowMs();
+    if (deadlineMs !== undefined && deadlineMs <= now) {
+      throw deadlineError({
+        endpoint: '',
+        sent: false,
+        cause: this.#unreachable(slots),
+        explanation: slots.map(describeFailure).join('; '),
+      });
+    }
+    if (reachByMs !== undefined && reachByMs <= now) throw this.#unreachable(slots);
+  }
+
+  /** Builds the error for unreachable endpoints from the most recent failure. */
+  #unreachable(slots: readonly Slot[]): RpcError {
+    const failed = slots.filter((slot) => slot.failures > 0).sort((a, b) => b.downUntilMs - a.downUntilMs)[0];
+    const { endpoint, lastError } = failed ?? slots[0]!;
+    return unreachable(endpoint.text, reasonOf(lastError));
+  }
+
+  /** Resolves when a connection attempt or a backoff ends, with the slot if it was refused. */
+  #change(slots: readonly Slot[], { deadlineMs, reachByMs, signal }: WaitLimits): Promise<Slot | undefined> {
+    const { clock } = this.#options;
+    const never = Number.POSITIVE_INFINITY;
+    const pausesEnd = slots.map((slot) => (slot.isDialing ? never : slot.downUntilMs));
+    const untilMs = Math.min(...pausesEnd, deadlineMs ?? never, reachByMs ?? never);
+    return new Promise((resolve, reject) => {
+      const over = (): void => {
+        timer?.cancel();
+        this.#wakers.delete(wake);
+        signal?.removeEventListener('abort', abort);
+      };
+      const wake = (refused: Slot | undefined): void => {
+        if (refused !== undefined && !slots.includes(refused)) return;
+        over();
+        resolve(refused);
+      };
+      const abort = (): void => {
+        over();
+        reject(signal?.reason);
+      };
+      const timer =
+        untilMs === never ? undefined : clock.after(Math.max(untilMs - clock.nowMs(), 0), () => wake(undefined));
+      this.#wakers.add(wake);
+      signal?.addEventListener('abort', abort, { once: true });
+    });
+  }
+}
+
+function unreachable(endpoint: string, details: string): RpcError {
+  return new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: false });
+}
+
+function describeFailure({ endpoint, lastError }: Slot): string {
+  return `${endpoint.text}: ${reasonOf(lastError)}`;
+}
+
+/** Errors other than RpcError are local, such as a key that does not match its certificate. */
+function reasonOf(error: unknown): string {
+  if (error instanceof RpcError) return error.details;
+  return error instanceof Error ? error.message : 'no connection yet';
+}
+
+function dialsOf(slots: readonly Slot[]): number {
+  return slots.reduce((sum, slot) => sum + slot.dials, 0);
+}
+
+function newSlot(endpoint: Endpoint): Slot {
+  return {
+    endpoint,
+    channel: undefined,
+    isDialing: false,
+    dials: 0,
+    misses: 0,
+    failures: 0,
+    downUntilMs: 0,
+    pendingSinceMs: undefined,
+    lastError: undefined,
+    session: undefined,
+    streams: new Set(),
+  };
+}

@@ -1,0 +1,197 @@
+/**
+ * Keeps compare-and-swap loops on a hot key from starving. A writer that is close to the leader
+ * always has its next write in the log before a distant writer's retry arrives, and never sees a
+ * conflict. So a writer that keeps losing claims priority, and the others wait until it has won.
+ *
+ * The claim is a lease without keys whose id is a hash of the key. Unlike a lock key, it needs no
+ * extra permission, is invisible to reads and watches, and works on etcd. It is only advisory:
+ * every write still compares the key's revision, so errors here are ignored.
+ */
+import { createHash } from 'node:crypto';
+import { type Clock, type Key, keyToBytes } from '@quorate/base';
+import type { LeaseTimeToLiveResponse } from '@quorate/proto';
+import { pause } from '../common/pause.ts';
+import { within } from '../common/time-limits.ts';
+import type { CallOptions } from './call-options.ts';
+
+/** The part of a client that claims need. */
+export interface ClaimClient {
+  readonly clock: Clock;
+  readonly lease: {
+    grant(ttl: number, options: { readonly id: bigint }): Promise<unknown>;
+    revoke(id: bigint): Promise<unknown>;
+    timeToLive(id: bigint, options: object, call: CallOptions): Promise<LeaseTimeToLiveResponse>;
+  };
+}
+
+/** Consecutive conflicts after which a writer claims priority. */
+const conflictsMax = 2;
+/** Seconds after which the claim of a crashed writer expires. */
+const claimTtl = 2;
+/** Longest time that one write waits for claims. */
+const waitMaxMs = 1_000;
+/**
+ * How long claims are ignored after a wait has timed out. The holder has crashed, or loses to a
+ * writer that never yields, such as an older client.
+ */
+const ignoreMs = 5_000;
+/** A writer checks for a claim, in the background, once per this many writes of a key. */
+const writesPerCheck = 8;
+/**
+ * A writer skips the check if those writes had no conflict, were spread over more than `hotRunMs`,
+ * and were in progress for less than `hotShare` of that time.
+ */
+const hotRunMs = 1_000;
+const hotShare = 0.25;
+/** After a writer has seen a claim, it checks on each of this many writes. */
+const contendedWrites = 32;
+/** When this many keys are tracked, all are forgotten. */
+const keysMax = 10_000;
+
+/** A client's record of contention for one key. */
+interface Contention {
+  writes: number;
+  /** When the current run of `writesPerCheck` writes began, or Infinity if it had a conflict. */
+  countedSinceMs: number;
+  /** Total duration of the finished writes in that run. */
+  busyMs: number;
+  /** Value of `writes` up to which every write checks for a claim. */
+  contendedUntil: number;
+  /** Whether the last check found a claim. */
+  isClaimed: boolean;
+  ignoreUntilMs: number;
+  /** The highest Raft term that a check has seen. */
+  term?: number;
+}
+
+/** Tracks the keys that one client writes with compare-and-swap. */
+export class StarvationGuard {
+  readonly #byKey = new Map<Key, Contention>();
+
+  /** Starts a write of `key`, which includes the prefix of any namespace. */
+  begin(client: ClaimClient, key: Key): GuardedWrite {
+    let contention = this.#byKey.get(key);
+    if (contention === undefined) {
+      if (this.#byKey.size >= keysMax) this.#byKey.clear();
+      const countedSinceMs = client.clock.nowMs();
+      contention = {
+        writes: 0,
+        countedSinceMs,
+        busyMs: 0,
+        contendedUntil: 0,
+        isClaimed: false,
+        ignoreUntilMs: Number.NEGATIVE_INFINITY,
+      };
+      this.#byKey.set(key, contention);
+    }
+    return new GuardedWrite(client, key, contention);
+  }
+}
+
+/** One write, from its first attempt to its last. */
+export class GuardedWrite {
+  readonly #client: ClaimClient;
+  readonly #key: Key;
+  readonly #contention: Contention;
+  readonly #startedMs: number;
+  #conflicts = 0;
+  /** Resolves with whether this write holds the claim. */
+  #holdsClaim: Promise<boolean> | undefined;
+
+  constructor(client: ClaimClient, key: Key, contention: Contention) {
+    this.#client = client;
+    this.#key = key;
+    this.#contention = contention;
+    this.#startedMs = client.clock.nowMs();
+  }
+
+  /**
+   * Waits before the first attempt while another writer has priority. Returns whether it waited.
+   */
+  async yieldToStarving(): Promise<boolean> {
+    const contention = this.#contention;
+    if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return false;
+    const { isClaimed } = contention;
+    if (isClaimed) await this.#waitForRelease();
+    contention.writes += 1;
+    if (contention.writes <= contention.contendedUntil || this.#endsHotRun()) void this.#check();
+    return isClaimed;
+  }
+
+  /** Records a failed attempt. */
+  conflict(): void {
+    this.#conflicts += 1;
+    this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
+    if (this.#conflicts < conflictsMax) return;
+    // The claim is requested after every conflict: it may have expired, or been released by its
+    // holder.
+    const granted = this.#client.lease.grant(claimTtl, { id: this.#claimId }).then(
+      () => true,
+      () => false,
+    );
+    this.#holdsClaim = Promise.all([this.#holdsClaim, granted]).then((results) => results.includes(true));
+  }
+
+  /** Ends the write, and releases the claim if it holds it. */
+  end(): void {
+    this.#contention.busyMs += this.#client.clock.nowMs() - this.#startedMs;
+    if (this.#holdsClaim === undefined) return;
+    // Other starving writers go before this client's next write.
+    this.#record(true);
+    this.#holdsClaim
+      .then((holds) => (holds ? this.#client.lease.revoke(this.#claimId) : undefined))
+      .catch(() => undefined);
+  }
+
+  get #claimId(): bigint {
+    const hash = createHash('sha256').update('quorate/update-priority/').update(keyToBytes(this.#key)).digest();
+    return BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
+  }
+
+  #endsHotRun(): boolean {
+    const contention = this.#contention;
+    if (contention.writes % writesPerCheck !== 0) return false;
+    const { countedSinceMs, busyMs } = contention;
+    contention.countedSinceMs = this.#client.clock.nowMs();
+    contention.busyMs = 0;
+    return contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
+  }
+
+  async #waitForRelease(): Promise<void> {
+    const { clock } = this.#client;
+    const startMs = clock.nowMs();
+    await within(this.#client, { timeoutMs: waitMaxMs }, async (signal) => {
+      while (!signal.aborted && (await this.#check(signal)))
+        await pause(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
+      if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoreMs;
+    });
+  }
+
+  async #check(signal?: AbortSignal): Promise<boolean> {
+    const isClaimed = await this.#client.lease.timeToLive(this.#claimId, {}, { signal, retry: 'never' }).then(
+      (response) => this.#isLive(response),
+      () => false,
+    );
+    this.#record(isClaimed);
+    return isClaimed;
+  }
+
+  /**
+   * Revokes a claim that outlived a leader, because its holder may have crashed along with that
+   * member. A holder that is still running claims again after its next conflict.
+   */
+  #isLive({ grantedTTL, header }: LeaseTimeToLiveResponse): boolean {
+    const term = header?.raftTerm ?? 0;
+    const { term: lastTerm = term } = this.#contention;
+    this.#contention.term = Math.max(term, lastTerm);
+    if (grantedTTL <= 0) return false;
+    if (term > lastTerm) this.#client.lease.revoke(this.#claimId).catch(() => undefined);
+    return term <= lastTerm;
+  }
+
+  #record(isClaimed: boolean): void {
+    const contention = this.#contention;
+    contention.isClaimed = isClaimed;
+    if (isClaimed) contention.contendedUntil = contention.writes + contendedWrites;
+  }
+}

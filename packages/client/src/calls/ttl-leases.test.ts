@@ -1,0 +1,115 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
+
+/** Expiry time by lease id. */
+function endsOf(cluster: MiniCluster): Map<bigint, number> {
+  const ends = new Map<bigint, number>();
+  cluster.onGrant = (id, ttl) => ends.set(id, cluster.clock.nowMs() + ttl * 1_000);
+  return ends;
+}
+
+async function leaseOf(client: ReturnType<MiniCluster['client']>, key: string): Promise<bigint> {
+  return (await client.kv.get(key)).kvs[0]!.lease;
+}
+
+test('repeated writes with a TTL share a few leases across all namespaces', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (let i = 0; i < 3_000; i += 1) {
+    await client.namespace(`tenant/${i % 7}/`).json.put('session', i, { ttl: 86_400 });
+    cluster.clock.skip(100);
+  }
+  expect(cluster.leases.size).toBe(10 + 3);
+});
+
+test('a few keys expire on time, many keys up to 5% late, and none early', async () => {
+  const write = fc.record({ ttl: fc.constantFrom(2, 19, 20, 59.5, 60, 61, 600, 604), pauseMs: fc.nat(5_000) });
+  await fc.assert(
+    fc.asyncProperty(fc.array(write, { minLength: 1, maxLength: 80 }), async (writes) => {
+      const cluster = new MiniCluster();
+      const ends = endsOf(cluster);
+      const client = cluster.client();
+      for (const [i, { ttl, pauseMs }] of writes.entries()) {
+        await client.text.put('k', 'v', { ttl });
+        const leftMs = ends.get(await leaseOf(client, 'k'))! - cluster.clock.nowMs();
+        const wholeMs = Math.ceil(ttl) * 1_000;
+        expect(leftMs).toBeGreaterThanOrEqual(ttl * 1_000);
+        expect(leftMs).toBeLessThanOrEqual(i < 10 ? wholeMs : wholeMs * 1.05);
+        cluster.clock.skip(pauseMs);
+      }
+    }),
+    { numRuns: 100 },
+  );
+});
+
+test('replaces a shared lease that was revoked', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+  const shared = await leaseOf(client, 'k/11');
+  expect(shared).toBe(await leaseOf(client, 'k/10'));
+  cluster.endLease(shared);
+  await client.text.put('k/12', 'v', { ttl: 600 });
+  expect(await client.text.get('k/12')).toBe('v');
+  expect(await leaseOf(client, 'k/12')).not.toBe(shared);
+});
+
+test('concurrent puts share a pending grant, and aborting one does not affect the others', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const end = new AbortController();
+  const puts = Array.from({ length: 500 }, (_, i) =>
+    client.text.put(`k/${i}`, 'v', { ttl: 600, ...(i === 10 ? { signal: end.signal } : {}) }),
+  );
+  end.abort(new Error('enough'));
+  const outcomes = await Promise.allSettled(puts);
+  expect(outcomes.filter(({ status }) => status === 'rejected')).toHaveLength(1);
+  expect(cluster.leases.size).toBe(11);
+});
+
+test('retries a call with retry "always" while it waits for a shared lease', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  let failures = 0;
+  cluster.fault = () => (failures++ < 30 ? 'before' : 'none');
+  const once = Array.from({ length: 100 }, (_, i) => client.text.put(`once/${i}`, 'v', { ttl: 600 }));
+  const always = Array.from({ length: 100 }, (_, i) =>
+    client.text.put(`always/${i}`, 'v', { ttl: 600, retry: 'always' }),
+  );
+  const outcomes = Promise.all([Promise.allSettled(once), Promise.allSettled(always)]);
+  await cluster.clock.settle(outcomes);
+  const failed = (await outcomes).map((all) => all.filter(({ status }) => status === 'rejected').length);
+  expect(failed).toEqual([100, 0]);
+});
+
+test('a retried conditional write keeps the lease that its first attempt used', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const ifRevision = (await client.text.save('k', 'old'))!;
+  const faults: Fault[] = ['none', 'after'];
+  cluster.fault = () => faults.shift() ?? 'none';
+  await cluster.clock.settle(client.text.save('k', 'new', { ifRevision, ttl: 60, retry: 'always' }));
+  expect(cluster.state).toEqual({ k: 'new' });
+});
+
+test('a put that waits for a shared lease honors its timeout', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (let i = 0; i < 10; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+  cluster.network.isUnanswered = () => true;
+  const late = await cluster.clock.outcome(client.text.put('late', 'v', { ttl: 600, timeoutMs: 500 }));
+  expect([late.status, cluster.clock.nowMs()]).toEqual(['rejected', 500]);
+});
+
+test('a retry that reaches no member reports the write as sent, and keeps its lease', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  cluster.fault = () => {
+    if (cluster.leases.size === 0) return 'none';
+    for (const endpoint of client.endpoints) cluster.network.behavior.set(endpoint, 'refused');
+    return 'after';
+  };
+  const outcome = await cluster.clock.outcome(client.text.put('k', 'v', { ttl: 60, retry: 'always' }));
+  expect([outcome, cluster.state]).toMatchObject([{ reason: { sent: true } }, { k: 'v' }]);
+});

@@ -1,0 +1,196 @@
+/**
+ * Manages the leases of keys that are written with a `ttl`. These leases are never renewed; `touch`
+ * moves a key to a new one. The first few keys get a lease each and expire on time. When many keys
+ * expire at about the same time, they share leases that expire slightly later, because one lease
+ * per key would waste the members' memory.
+ */
+import { inspect } from 'node:util';
+import { type Clock, unlessAborted } from '@quorate/base';
+import { KvError, Status } from '@quorate/proto';
+import { withStack } from '../common/caller-stack.ts';
+import { RpcError } from '../common/errors.ts';
+import { within } from '../common/time-limits.ts';
+import { type CallOptions, callNames } from './call-options.ts';
+
+/** Maximum fraction of its TTL by which a key may expire late. */
+const slackMax = 0.05;
+/** Keys get a lease each until this many expire at about the same time. */
+const ownMax = 10;
+/** Maximum keys per lease. They are all deleted in one step when it expires. */
+const keysMax = 1_000;
+const knownMax = 50;
+
+const optionNames = Object.keys(callNames) as (keyof CallOptions)[];
+
+/** The part of the Lease service that TTLs need. */
+interface LeaseService {
+  grant(ttl: number, options: object, call: CallOptions): Promise<{ readonly id: bigint }>;
+  revoke(id: bigint, call: CallOptions): Promise<unknown>;
+}
+
+interface LeaseClient {
+  readonly clock: Clock;
+  readonly lease: LeaseService & { readonly shared: SharedLeases };
+}
+
+/** A lease that is never renewed. */
+export interface SharedLease {
+  readonly granted: Promise<bigint>;
+  /**
+   * Time until which the lease is certainly alive, on both clocks. The monotonic clock stops while
+   * the host is suspended.
+   */
+  readonly untilMs: number;
+  readonly untilWallMs: number;
+  /** Maximum number of keys. It is 1 for a lease that is not shared. */
+  readonly keysMax: number;
+  /** Number of keys that are attached or about to be. */
+  keyCount: number;
+  /** Options of the pending grant, or undefined once it has completed. */
+  pendingOptions: CallOptions | undefined;
+}
+
+/** The TTL leases of one client. */
+export class SharedLeases {
+  readonly #clock: Clock;
+  /** Recently granted leases, newest first. */
+  #known: SharedLease[] = [];
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Returns a lease that lives at least `ttl` seconds. A pending grant is shared only by calls with
+   * the same options, so that a call with retries never depends on one without.
+   */
+  take(lease: LeaseService, ttl: number, call: CallOptions): SharedLease {
+    const seconds = Math.ceil(ttl);
+    const slackSeconds = Math.floor(seconds * slackMax);
+    const slackMs = slackSeconds * 1_000;
+    const options = sharedOptions(call);
+    let keyCount = 0;
+    for (const known of this.#known) {
+      const overMs = this.#leftMs(known) - seconds * 1_000;
+      if (Math.abs(overMs) > slackMs) continue;
+      if (overMs >= 0 && known.keyCount < known.keysMax && isSame(known.pendingOptions ?? options, options)) {
+        known.keyCount += 1;
+        return known;
+      }
+      keyCount += known.keyCount;
+    }
+    const isShared = slackMs > 0 && keyCount >= ownMax;
+    const made = isShared
+      ? this.#grant(lease, seconds + slackSeconds, options, keysMax)
+      : this.#grant(lease, seconds, call, 1);
+    if (slackMs > 0) this.#known = [made, ...this.#known.slice(0, knownMax - 1)];
+    return made;
+  }
+
+  /** Stops assigning keys to the lease. */
+  forget(lease: SharedLease): void {
+    this.#known = this.#known.filter((known) => known !== lease);
+  }
+
+  #grant(lease: LeaseService, seconds: number, call: CallOptions, keysMax: number): SharedLease {
+    const made: SharedLease = {
+      granted: lease.grant(seconds, {}, call).then(({ id }) => id),
+      untilMs: this.#clock.nowMs() + seconds * 1_000,
+      untilWallMs: this.#clock.wallMs() + seconds * 1_000,
+      keysMax,
+      keyCount: 1,
+      pendingOptions: call,
+    };
+    made.granted.then(
+      () => {
+        made.pendingOptions = undefined;
+      },
+      () => this.forget(made),
+    );
+    return made;
+  }
+
+  #leftMs({ untilMs, untilWallMs }: SharedLease): number {
+    return Math.min(untilMs - this.#clock.nowMs(), untilWallMs - this.#clock.wallMs());
+  }
+}
+
+/**
+ * Returns the options for a shared grant. Each waiting call enforces its own timeout and signal.
+ */
+function sharedOptions({ signal: _, timeoutMs, ...call }: CallOptions): CallOptions {
+  return timeoutMs === undefined ? call : { ...call, timeoutMs: Number.POSITIVE_INFINITY };
+}
+
+function isSame(a: CallOptions, b: CallOptions): boolean {
+  return a === b || optionNames.every((name) => a[name] === b[name]);
+}
+
+/** Throws TypeError unless `ttl` is a positive finite number. */
+export function checkTtl(ttl: unknown): void {
+  if (typeof ttl === 'number' && ttl > 0 && Number.isFinite(ttl)) return;
+  throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
+}
+
+/**
+ * Calls `write` with a lease for each TTL, and returns its result: whether the leases may be in
+ * use. Revokes them only if they are certainly unused, because after a write with an unknown
+ * outcome that could delete part of its data.
+ */
+export async function withTtlLeases(
+  space: LeaseClient,
+  ttls: ReadonlySet<number>,
+  call: CallOptions,
+  write: (leases: ReadonlyMap<number, bigint>) => Promise<boolean>,
+): Promise<boolean> {
+  for (;;) {
+    const taken = new Map([...ttls].map((ttl) => [ttl, space.lease.shared.take(space.lease, ttl, call)]));
+    let isUsed = false;
+    try {
+      const leases = new Map<number, bigint>();
+      for (const [ttl, lease] of taken) leases.set(ttl, await idOf(space, lease, call));
+      isUsed = true;
+      isUsed = await write(leases);
+      return isUsed;
+    } catch (error) {
+      // After a retry, a rejection says nothing about the earlier attempts.
+      if (isDefiniteFailure(error) && call.retry !== 'always') isUsed = false;
+      // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
+      const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
+      if (old.length === 0 || !(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
+      for (const lease of old) space.lease.shared.forget(lease);
+    } finally {
+      if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);
+    }
+  }
+}
+
+/** Waits for a possibly shared grant, within the call's timeout. */
+async function idOf(
+  { clock }: LeaseClient,
+  { granted, pendingOptions }: SharedLease,
+  { timeoutMs, signal }: CallOptions,
+): Promise<bigint> {
+  if (pendingOptions === undefined && !signal?.aborted) return granted;
+  try {
+    return await within({ clock }, { timeoutMs, signal }, (end) => unlessAborted(granted, end));
+  } catch (error) {
+    throw withStack(error);
+  }
+}
+
+/**
+ * Revokes an unused lease. A shared one is kept for the next write, such as a retry after a
+ * conflict.
+ */
+async function revokeUnused({ lease }: LeaseClient, taken: SharedLease, call: CallOptions): Promise<void> {
+  if (taken.keysMax > 1) return;
+  lease.shared.forget(taken);
+  await taken.granted.then((id) => lease.revoke(id, call)).catch(() => undefined);
+}
+
+/** Returns true if the error proves that nothing was written. */
+function isDefiniteFailure(error: unknown): boolean {
+  if (error instanceof KvError) return error.status !== Status.UNAVAILABLE;
+  return error instanceof RpcError && !error.sent;
+}

@@ -1,0 +1,173 @@
+/**
+ * Issues the request IDs of exactly-once writes for one endpoint. The first write opens a session
+ * there, whose IDs every member of the cluster accepts. If the endpoint does not offer sessions,
+ * writes are sent without IDs, and it is asked again later.
+ */
+import { type Backoff, backoffDelayMs, type Clock } from '@quorate/base';
+import { type KvErrorCode, type OpenSessionResponse, type RequestId, sessionSlotsMax } from '@quorate/proto';
+import { deadlineError, kvCodeOf } from '../common/errors.ts';
+import type { Limits } from '../common/time-limits.ts';
+import { isTransient } from './call-retry.ts';
+
+/** Requests a session. It has no timeout; `signal` aborts it once no write is waiting. */
+export type OpenSession = (signal: AbortSignal) => Promise<OpenSessionResponse>;
+
+/** A request for a session, and the writes that wait for it in order. */
+interface Opening {
+  readonly connection: unknown;
+  readonly abort: AbortController;
+  readonly waiters: Set<(failure: unknown) => void>;
+}
+
+/** Intervals between requests to an endpoint that does not offer sessions. */
+const refusalBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
+
+/** Rejections that say nothing about whether the endpoint offers sessions. */
+const inconclusive: ReadonlySet<KvErrorCode | undefined> = new Set<KvErrorCode>([
+  'invalidAuthToken',
+  'learner',
+  'tooManyRequests',
+  'userEmpty',
+]);
+
+/** The slots of an open session. Each write in flight holds one. */
+export class Slots {
+  /** Until when new writes may use the session. Half its TTL remains for their retries. */
+  usableUntilMs = 0;
+  readonly #granted: OpenSessionResponse;
+  /** Released slots. The most recent one is reused first, which keeps the session small. */
+  readonly #free: number[] = [];
+  #count = 0;
+  #sequence = 0;
+
+  constructor(granted: OpenSessionResponse) {
+    this.#granted = granted;
+  }
+
+  /** Returns the ID for a new write, or undefined if all slots are in use. */
+  take(): RequestId | undefined {
+    const slot = this.#free.pop() ?? (this.#count < sessionSlotsMax ? this.#count++ : undefined);
+    if (slot === undefined) return undefined;
+    const { session, secret } = this.#granted;
+    return { session, secret, slot, sequence: ++this.#sequence, attempt: 0, isOverQuota: false };
+  }
+
+  release({ slot }: RequestId): void {
+    this.#free.push(slot);
+  }
+
+  /** Records that the cluster applied a request of this session that was sent at `sentMs`. */
+  used(sentMs: number): void {
+    this.usableUntilMs = Math.max(this.usableUntilMs, sentMs + this.#granted.ttlMs / 2);
+  }
+}
+
+export class WriteSession {
+  /** Undefined unless a session is open. */
+  slots: Slots | undefined;
+  /** Resolves when the latest opening has ended. Undefined if none is in progress. */
+  opened: Promise<void> | undefined;
+  readonly #clock: Clock;
+  readonly #endpoint: string;
+  #opening: Opening | undefined;
+  #refusedUntilMs = Number.NEGATIVE_INFINITY;
+  #refusals = 0;
+
+  constructor(clock: Clock, endpoint: string) {
+    this.#clock = clock;
+    this.#endpoint = endpoint;
+  }
+
+  /** Whether a new write has to wait for {@link open}. */
+  needsOpening(nowMs: number): boolean {
+    return this.#opening !== undefined || nowMs >= (this.slots?.usableUntilMs ?? this.#refusedUntilMs);
+  }
+
+  /**
+   * Opens a session, or joins the opening in progress on the same `connection`. Resolves when the
+   * write can be sent, also if the endpoint refused. Writes that await the promise directly stay in
+   * order. Rejects if the endpoint is unavailable or the limits end the wait.
+   */
+  open(connection: unknown, open: OpenSession, { timeoutMs, signal }: Limits): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const current = this.#opening;
+      const opening =
+        current !== undefined && current.connection === connection ? current : this.#begin(connection, open);
+      const resume = (failure: unknown): void => {
+        timer?.cancel();
+        signal?.removeEventListener('abort', abort);
+        opening.waiters.delete(resume);
+        if (failure === undefined) resolve();
+        else reject(failure);
+      };
+      const leave = (reason: unknown): void => {
+        resume(reason);
+        if (opening.waiters.size > 0) return;
+        this.#end(opening);
+        opening.abort.abort();
+      };
+      const abort = (): void => leave(signal?.reason);
+      const expire = (): void => leave(deadlineError({ endpoint: this.#endpoint, sent: false }));
+      const hasEnd = timeoutMs !== undefined && timeoutMs !== Number.POSITIVE_INFINITY;
+      const timer = hasEnd ? this.#clock.after(timeoutMs, expire) : undefined;
+      signal?.addEventListener('abort', abort, { once: true });
+      opening.waiters.add(resume);
+    });
+  }
+
+  /** Records that the cluster no longer has the session of `slots`. */
+  expired(slots: Slots): void {
+    if (this.slots === slots) this.slots = undefined;
+  }
+
+  /** Records that the endpoint does not offer sessions. */
+  refused(): void {
+    this.slots = undefined;
+    const nowMs = this.#clock.nowMs();
+    if (nowMs >= this.#refusedUntilMs) this.#refusedUntilMs = nowMs + backoffDelayMs(refusalBackoff, this.#refusals++);
+  }
+
+  #begin(connection: unknown, open: OpenSession): Opening {
+    const opening: Opening = { connection, abort: new AbortController(), waiters: new Set() };
+    this.#opening = opening;
+    this.opened = this.#request(open, opening.abort.signal).then(async (failure) => {
+      // New writes keep joining until the earlier ones have been sent.
+      while (opening.waiters.size > 0) {
+        for (const resume of opening.waiters) resume(failure);
+        await undefined;
+      }
+      this.#end(opening);
+    });
+    return opening;
+  }
+
+  #end(opening: Opening): void {
+    if (this.#opening !== opening) return;
+    this.#opening = undefined;
+    this.opened = undefined;
+  }
+
+  /** Resolves with the error for the waiting writes, or undefined if they can be sent. */
+  async #request(open: OpenSession, signal: AbortSignal): Promise<unknown> {
+    const sentMs = this.#clock.nowMs();
+    try {
+      const granted = await open(signal);
+      // A server that responds to any path has not opened a session.
+      if (granted.session === 0) this.refused();
+      else this.#adopt(granted, sentMs);
+    } catch (failure) {
+      if (signal.aborted || isTransient(failure)) return failure;
+      if (inconclusive.has(kvCodeOf(failure))) this.slots = undefined;
+      else this.refused();
+    }
+    return undefined;
+  }
+
+  #adopt(granted: OpenSessionResponse, sentMs: number): void {
+    this.slots = new Slots(granted);
+    this.slots.used(sentMs);
+    this.#refusals = 0;
+    this.#refusedUntilMs = Number.NEGATIVE_INFINITY;
+  }
+}

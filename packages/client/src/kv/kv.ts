@@ -1,0 +1,129 @@
+/** The KV service: get, put, delete, transactions and compaction. Each method makes one call. */
+import {
+  type CompactionResponse,
+  type DeleteRangeResponse,
+  kvService,
+  type PutResponse,
+  type RangeResponse,
+  type TxnRequest,
+  type TxnResponse,
+} from '@quorate/proto';
+import { invoke, type ResponseWithHeader } from '../calls/api.ts';
+import { type CallOptions, resolveCallOptions } from '../calls/call-options.ts';
+import type { Caller } from '../calls/caller.ts';
+import { Turns } from '../calls/conflict-turns.ts';
+import type { Bytes } from '../common/bytes.ts';
+import { checkArgumentCount, checkNames, checkNumber, requestOf } from '../common/check-options.ts';
+import {
+  type DeleteOptions,
+  deleteRequest,
+  type GetOptions,
+  type PutOptions,
+  putRequest,
+  rangeRequest,
+} from './ranges.ts';
+import { BuiltTransaction, type Transaction } from './txn.ts';
+
+const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods;
+
+/**
+ * Reads and writes keys. Keys and values are passed as UTF-8 strings or bytes, and returned as
+ * bytes.
+ *
+ * @example
+ * ```ts
+ * await client.kv.put('user/1', 'Ann');
+ * const { kvs } = await client.kv.get('user/', { prefix: true });
+ * for (const { key, value } of kvs) console.log(`${key}: ${value}`);
+ * ```
+ */
+export class Kv {
+  /** @internal Queues for transactions that have conflicted. */
+  readonly turns: Turns;
+  readonly #caller: Caller;
+
+  /** @internal */
+  constructor(caller: Caller) {
+    this.#caller = caller;
+    this.turns = caller.turns ?? new Turns();
+  }
+
+  /** Reads a key or a range of keys. */
+  get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<ResponseWithHeader<RangeResponse>> {
+    try {
+      return invoke(this.#caller, range, rangeRequest(key, options), resolveCallOptions(options, call));
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Streams a range in chunks, so that neither side holds all of it in memory. Each chunk has the
+   * next keys in `kvs`, and the last one has the header, `count` and `more`. All chunks are from
+   * one revision, in key order; other sort orders and revision filters are rejected. With etcd,
+   * this requires version 3.7.
+   *
+   * @example
+   * ```ts
+   * for await (const { kvs } of client.kv.getStream('user/', { prefix: true })) {
+   *   for (const { key, value } of kvs) console.log(`${key}: ${value}`);
+   * }
+   * ```
+   */
+  async *getStream(
+    key: Bytes,
+    options?: GetOptions,
+    call?: CallOptions,
+  ): AsyncGenerator<RangeResponse, void, undefined> {
+    const request = rangeRequest(key, options);
+    for await (const { rangeResponse } of this.#caller.serverStream(
+      rangeStream,
+      request,
+      resolveCallOptions(options, call),
+    )) {
+      if (rangeResponse !== undefined) yield rangeResponse;
+    }
+  }
+
+  /** Writes a key. */
+  put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<ResponseWithHeader<PutResponse>> {
+    try {
+      return invoke(this.#caller, put, putRequest(key, value, options), resolveCallOptions(options, call));
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Deletes a key or a range of keys. Succeeds even if no key matches. */
+  delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<ResponseWithHeader<DeleteRangeResponse>> {
+    try {
+      return invoke(this.#caller, deleteRange, deleteRequest(key, options), resolveCallOptions(options, call));
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Runs `success` if all comparisons hold, and `failure` otherwise. Build the request with
+   * `compare` and `op`.
+   */
+  async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
+    checkArgumentCount('txn(request, options)', extra);
+    const given = request as Partial<TxnRequest>;
+    return invoke(this.#caller, txn, request instanceof BuiltTransaction ? given : requestOf(txn.request, given), call);
+  }
+
+  /**
+   * Discards the history before `revision`. With `physical`, resolves only when the space can be
+   * reused.
+   */
+  async compact(
+    revision: number,
+    options: { readonly physical?: boolean } = {},
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<CompactionResponse>> {
+    checkNumber('revision', revision);
+    checkNames('compact', options, { physical: 'flag' });
+    return invoke(this.#caller, compact, { ...options, revision }, resolveCallOptions(options, call));
+  }
+}

@@ -1,0 +1,119 @@
+/** The Lease service: granting, revoking, listing and renewing leases. */
+import {
+  KvError,
+  type LeaseGrantResponse,
+  type LeaseKeepAliveResponse,
+  type LeaseLeasesResponse,
+  type LeaseRevokeResponse,
+  type LeaseTimeToLiveResponse,
+  leaseService,
+} from '@quorate/proto';
+import { invoke, type ResponseWithHeader } from '../calls/api.ts';
+import { type CallOptions, resolveCallOptions } from '../calls/call-options.ts';
+import type { Caller } from '../calls/caller.ts';
+import { SharedLeases } from '../calls/ttl-leases.ts';
+import { withStack } from '../common/caller-stack.ts';
+import {
+  checkArgumentCount,
+  checkNames,
+  checkNumber,
+  type Id,
+  idOf,
+  type OptionTable,
+} from '../common/check-options.ts';
+import { withDefaultTimeout, within } from '../common/time-limits.ts';
+import type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
+import { LeaseRenewals } from './lease-renewals.ts';
+
+const { leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases, leaseKeepAlive } = leaseService.methods;
+
+const keepAliveNames: OptionTable<KeepAliveOptions> = { validUntilMs: 'number', signal: 'signal', onProblem: true };
+
+/**
+ * Manages leases. Keys attached to a lease are deleted when it expires or is revoked. For common
+ * cases, use the `ttl` option of {@link Values.put}, {@link Session} or {@link withLock}.
+ *
+ * @example
+ * ```ts
+ * const { id } = await client.lease.grant(30);
+ * await client.kv.put('workers/7', 'busy', { lease: id });
+ * const keepAlive = client.lease.keepAlive(id);
+ * keepAlive.lost.addEventListener('abort', () => console.error(keepAlive.lost.reason));
+ * ```
+ */
+export class Lease {
+  /** @internal Leases shared by keys with a TTL. */
+  readonly shared: SharedLeases;
+  readonly #caller: Caller;
+  readonly #renewals: LeaseRenewals;
+
+  /** @internal */
+  constructor(caller: Caller) {
+    this.#caller = caller;
+    this.#renewals = new LeaseRenewals(caller);
+    this.shared = caller.sharedLeases ?? new SharedLeases(caller.clock);
+  }
+
+  /**
+   * Grants a lease of `ttl` seconds. The response contains the actual TTL, which may be longer.
+   * With the default `id` of 0n, the member chooses the id.
+   *
+   * As in etcd, the TTL restarts after a leader change or a restart of a single-member cluster.
+   * Leases longer than five minutes keep their remaining time.
+   */
+  async grant(
+    ttl: number,
+    options: { readonly id?: bigint } = {},
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<LeaseGrantResponse>> {
+    checkNumber('ttl', ttl);
+    checkNames('grant', options, { id: true });
+    const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
+    return invoke(this.#caller, leaseGrant, { ...id, ttl }, resolveCallOptions(options, call));
+  }
+
+  /** Revokes a lease, which deletes its keys. */
+  async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<LeaseRevokeResponse>> {
+    checkArgumentCount('revoke(id, options)', extra);
+    return invoke(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
+  }
+
+  /**
+   * Returns the remaining TTL of a lease in seconds, or -1 if it does not exist. With `keys`, also
+   * lists the attached keys.
+   */
+  async timeToLive(
+    id: Id,
+    options: { readonly keys?: boolean } = {},
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<LeaseTimeToLiveResponse>> {
+    checkNames('timeToLive', options, { keys: 'flag' });
+    return invoke(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, resolveCallOptions(options, call));
+  }
+
+  /** Lists the ids of all leases. */
+  list(call?: CallOptions): Promise<ResponseWithHeader<LeaseLeasesResponse>> {
+    return invoke(this.#caller, leaseLeases, {}, call);
+  }
+
+  /**
+   * Renews a lease once. Rejects with `leaseNotFound` if it has expired or was revoked. Renewal is
+   * idempotent, so it is retried on other endpoints unless `retry` is `never`.
+   */
+  async keepAliveOnce(id: Id, call?: CallOptions): Promise<LeaseKeepAliveResponse> {
+    const retry = call?.retry === 'never' ? 'never' : 'always';
+    const renew = (signal: AbortSignal | undefined): Promise<LeaseKeepAliveResponse> =>
+      this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...call, signal, retry });
+    const response = await (call?.timeoutMs !== undefined || retry === 'never'
+      ? renew(call?.signal)
+      : within(this.#caller, withDefaultTimeout({ signal: call?.signal }), renew));
+    if (response.ttl <= 0) throw withStack(new KvError('leaseNotFound'));
+    return response;
+  }
+
+  /** Renews a lease every third of its TTL until it is stopped, lost, or the client is closed. */
+  keepAlive(id: Id, options?: KeepAliveOptions): KeepAlive {
+    if (options !== undefined) checkNames('keepAlive', options, keepAliveNames);
+    return this.#renewals.keep(idOf('id', id), options);
+  }
+}

@@ -1,0 +1,239 @@
+/** Leader election among sessions, compatible with clientv3/concurrency. */
+import { inspect } from 'node:util';
+import {
+  type Compare,
+  EventEventType,
+  type KeyValue,
+  KvError,
+  type RequestOp,
+  type ResponseHeader,
+} from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import type { Bytes } from '../common/bytes.ts';
+import { toBuffer } from '../common/bytes.ts';
+import { withStack } from '../common/caller-stack.ts';
+import { ClosedError, CompactedError } from '../common/errors.ts';
+import { type Limits, withDefaultTimeout, within } from '../common/time-limits.ts';
+import { compare, op } from '../kv/txn.ts';
+import type { WatchOptions } from '../watches/watch.ts';
+import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
+import type { Contender } from './session.ts';
+
+/** The current leader of an election, as reported by {@link Election.observe}. */
+export interface LeaderUpdate {
+  readonly kv: KeyValue;
+  /** Header of the response that contained the leader's key. */
+  readonly header: ResponseHeader;
+}
+
+/**
+ * Leader election: one of the campaigning sessions is the leader at a time.
+ *
+ * @example
+ * ```ts
+ * const election = new Election(await Session.open(client), 'scheduler');
+ * await election.campaign('host-1');
+ * for await (const { kv } of election.observe()) console.log(`${kv.value} leads`);
+ * ```
+ */
+export class Election {
+  readonly #session: Contender;
+  readonly #queue: Queue;
+  #position: QueuePosition | undefined;
+  /**
+   * True once `resign` has started. Another candidate may be elected before the response arrives.
+   */
+  #isLeaving = false;
+  #header: ResponseHeader | undefined;
+
+  /** Creates a handle for the election `name`. Handles with the same name share one election. */
+  constructor(session: Contender, name: Bytes) {
+    this.#session = session;
+    this.#queue = new Queue(session, name);
+  }
+
+  /**
+   * Resumes an election that this session has already won. `leader` is its earlier
+   * {@link position}.
+   */
+  static resume(session: Contender, name: Bytes, leader: QueuePosition): Election {
+    const election = new Election(session, name);
+    election.#position = leader;
+    return election;
+  }
+
+  /**
+   * The key and revision that represent the leadership, or undefined if this session is not the
+   * leader.
+   */
+  get position(): QueuePosition | undefined {
+    return this.#position;
+  }
+
+  /** @deprecated Use {@link position}. */
+  get place(): QueuePosition | undefined {
+    return this.position;
+  }
+
+  /**
+   * Header of the latest response to {@link proclaim}, {@link resign} or {@link leader}, or of the
+   * response that queued a successful {@link campaign}. Undefined before the first one.
+   */
+  get header(): ResponseHeader | undefined {
+    return this.#header;
+  }
+
+  /**
+   * True while this session is the leader according to local state, and its lease is known to be
+   * alive.
+   */
+  get isLeader(): boolean {
+    return this.#position !== undefined && !this.#isLeaving && this.#session.isAlive;
+  }
+
+  /**
+   * Campaigns for leadership and resolves when elected. If the signal is aborted, the timeout
+   * passes, the session ends or a request fails, it withdraws the candidacy and rejects with that
+   * reason.
+   */
+  async campaign(value: Bytes, limits: Limits = {}): Promise<void> {
+    const { space, done } = this.#session;
+    const explanation = `the election ${inspect(this.#queue.name)} was not won`;
+    await within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {
+      try {
+        const position = await this.#queue.enqueue(value, withoutTimeout(signal));
+        const { key, oldValue } = position;
+        if (oldValue !== undefined && !oldValue.equals(toBuffer(value))) {
+          // The comparison keeps a delayed attempt from overwriting a later proclamation.
+          const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, value)] });
+          await this.#write(position, replace, { ...withoutTimeout(signal), retry: 'always' });
+        }
+        if (!position.isFirst) {
+          await this.#queue.waitForTurn(position, signal);
+          await this.#queue.verifyPosition(position, signal);
+        }
+        this.#position = { key: position.key, revision: position.revision };
+        this.#header = position.header;
+        this.#isLeaving = false;
+      } catch (error) {
+        this.#position = undefined;
+        await this.#queue.withdraw();
+        throw error;
+      }
+    });
+  }
+
+  /**
+   * Returns a transaction comparison that holds while this session is the leader. Throws
+   * `electionNotLeader` if it is already known not to be.
+   */
+  isOwner(): Compare {
+    if (this.#position === undefined) throw withStack(new KvError('electionNotLeader'));
+    return isHeld(this.#position);
+  }
+
+  /**
+   * Updates the leader's value without a new election. Rejects with `electionNotLeader` if this
+   * session is not the leader.
+   */
+  async proclaim(value: Bytes, limits: Limits = {}): Promise<void> {
+    const position = this.#position;
+    if (position === undefined) throw withStack(new KvError('electionNotLeader'));
+    await within(this.#session.space, limits, (signal) =>
+      this.#write(position, this.#put(position.key, value), { signal }),
+    );
+  }
+
+  /** Gives up leadership. Does nothing if this session is not the leader. */
+  async resign(limits: Limits = {}): Promise<void> {
+    const position = this.#position;
+    if (position === undefined) return;
+    this.#isLeaving = true;
+    this.#header = await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
+      this.#queue.release(position, { signal }),
+    );
+    this.#position = undefined;
+  }
+
+  /** Returns the leader's key and value. Rejects with `electionNoLeader` if there is none. */
+  async leader(limits: Limits = {}): Promise<KeyValue> {
+    const { kv, header } = await within(this.#session.space, limits, (signal) => this.#readLeader({ signal }));
+    this.#header = header;
+    if (kv === undefined) throw withStack(new KvError('electionNoLeader'));
+    return kv;
+  }
+
+  /**
+   * Yields the current leader, then each change of leader or value, in order. A short-lived leader
+   * may be skipped. Rejects when the signal is aborted or a request fails, and ends normally when
+   * the client is closed.
+   */
+  async *observe({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<LeaderUpdate, void, undefined> {
+    const abort = signal === undefined ? {} : { signal };
+    for (let last: KeyValue | undefined; ; ) {
+      try {
+        const { kv, header } = await this.#readLeader(withoutTimeout(signal));
+        const found =
+          kv === undefined ? await this.#firstPut({ startRevision: header.revision + 1, ...abort }) : { kv, header };
+        if (found === undefined) continue;
+        const leader = found.kv;
+        // The same leader may be seen again after a compaction. Revision order cannot detect that,
+        // because a new leader's key may have an older revision.
+        if (last?.modRevision !== leader.modRevision || !last.key.equals(leader.key)) yield found;
+        last = leader;
+        const since = Math.max(header.revision, leader.modRevision) + 1;
+        for await (const next of this.#puts(leader.key, { startRevision: since, ...abort })) {
+          last = next.kv;
+          yield next;
+        }
+      } catch (error) {
+        if (error instanceof ClosedError) return;
+        if (!(error instanceof CompactedError)) throw error;
+      }
+    }
+  }
+
+  #put(key: Buffer, value: Bytes): RequestOp {
+    return op.put(key, value, { lease: this.#session.lease });
+  }
+
+  async #write(position: QueuePosition, write: RequestOp, call: CallOptions): Promise<void> {
+    const { succeeded, header } = await this.#session.space.kv.txn(
+      { compare: [isHeld(position)], success: [write] },
+      call,
+    );
+    this.#header = header;
+    if (succeeded) return;
+    this.#position = undefined;
+    throw withStack(new KvError('electionNotLeader'));
+  }
+
+  async #readLeader(call: CallOptions): Promise<{ kv: KeyValue | undefined; header: ResponseHeader }> {
+    const { kvs, header } = await this.#session.space.kv.get(
+      this.#queue.prefix,
+      { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 },
+      call,
+    );
+    return { kv: kvs[0], header };
+  }
+
+  /** Waits for the first candidate. Returns undefined if the client is closed. */
+  async #firstPut(options: WatchOptions): Promise<LeaderUpdate | undefined> {
+    for await (const { kv, header } of this.#puts(this.#queue.prefix, { prefix: true, noDelete: true, ...options })) {
+      // Report the event's revision, as etcd does: the update may contain later ones.
+      return { kv, header: { ...header, revision: kv.modRevision } };
+    }
+    return undefined;
+  }
+
+  /** Yields put events until the first delete event. */
+  async *#puts(key: Buffer, options: WatchOptions): AsyncGenerator<LeaderUpdate, void, undefined> {
+    for await (const update of this.#session.space.watch(key, options)) {
+      if (update.kind !== 'events') continue;
+      for (const { type, kv } of update.events) {
+        if (type === EventEventType.DELETE) return;
+        yield { kv, header: update.header };
+      }
+    }
+  }
+}

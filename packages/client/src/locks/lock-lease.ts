@@ -1,0 +1,229 @@
+/**
+ * A lease that the concurrent `withLock` calls of one client share, with the batcher for their
+ * keys. It is renewed only while it has users, so it never keeps an idle process alive.
+ *
+ * A lock's key is reused by later calls, which is safe as long as every write of it has a known
+ * outcome. After any other write, the lease is retired: it accepts no new users, the key is deleted
+ * whenever a delayed put recreates it, and the last user revokes the lease.
+ *
+ * Revoking the lease ends all of its locks, so an operator breaks a single one by deleting its key.
+ * Holders' keys are therefore checked as often as the lease is renewed.
+ */
+import { keyFromBytes, type Timer } from '@quorate/base';
+import { type KeyValue, KvError } from '@quorate/proto';
+import { isRejection } from '../common/error-kinds.ts';
+import { LeaseLostError } from '../common/errors.ts';
+import { op, type Transaction } from '../kv/txn.ts';
+import type { KeepAlive } from '../leases/keep-alive.ts';
+import type { Space } from '../space/space.ts';
+import { type BatchedTxnResult, TxnBatcher } from '../space/txn-batcher.ts';
+import type { QueuePosition } from './lock-queue.ts';
+import { grantLease, SessionClosedError } from './session.ts';
+
+/** A caller that holds or waits for a lock. */
+export interface LeaseUser {
+  /** Set while the user holds its lock. */
+  readonly held: QueuePosition | undefined;
+  /** Called when the lease or the held key is lost. */
+  abort(reason: unknown): void;
+}
+
+/** Timeout of a request, and of a whole release. */
+const timeoutMs = 5_000;
+const limits = { timeoutMs };
+/** Limits the keys that one revocation or expiry deletes. */
+const usersMax = 1_000;
+/** Renewals continue this long after the last user, so that a loop does not restart them. */
+const lingerMs = 20;
+const sweepIntervalMs = 1_000;
+
+export class LockLease {
+  /** Resolves when {@link id} is set. */
+  readonly granted: Promise<void>;
+  id = 0n;
+  readonly #space: Space;
+  readonly #isKept: boolean;
+  readonly #users = new Set<LeaseUser>();
+  /** Aborted when the lease is lost or closed. */
+  readonly #done = new AbortController();
+  readonly #batcher: TxnBatcher;
+  /** Keys that may exist without a user. */
+  readonly #orphans: Buffer[] = [];
+  #ttlMs = 0;
+  #keepAlive: KeepAlive | undefined;
+  /** Set while the lease is not being renewed: its expiry by the monotonic and the wall clock. */
+  #idle: { readonly validUntilMs: number; readonly validUntilWallMs: number } | undefined;
+  #linger: Timer | undefined;
+  #sweep: Timer | undefined;
+  #check: Timer | undefined;
+
+  /** If `isKept`, the lease outlives its last user, for reuse until it expires. */
+  constructor(space: Space, ttl: number, isKept: boolean) {
+    const { signal } = this.#done;
+    this.#space = space;
+    this.#isKept = isKept;
+    this.#batcher = new TxnBatcher(space, { signal });
+    this.granted = grantLease(space, ttl, { timeoutMs: Number.POSITIVE_INFINITY, signal }).then((lease) => {
+      this.id = lease.id;
+      // The server may raise a short TTL, and a slow grant has used up part of it.
+      this.#ttlMs = Math.max(ttl * 1_000, lease.validUntilMs - space.clock.nowMs());
+      if (!signal.aborted) this.#renew(lease.validUntilMs);
+    });
+    this.granted.catch((error: unknown) => this.#end(error));
+  }
+
+  /** True if the lease is certainly alive now. */
+  get isAlive(): boolean {
+    return !this.#done.signal.aborted && this.#keepAlive?.isAlive === true;
+  }
+
+  /** True if no new key may be attached to the lease. */
+  get isRetired(): boolean {
+    return this.#orphans.length > 0 || this.#done.signal.aborted;
+  }
+
+  get acceptsUsers(): boolean {
+    if (this.isRetired || this.#users.size >= usersMax) return false;
+    if (this.#idle === undefined) return this.#keepAlive?.isAlive ?? true;
+    const { clock } = this.#space;
+    const leftMs = Math.min(this.#idle.validUntilMs - clock.nowMs(), this.#idle.validUntilWallMs - clock.wallMs());
+    // A lease that is being renewed never has less.
+    return leftMs >= (this.#ttlMs * 2) / 3;
+  }
+
+  join(user: LeaseUser): void {
+    this.#users.add(user);
+    this.#linger?.cancel();
+    this.#linger = undefined;
+    if (this.#idle !== undefined) this.#renew(this.#idle.validUntilMs);
+  }
+
+  /**
+   * Runs a transaction that puts `key` in the queue `queueId`. Keys of one queue never share a
+   * revision, which is their position and their fencing token.
+   */
+  async enqueue(queueId: string, key: Buffer, txn: Transaction): Promise<BatchedTxnResult> {
+    try {
+      return await this.#batcher.run(queueId, txn, limits);
+    } catch (error) {
+      if (!isRejection(error)) this.#orphan(key);
+      else if (isLeaseNotFound(error)) this.#end(new LeaseLostError(this.id, 'gone'));
+      throw error;
+    }
+  }
+
+  /**
+   * Removes a user and deletes its key, if it may have one. Resolves with the record of
+   * `successorKey` if the same request found it. Never rejects, and does not wait if the lease is
+   * lost.
+   */
+  async leave(user: LeaseUser, key: Buffer | undefined, successorKey?: Buffer): Promise<KeyValue | undefined> {
+    const deadlineMs = this.#space.clock.nowMs() + timeoutMs;
+    const successor =
+      key !== undefined && this.#outlivesUser ? await this.#delete(key, successorKey, deadlineMs) : undefined;
+    const isOver = !this.#outlivesUser;
+    this.#users.delete(user);
+    if (this.#users.size > 0) return successor;
+    if (isOver) await this.#close(deadlineMs);
+    else this.#linger = this.#space.clock.after(lingerMs, () => this.#pause());
+    return successor;
+  }
+
+  /** False if the lease is lost, or ends when the next user leaves. */
+  get #outlivesUser(): boolean {
+    if (this.#done.signal.aborted) return false;
+    return this.#users.size > 1 || (this.#isKept && this.id !== 0n && !this.isRetired);
+  }
+
+  async #delete(key: Buffer, successorKey: Buffer | undefined, deadlineMs: number): Promise<KeyValue | undefined> {
+    try {
+      if (successorKey === undefined) return void (await this.#batcher.delete(key, limits));
+      const handover = { success: [op.delete(key), op.get(successorKey)] };
+      const { responses } = await this.#batcher.run(keyFromBytes(key), handover, limits);
+      return responses[1]!.responseRange!.kvs[0];
+    } catch {
+      this.#orphan(key);
+    }
+    // The caller may exit next, so retry across a failover now instead of leaving it to the sweep.
+    const leftMs = deadlineMs - this.#space.clock.nowMs();
+    const call = { timeoutMs: leftMs, retry: 'always', signal: this.#done.signal } as const;
+    if (leftMs > 0 && this.#outlivesUser) await this.#space.kv.delete(key, {}, call).catch(() => undefined);
+    return undefined;
+  }
+
+  #orphan(key: Buffer): void {
+    if (this.#done.signal.aborted || this.#orphans.includes(key)) return;
+    if (this.#orphans.push(key) === 1) this.#scheduleSweep();
+  }
+
+  #scheduleSweep(): void {
+    this.#sweep = this.#space.clock.after(sweepIntervalMs, async () => {
+      const failed = (cause: unknown): void => {
+        // Only the end of the lease can remove a key that this client may not delete.
+        if (isRejection(cause)) this.#end(new LeaseLostError(this.id, 'expired', { cause }));
+      };
+      // Reading first keeps the sweep out of the log, however long the other locks are held.
+      const sweep = async (key: Buffer): Promise<void> => {
+        const { kvs } = await this.#batcher.get(key, limits);
+        if (kvs.length > 0) await this.#batcher.delete(key, limits);
+      };
+      await Promise.all(this.#orphans.map((key) => sweep(key).catch(failed)));
+      if (!this.#done.signal.aborted) this.#scheduleSweep();
+    });
+  }
+
+  #scheduleCheck(): void {
+    this.#check = this.#space.clock.after(this.#ttlMs / 3, () => {
+      this.#scheduleCheck();
+      for (const user of this.#users) if (user.held !== undefined) void this.#checkKey(user, user.held);
+    });
+  }
+
+  /** Aborts a holder whose key was deleted. A failed read proves nothing, so it is ignored. */
+  async #checkKey(user: LeaseUser, { key, revision }: QueuePosition): Promise<void> {
+    const read = await this.#batcher.get(key, limits).catch(() => undefined);
+    if (read === undefined || read.kvs[0]?.createRevision === revision) return;
+    user.abort(new LeaseLostError(this.id, 'gone', { cause: new Error('the key of the lock was deleted') }));
+  }
+
+  #renew(validUntilMs: number): void {
+    this.#idle = undefined;
+    this.#scheduleCheck();
+    this.#keepAlive = this.#space.lease.keepAlive(this.id, { validUntilMs });
+    const { lost } = this.#keepAlive;
+    if (lost.aborted) this.#end(lost.reason);
+    else lost.addEventListener('abort', () => this.#end(lost.reason), { once: true });
+  }
+
+  #pause(): void {
+    const { clock } = this.#space;
+    const validUntilMs = this.isAlive ? this.#keepAlive!.validUntilMs! : Number.NEGATIVE_INFINITY;
+    this.#idle = { validUntilMs, validUntilWallMs: clock.wallMs() + validUntilMs - clock.nowMs() };
+    this.#keepAlive!.stop();
+    this.#check?.cancel();
+  }
+
+  /** Revokes the lease. If that fails, it expires. */
+  async #close(deadlineMs: number): Promise<void> {
+    const isLost = this.#done.signal.aborted;
+    this.#end(new SessionClosedError());
+    const leftMs = deadlineMs - this.#space.clock.nowMs();
+    if (this.id === 0n || leftMs <= 0) return;
+    const revoked = this.#space.lease.revoke(this.id, { timeoutMs: leftMs, retry: 'always' }).catch(() => undefined);
+    if (!isLost) await revoked;
+  }
+
+  #end(reason: unknown): void {
+    if (this.#done.signal.aborted) return;
+    this.#done.abort(reason);
+    this.#keepAlive?.stop();
+    this.#linger?.cancel();
+    this.#sweep?.cancel();
+    this.#check?.cancel();
+    for (const user of this.#users) user.abort(reason);
+  }
+}
+
+export function isLeaseNotFound(error: unknown): boolean {
+  return error instanceof KvError && error.code === 'leaseNotFound';
+}

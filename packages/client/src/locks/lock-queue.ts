@@ -1,0 +1,238 @@
+/**
+ * The queue behind locks and elections. Each contender puts a key under a common prefix, attached
+ * to its session's lease, and the oldest key is at the front. Each contender watches only its
+ * predecessor, so a release wakes a single waiter.
+ */
+import { inspect } from 'node:util';
+import type { Compare, KeyValue, ResponseHeader } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { withStack } from '../common/caller-stack.ts';
+import { CompactedError } from '../common/errors.ts';
+import type { GetOptions } from '../kv/ranges.ts';
+import { compare, op } from '../kv/txn.ts';
+import type { Space } from '../space/space.ts';
+import { type Contender, SessionExpiredError } from './session.ts';
+
+/** A position in the queue of a lock or an election: a key and its create revision. */
+export interface QueuePosition {
+  readonly key: Buffer;
+  readonly revision: number;
+}
+
+/** A newly acquired position and its state at that time. */
+export interface Enqueued extends QueuePosition {
+  /** The previous value if the session already had this position, otherwise undefined. */
+  readonly oldValue: Buffer | undefined;
+  /** True if the position is at the front of the queue. */
+  readonly isFirst: boolean;
+  readonly header: ResponseHeader;
+}
+
+/**
+ * An ordinary key exists under the name of a lock or an election. Every key under `<name>/` counts
+ * as a holder or a waiter, so the lock could not be acquired until that key is deleted.
+ */
+export class LockNameConflictError extends Error {
+  /** The ordinary key. */
+  readonly key: string;
+
+  constructor(name: string, key: string) {
+    super(
+      `cannot use ${inspect(name)} as the name of a lock or an election: the ordinary key ${inspect(key)} is under it; ` +
+        `choose a name that holds no data, such as ${inspect(`locks/${name}`)}`,
+    );
+    this.name = 'LockNameConflictError';
+    this.key = key;
+  }
+}
+
+// Not `keysOnly`: etcd may leave the lease out of such a response.
+export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
+
+/** Timeout for deleting the key of a contender that has given up. */
+const withdrawTimeoutMs = 5_000;
+
+/** The queue of all contenders for one name. */
+export class Queue {
+  readonly #session: Contender;
+  /** The name followed by a slash, so that `a` does not match `ab`. */
+  readonly #prefix: Buffer;
+  readonly key: Buffer;
+  /** The last acquired position, or undefined while it is unknown whether there is one. */
+  #position: QueuePosition | undefined;
+
+  constructor(session: Contender, name: Bytes) {
+    if (typeof session?.lease !== 'bigint')
+      throw new TypeError('a lock or an election needs a session: Session.open(client)');
+    this.#session = session;
+    this.#prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
+    // Format the id as Go prints an int64 in hex, possibly negative, to match the keys of etcd's
+    // clients.
+    this.key = Buffer.concat([this.#prefix, Buffer.from(BigInt.asIntN(64, session.lease).toString(16))]);
+  }
+
+  /** The name of the lock or election, for error messages. */
+  get name(): string {
+    return nameOf(this.#prefix);
+  }
+
+  get prefix(): Buffer {
+    return this.#prefix;
+  }
+
+  /**
+   * Enqueues the session, or finds its existing position. This is idempotent, so it is retried when
+   * its outcome is unknown. In the worst case, a delayed first attempt is applied after the
+   * position was released, and leaves a key that expires with the session.
+   */
+  async enqueue(value: Bytes, limits: CallOptions): Promise<Enqueued> {
+    const { key } = this;
+    const { kv } = this.#session.space;
+    this.#position = undefined;
+    const first = op.get(this.#prefix, oldest);
+    const response = await kv.txn(
+      {
+        compare: [compare.createRevision(key, '=', 0)],
+        success: [op.put(key, value, { lease: this.#session.lease }), first],
+        failure: [op.get(key), first],
+      },
+      { ...limits, retry: 'always' },
+    );
+    const mine = response.responses[0]?.responseRange?.kvs[0];
+    const revision = mine?.createRevision ?? response.header.revision;
+    this.#position = { key, revision };
+    const owner = response.responses[1]?.responseRange?.kvs[0];
+    if (owner !== undefined) this.#mustBeContender(owner);
+    return {
+      key,
+      revision,
+      oldValue: mine?.value,
+      isFirst: owner === undefined || owner.createRevision === revision,
+      header: response.header,
+    };
+  }
+
+  /** Resolves when no earlier position remains in the queue. */
+  async waitForTurn({ revision }: QueuePosition, signal: AbortSignal): Promise<void> {
+    const { space } = this.#session;
+    for (;;) {
+      const { kvs, header } = await space.kv.get(
+        this.#prefix,
+        { ...oldest, order: 'DESCEND', maxCreateRevision: revision - 1 },
+        withoutTimeout(signal),
+      );
+      let before = kvs[0];
+      if (before === undefined) return;
+      if (!this.#isContender(before)) {
+        // The holder may delete the key before it releases the lock, so it is an error only at the
+        // front.
+        const ahead = { ...oldest, maxCreateRevision: revision - 1 };
+        [before] = (await space.kv.get(this.#prefix, ahead, withoutTimeout(signal))).kvs;
+        if (before === undefined) return;
+        this.#mustBeContender(before);
+      }
+      await deleted(space, { key: before.key, since: header.revision + 1 }, signal);
+    }
+  }
+
+  /**
+   * Verifies that the position still exists. Rejects with SessionExpiredError if its key was
+   * deleted or recreated.
+   */
+  async verifyPosition({ key, revision }: QueuePosition, signal: AbortSignal): Promise<ResponseHeader> {
+    const { kvs, header } = await this.#session.space.kv.get(key, { keysOnly: true }, withoutTimeout(signal));
+    if (kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());
+    return header;
+  }
+
+  /**
+   * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
+   */
+  async release(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
+    const { header } = await this.#session.space.kv.txn(
+      { compare: [isHeld(position)], success: [op.delete(position.key)] },
+      { ...call, retry: 'always' },
+    );
+    return header;
+  }
+
+  /**
+   * Deletes any key left by an abandoned attempt. If that fails, the key expires with the session.
+   */
+  async withdraw(): Promise<void> {
+    const limit: CallOptions = { timeoutMs: withdrawTimeoutMs };
+    try {
+      const position = this.#position ?? (await this.#find(limit));
+      if (position !== undefined) await this.release(position, limit);
+    } catch {
+      // The caller reports the original error instead. The key expires with its lease.
+    }
+  }
+
+  /**
+   * Looks up the session's position after a `enqueue` whose outcome is unknown. Deleting the key
+   * unconditionally instead would let a delayed attempt release a lock that was acquired later.
+   */
+  async #find(call: CallOptions): Promise<QueuePosition | undefined> {
+    const { key } = this;
+    // The branch that never runs makes this a write, which cannot overtake the `enqueue` as a read
+    // could.
+    const { responses } = await this.#session.space.kv.txn(
+      { compare: [compare.createRevision(key, '<', 0)], success: [op.delete(key)], failure: [op.get(key)] },
+      { ...call, retry: 'always' },
+    );
+    const mine = responses[0]?.responseRange?.kvs[0];
+    return mine === undefined ? undefined : { key, revision: mine.createRevision };
+  }
+
+  #isContender(kv: KeyValue): boolean {
+    return this.#session.waitsForAnyKey === true || isContender(kv);
+  }
+
+  #mustBeContender(kv: KeyValue): void {
+    if (!this.#isContender(kv)) throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
+  }
+}
+
+/** Returns the name of the lock or election whose queue has this prefix. */
+export function nameOf(prefix: Buffer): string {
+  return prefix.subarray(0, -1).toString();
+}
+
+/** etcd's clients name a contender's key after its lease, in hexadecimal or decimal. */
+export function isContender({ key, lease }: KeyValue): boolean {
+  if (lease === 0n) return false;
+  const name = key.toString('latin1').toLowerCase();
+  const ids = [BigInt.asIntN(64, lease), BigInt.asUintN(64, lease)];
+  return ids.some((id) => name.endsWith(id.toString(16)) || name.endsWith(id.toString()));
+}
+
+/**
+ * Returns options without a timeout, for waiters that must survive outages until their session
+ * ends.
+ */
+export function withoutTimeout(signal: AbortSignal | undefined): CallOptions {
+  const timeoutMs = Number.POSITIVE_INFINITY;
+  return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+}
+
+/** Returns a comparison that is true while the position is held. */
+export function isHeld({ key, revision }: QueuePosition): Compare {
+  return compare.createRevision(key, '=', revision);
+}
+
+async function deleted(
+  space: Space,
+  { key, since }: { key: Buffer; since: number },
+  signal: AbortSignal,
+): Promise<void> {
+  try {
+    for await (const { kind } of space.watch(key, { startRevision: since, noPut: true, signal })) {
+      if (kind === 'events') return;
+    }
+  } catch (error) {
+    // The caller reads the key again to check whether it was deleted.
+    if (!(error instanceof CompactedError)) throw error;
+  }
+}

@@ -1,0 +1,232 @@
+import { hostname } from 'node:os';
+import { pid } from 'node:process';
+import { SeededRandom } from '@quorate/base';
+import { Status } from '@quorate/proto';
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import { op } from '../kv/txn.ts';
+import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
+import { Mutex } from './mutex.ts';
+import { Session } from './session.ts';
+
+async function setup(count = 3) {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const sessions = await Promise.all(Array.from({ length: count }, () => Session.open(client)));
+  const mutexes = sessions.map((session) => new Mutex(session, 'lock'));
+  return { cluster, clock: cluster.clock, client, sessions, mutexes };
+}
+
+/** Tracks whether a promise has resolved or rejected. */
+function watched(promise: Promise<unknown>): { state: string } {
+  const seen = { state: 'waiting' };
+  promise.then(
+    () => {
+      seen.state = 'held';
+    },
+    (error: unknown) => {
+      seen.state = String((error as Error).message);
+    },
+  );
+  return seen;
+}
+
+describe('Mutex', () => {
+  test('grants the lock to one holder at a time, in FIFO order', async () => {
+    const { clock, mutexes } = await setup();
+    const states: { state: string }[] = [];
+    for (const mutex of mutexes) {
+      states.push(watched(mutex.lock()));
+      await clock.run(1);
+    }
+    expect(states.map(({ state }) => state)).toEqual(['held', 'waiting', 'waiting']);
+    await mutexes[0]!.unlock();
+    await clock.run(1);
+    expect(states.map(({ state }) => state)).toEqual(['held', 'held', 'waiting']);
+    expect(mutexes.map((mutex) => mutex.isHeld)).toEqual([false, true, false]);
+    await mutexes[1]!.unlock();
+    await clock.run(1);
+    expect(states[2]!.state).toBe('held');
+  });
+
+  test('names its key after the lock and the lease id in hexadecimal', async () => {
+    const { sessions, mutexes, cluster } = await setup(1);
+    await mutexes[0]!.lock();
+    expect(Object.keys(cluster.state)).toEqual([`lock/${sessions[0]!.lease.toString(16)}`]);
+    expect(mutexes[0]!.key.toString()).toBe(`lock/${sessions[0]!.lease.toString(16)}`);
+  });
+
+  test('stores the host and process of the holder as its value', async () => {
+    const { mutexes, cluster } = await setup(1);
+    await mutexes[0]!.lock();
+    expect(Object.values(cluster.state)).toEqual([`${hostname()}, process ${pid}`]);
+  });
+
+  test('passes the lock on when the session of the holder expires', async () => {
+    const { cluster, clock, sessions, mutexes } = await setup(2);
+    await mutexes[0]!.lock();
+    const next = watched(mutexes[1]!.lock());
+    await clock.run(1);
+    cluster.endLease(sessions[0]!.lease);
+    await clock.run(1);
+    expect(next.state).toBe('held');
+  });
+
+  test('does not grant the lock to a session that expired while waiting', async () => {
+    const { cluster, clock, sessions, mutexes } = await setup(2);
+    await mutexes[0]!.lock();
+    const next = watched(mutexes[1]!.lock());
+    await clock.run(1);
+    cluster.endLease(sessions[1]!.lease);
+    await mutexes[0]!.unlock();
+    await clock.run(1);
+    expect(next.state).toMatch(/requested lease not found/);
+    expect(mutexes[1]!.isHeld).toBe(false);
+  });
+
+  test('cleanup of a lost position does not delete a later one of the same session', async () => {
+    const { clock, client, sessions, mutexes } = await setup(2);
+    await mutexes[0]!.lock();
+    const lost = watched(mutexes[1]!.lock());
+    await clock.run(1);
+    await client.kv.delete(mutexes[1]!.key);
+    const later = watched(new Mutex(sessions[1]!, 'lock').lock());
+    await clock.run(1);
+    await mutexes[0]!.unlock();
+    await clock.run(1);
+    expect([lost.state, later.state]).toEqual(['etcdserver: requested lease not found', 'held']);
+    expect((await client.kv.get(mutexes[1]!.key)).count).toBe(1);
+  });
+
+  test('does not grant the lock to an ended session', async () => {
+    const { sessions, mutexes } = await setup(1);
+    await sessions[0]!.close();
+    await expect(mutexes[0]!.lock()).rejects.toThrow('the session is closed');
+  });
+
+  test('removes a waiter from the queue when it gives up', async () => {
+    const { cluster, clock, mutexes } = await setup(3);
+    await mutexes[0]!.lock();
+    const abort = new AbortController();
+    const second = watched(mutexes[1]!.lock({ signal: abort.signal }));
+    await clock.run(1);
+    const third = watched(mutexes[2]!.lock({ timeoutMs: 500 }));
+    await clock.run(1);
+    abort.abort(new Error('enough'));
+    await clock.run(1);
+    expect(second.state).toBe('enough');
+    await clock.run(500);
+    expect(third.state).toBe("context deadline exceeded: the lock 'lock' was not acquired");
+    expect(Object.keys(cluster.state)).toEqual([mutexes[0]!.key.toString()]);
+    expect(cluster.watches.watchCount).toBe(0);
+  });
+
+  test('tryLock acquires a free lock and returns false for a held one', async () => {
+    const { cluster, mutexes } = await setup(2);
+    expect(await mutexes[0]!.tryLock()).toBe(true);
+    expect(await mutexes[1]!.tryLock()).toBe(false);
+    expect(Object.keys(cluster.state)).toHaveLength(1);
+    await mutexes[0]!.unlock();
+    expect(await mutexes[1]!.tryLock()).toBe(true);
+  });
+
+  test('tryLock does not wait out an outage', async () => {
+    const cluster = new MiniCluster();
+    const { clock, network } = cluster;
+    const client = cluster.client({ timeoutMs: 500 });
+    const mutex = new Mutex(await Session.open(client), 'lock');
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, 'refused');
+    const beganMs = clock.nowMs();
+    expect(await clock.outcome(mutex.tryLock())).toMatchObject({ reason: { status: Status.DEADLINE_EXCEEDED } });
+    // Cleaning up after the attempt takes another five seconds.
+    expect(clock.nowMs() - beganMs).toBe(5_500);
+  });
+
+  test('acquires and releases the lock despite lost responses', async () => {
+    const { cluster, mutexes } = await setup(2);
+    const faults: Fault[] = ['after', 'before', 'none'];
+    cluster.fault = () => faults.shift() ?? 'none';
+    await cluster.clock.outcome(mutexes[0]!.lock());
+    faults.push('after', 'before');
+    await cluster.clock.outcome(mutexes[0]!.unlock());
+    expect(cluster.state).toEqual({});
+    expect(await mutexes[1]!.tryLock()).toBe(true);
+  });
+
+  test('a transaction with isOwner fails once the lock is lost', async () => {
+    const { cluster, client, sessions, mutexes } = await setup(1);
+    expect(() => mutexes[0]!.isOwner()).toThrow('the lock is not held');
+    await expect(mutexes[0]!.unlock()).rejects.toThrow('the lock is not held');
+    await mutexes[0]!.lock();
+    const guarded = { compare: [mutexes[0]!.isOwner()], success: [op.put('k', 'v')] };
+    expect((await client.kv.txn(guarded)).succeeded).toBe(true);
+    cluster.endLease(sessions[0]!.lease);
+    expect((await client.kv.txn(guarded)).succeeded).toBe(false);
+  });
+
+  test('notices a release between the read and the watch', async () => {
+    const { cluster, clock, sessions, mutexes } = await setup(2);
+    await mutexes[0]!.lock();
+    const { serveStream } = cluster.network;
+    cluster.network.serveStream = (stream) => {
+      if (stream.path.includes('Watch')) cluster.endLease(sessions[0]!.lease);
+      serveStream(stream);
+    };
+    const next = watched(mutexes[1]!.lock());
+    await clock.run(1);
+    expect(next.state).toBe('held');
+  });
+
+  test('acquires the lock when the watched revision is compacted', async () => {
+    const { cluster, clock, mutexes } = await setup(2);
+    await mutexes[0]!.lock();
+    let isFirst = true;
+    const { serveStream } = cluster.network;
+    cluster.network.serveStream = (stream) => {
+      if (isFirst && stream.path.includes('Watch')) {
+        isFirst = false;
+        cluster.put('other', '1');
+        cluster.put('other', '2');
+        cluster.compact();
+      }
+      serveStream(stream);
+    };
+    const next = watched(mutexes[1]!.lock());
+    await clock.run(1);
+    await mutexes[0]!.unlock();
+    await clock.run(1);
+    expect(next.state).toBe('held');
+  });
+
+  test('never has two holders, despite expiring sessions and lost responses', async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.integer(), fc.array(fc.nat(11), { minLength: 5, maxLength: 40 }), async (seed, plan) => {
+        const { cluster, clock, sessions, mutexes } = await setup(4);
+        const random = new SeededRandom(seed);
+        const doing = mutexes.map(() => false);
+        cluster.fault = () => (['none', 'none', 'before', 'after'] as const)[random.below(4)]!;
+        const act = async (i: number, kind: number): Promise<void> => {
+          const mutex = mutexes[i]!;
+          doing[i] = true;
+          try {
+            if (mutex.isHeld) await mutex.unlock();
+            else if (kind === 0) await mutex.lock({ timeoutMs: 5_000 });
+            else await mutex.tryLock({ timeoutMs: 5_000 });
+          } catch {
+            // Lost sessions and timeouts are expected in this test.
+          }
+          doing[i] = false;
+        };
+        for (const step of plan) {
+          const i = step % 4;
+          if (step >= 11) cluster.endLease(sessions[i]!.lease);
+          else if (doing[i] === false) void act(i, step >> 2);
+          await clock.run(random.below(400));
+          const holders = mutexes.filter((mutex, at) => mutex.isHeld && cluster.leases.has(sessions[at]!.lease));
+          expect(holders.length).toBeLessThanOrEqual(1);
+        }
+      }),
+      { numRuns: 100 },
+    );
+  });
+});

@@ -1,0 +1,160 @@
+/** Runs a function while holding a lock (`withLock`), and aborts it when the lock is lost. */
+import { unlessAborted } from '@quorate/base';
+import type { Compare } from '@quorate/proto';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { checkArgumentCount, checkNames, type OptionTable } from '../common/check-options.ts';
+import { deadlineError } from '../common/errors.ts';
+import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
+import { traceLock } from '../common/tracing.ts';
+import type { Space } from '../space/space.ts';
+import { isHeld } from './lock-queue.ts';
+import { Locks, type Ticket } from './lock-ticket.ts';
+import { notAcquired } from './mutex.ts';
+
+/**
+ * Options of {@link withLock}. The timeout and signal apply to acquiring the lock, not to the
+ * callback.
+ */
+export interface LockOptions extends Limits {
+  /** TTL in seconds: how long the lock outlives a crash of this process. Default: 10. */
+  readonly ttl?: number;
+}
+
+/**
+ * How long a caller that has given up waits for the cleanup, which then continues in the
+ * background.
+ */
+const cleanupWaitMs = 250;
+
+const lockNames: OptionTable<LockOptions> = { ...limitNames, ttl: 'number' };
+
+/** The lock that is passed to the callback of {@link withLock}. */
+export interface HeldLock {
+  /**
+   * Aborted when the lock is lost, for example because the cluster was unreachable for too long.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
+   * they can reject a former holder.
+   */
+  readonly token: number;
+  /**
+   * Returns a transaction comparison that holds while the lock is held: `txn({ compare:
+   * [lock.isOwner()], … })`.
+   */
+  isOwner(): Compare;
+}
+
+/** The result of {@link tryWithLock}, with the callback's return value if the lock was acquired. */
+export type TryLockResult<Result> =
+  | { readonly isAcquired: true; readonly value: Result }
+  | { readonly isAcquired: false; readonly value?: undefined };
+
+/**
+ * Acquires the lock `name`, runs `body`, and releases the lock. By default it waits indefinitely,
+ * even through outages. It returns or throws what `body` does, but rejects with the abort reason if
+ * the lock was lost before `body` finished without an error of its own. With `timeoutMs: 0`, it
+ * acquires a free lock and rejects for a held one.
+ *
+ * @example
+ * ```ts
+ * await withLock(client, 'reports/daily', async ({ signal }) => {
+ *   for (const report of reports) {
+ *     signal.throwIfAborted();
+ *     await write(report);
+ *   }
+ * });
+ * ```
+ */
+export async function withLock<Result>(
+  space: Space,
+  name: Bytes,
+  body: (lock: HeldLock) => Result | Promise<Result>,
+  options: LockOptions = {},
+  ...extra: never[]
+): Promise<Result> {
+  checkArguments('withLock', body, options, extra);
+  const acquired = await acquire(space, name, options, options.timeoutMs === 0 ? 'try' : 'wait');
+  if (acquired !== undefined) return run(acquired, body);
+  throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(toBuffer(name).toString()) });
+}
+
+/**
+ * Runs `body` as {@link withLock} does if the lock `name` is free, and otherwise returns without
+ * waiting. Rejects without a quorum.
+ *
+ * @example
+ * ```ts
+ * const { isAcquired } = await tryWithLock(client, 'locks/cleanup', () => removeOldFiles());
+ * ```
+ */
+export async function tryWithLock<Result>(
+  space: Space,
+  name: Bytes,
+  body: (lock: HeldLock) => Result | Promise<Result>,
+  options: LockOptions = {},
+  ...extra: never[]
+): Promise<TryLockResult<Result>> {
+  checkArguments('tryWithLock', body, options, extra);
+  const acquired = await acquire(space, name, options, 'try');
+  return acquired === undefined ? { isAcquired: false } : { isAcquired: true, value: await run(acquired, body) };
+}
+
+function checkArguments(what: string, body: unknown, options: LockOptions, extra: readonly unknown[]): void {
+  if (typeof body !== 'function') throw new TypeError(`${what} takes a function after the name of the lock`);
+  checkNames(what, options, lockNames);
+  checkArgumentCount(`${what}(name, body, options)`, extra);
+}
+
+/** Acquires the lock within the limits of `options`. Returns undefined when a try finds it held. */
+function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' | 'try'): Promise<Ticket | undefined> {
+  const { clock } = space;
+  const locks = Locks.of(space);
+  const { ttl = 10, timeoutMs, signal } = options;
+  const text = toBuffer(name).toString();
+  if (mode === 'wait' && timeoutMs === undefined && signal === undefined)
+    return traceLock(text, () => locks.acquire(name, { ttl, mode }));
+  const limits =
+    mode === 'wait' ? { timeoutMs, signal } : withDefaultTimeout({ timeoutMs: timeoutMs || undefined, signal });
+  const attempt = async (limit: AbortSignal): Promise<Ticket | undefined> => {
+    const acquiring = locks.acquire(name, { ttl, mode, signal: limit });
+    try {
+      return await unlessAborted(acquiring, limit);
+    } catch (error) {
+      // The lock may have been acquired just as the caller gave up.
+      const cleanup = acquiring.then((late) => late?.release());
+      await within({ clock }, { timeoutMs: cleanupWaitMs }, (over) => unlessAborted(cleanup, over)).catch(() => {});
+      throw error;
+    }
+  };
+  return traceLock(text, () => within({ clock, explanation: notAcquired(text) }, limits, attempt));
+}
+
+async function run<Result>(ticket: Ticket, body: (lock: HeldLock) => Result | Promise<Result>): Promise<Result> {
+  const position = ticket.position!;
+  try {
+    const result = await body({
+      get signal() {
+        return ticket.signal;
+      },
+      token: position.revision,
+      isOwner: () => isHeld(position),
+    });
+    ticket.throwIfAborted();
+    return result;
+  } catch (error) {
+    throw isAbortBy(ticket.signal, error) ? ticket.signal.reason : error;
+  } finally {
+    await ticket.release();
+  }
+}
+
+/**
+ * Returns true if the error was caused by the signal. Node.js APIs reject with an AbortError whose
+ * cause is the signal's reason; other libraries set no cause.
+ */
+function isAbortBy({ aborted, reason }: AbortSignal, error: unknown): boolean {
+  const { name, cause } = (error ?? {}) as Partial<Error>;
+  return aborted && name === 'AbortError' && (cause === undefined || cause === reason);
+}

@@ -1,0 +1,71 @@
+/**
+ * Keeps a full copy of a range of keys current. After a reload, it reports only the differences.
+ */
+import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
+import type { WatchEvent } from '../calls/api.ts';
+import type { CallOptions } from '../calls/call-options.ts';
+import { pagesOf } from './mirror.ts';
+import { RangeFollower, type RangeFollowerOptions } from './range-follower.ts';
+import type { Space } from './space.ts';
+
+/** Receives the initial keys, then each change once. */
+export interface KeyCopy {
+  put(kv: KeyValue): void;
+  delete(key: string, revision: number): void;
+  /** Called whenever the copy is consistent at one revision: after a load and after each update. */
+  complete(): void;
+}
+
+const pageKeys = 1_000;
+
+export class LiveRange extends RangeFollower {
+  readonly #space: Space;
+  readonly #copy: KeyCopy;
+  readonly #options: RangeFollowerOptions;
+  /** The mod revision of each key. */
+  readonly #revisions = new Map<string, number>();
+
+  constructor(space: Space, copy: KeyCopy, options: RangeFollowerOptions) {
+    super(space, { load: (call) => this.#readPages(call), apply: (events) => this.#apply(events) }, options);
+    this.#space = space;
+    this.#copy = copy;
+    this.#options = options;
+  }
+
+  async #readPages(call: CallOptions): Promise<ResponseHeader> {
+    const { prefix, end } = this.#options;
+    const gone = new Set(this.#revisions.keys());
+    let first: ResponseHeader | undefined;
+    for await (const { kvs, header } of pagesOf(this.#space, { prefix, end, revision: 0, pageKeys }, call)) {
+      if (first === undefined && this.detectReplacedStore(header))
+        for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);
+      first ??= header;
+      for (const kv of kvs) {
+        gone.delete(kv.key.toString());
+        this.#put(kv);
+      }
+    }
+    for (const key of gone) this.#delete(key, first!.revision);
+    this.#copy.complete();
+    return first!;
+  }
+
+  #apply(events: readonly WatchEvent[]): void {
+    for (const { type, kv } of events) {
+      if (type === EventEventType.DELETE) this.#delete(kv.key.toString(), kv.modRevision);
+      else this.#put(kv);
+    }
+    this.#copy.complete();
+  }
+
+  #put(kv: KeyValue): void {
+    const key = kv.key.toString();
+    if (this.#revisions.get(key) === kv.modRevision) return;
+    this.#revisions.set(key, kv.modRevision);
+    this.#copy.put(kv);
+  }
+
+  #delete(key: string, revision: number): void {
+    if (this.#revisions.delete(key)) this.#copy.delete(key, revision);
+  }
+}

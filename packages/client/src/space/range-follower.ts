@@ -1,0 +1,240 @@
+/**
+ * Follows the changes to a range of keys across lost connections, failovers and members that stop
+ * sending events. When events were missed, because of compaction or because the cluster was wiped
+ * or restored from an older backup, the consumer reloads its state.
+ */
+
+import type { Timer } from '@quorate/base';
+import { KvError, type ResponseHeader } from '@quorate/proto';
+import type { WatchEvent } from '../calls/api.ts';
+import type { CallOptions } from '../calls/call-options.ts';
+import { ClosedError } from '../common/errors.ts';
+import { pause, retryDelayMs } from '../common/pause.ts';
+import { type Limits, within } from '../common/time-limits.ts';
+import type { KeyRange } from '../kv/ranges.ts';
+import { areFromDifferentClusters } from '../watches/store-check.ts';
+import type { Watcher } from '../watches/watch.ts';
+import type { Space } from './space.ts';
+
+/** The state that a {@link RangeFollower} keeps current. */
+export interface RangeConsumer {
+  /**
+   * Rebuilds the state, at the start and after missed events. Resolves with the header of its read:
+   * events follow from the next revision.
+   */
+  load(call: CallOptions): Promise<ResponseHeader>;
+  /** Applies the events of one or more whole revisions. Each event is delivered once, in order. */
+  apply(events: readonly WatchEvent[]): void;
+}
+
+export interface RangeFollowerOptions {
+  /** Common prefix of the keys. */
+  readonly prefix: Buffer;
+  /** Exclusive end of the range. Default: the end of the prefix. */
+  readonly end?: Buffer | undefined;
+  /** Stops following. */
+  readonly signal: AbortSignal;
+  /**
+   * Receives each error before the retry, and undefined after recovery. If it throws,
+   * {@link RangeFollower.follow} rejects instead of retrying.
+   */
+  readonly onProblem: (problem: unknown) => void;
+  /** Timeout of each read. */
+  readonly readTimeoutMs: number;
+  /** Interval between progress requests, and how long a member has to respond to one. */
+  readonly progressIntervalMs: number;
+}
+
+/** Interval between progress requests while a caller waits in `sync`. */
+const syncPollMs = 50;
+
+export class RangeFollower {
+  readonly #space: Space;
+  readonly #consumer: RangeConsumer;
+  readonly #options: RangeFollowerOptions;
+  /** The consumer has every change up to this revision; undefined when it has to reload. */
+  #revision: number | undefined;
+  /** Header of the latest response. */
+  #header: ResponseHeader | undefined;
+  #watcher: Watcher | undefined;
+  /** Set while a caller of `sync` waits for progress. */
+  #wait: { readonly reached: AbortController; readonly over: Promise<void> } | undefined;
+
+  constructor(space: Space, consumer: RangeConsumer, options: RangeFollowerOptions) {
+    this.#space = space;
+    this.#consumer = consumer;
+    this.#options = options;
+  }
+
+  /** Loads the consumer's state. `follow` does this itself unless it was done before. */
+  async load(call: CallOptions): Promise<void> {
+    this.#revision = undefined;
+    while (this.#revision === undefined) {
+      try {
+        this.#header = await this.#consumer.load(call);
+        this.#reach(this.#header.revision);
+      } catch (error) {
+        // A compaction between two pages restarts the read at a newer revision.
+        if (!isCompacted(error)) throw error;
+      }
+    }
+  }
+
+  /** Keeps the consumer current. Resolves when the signal is aborted or the client is closed. */
+  async follow(): Promise<void> {
+    const { signal, onProblem } = this.#options;
+    for (let isCurrent = this.#revision !== undefined; !signal.aborted; isCurrent = false) {
+      try {
+        if (!isCurrent) await this.#catchUp();
+        onProblem(undefined);
+        if ((await this.#watch(this.#revision!)) === 'closed') return;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) return;
+        if (isCompacted(error)) {
+          this.#revision = undefined;
+          continue;
+        }
+        onProblem(error);
+        await pause(this.#space.clock, retryDelayMs(error), signal);
+      }
+    }
+  }
+
+  /** Resolves when the consumer has everything that was written before the call. */
+  sync(limits: Limits): Promise<void> {
+    return within({ clock: this.#space.clock, others: [this.#options.signal] }, limits, async (signal) => {
+      const known = this.#revision ?? 0;
+      const { revision } = await this.currentHeader({ signal, timeoutMs: Number.POSITIVE_INFINITY });
+      // The cluster was wiped or restored.
+      if (revision < known) this.#revision = undefined;
+      while (this.#revision === undefined || this.#revision < revision) {
+        await this.#requestProgress();
+        signal.throwIfAborted();
+      }
+    });
+  }
+
+  /** Fetches the cluster's current header with a small linearizable read inside the range. */
+  async currentHeader(call: CallOptions): Promise<ResponseHeader> {
+    const { prefix } = this.#options;
+    // A range read counts all of its keys, so read a single key where possible.
+    const range = prefix.length === 0 ? this.#range : {};
+    return (await this.#space.kv.get(prefix, { ...range, limit: 1, keysOnly: true }, call)).header;
+  }
+
+  /**
+   * Records the header of a linearizable read. Returns true if the cluster was wiped or restored
+   * since the previous response, so that known revisions may now stand for other values.
+   */
+  detectReplacedStore(header: ResponseHeader): boolean {
+    const known = this.#header;
+    this.#header = header;
+    return known !== undefined && (header.revision < known.revision || areFromDifferentClusters(known, header));
+  }
+
+  get #range(): KeyRange {
+    const { end } = this.#options;
+    return end === undefined ? { prefix: true } : { end };
+  }
+
+  /** Reloads, unless a watch can resume at the consumer's revision. */
+  async #catchUp(): Promise<void> {
+    const { readTimeoutMs: timeoutMs, signal } = this.#options;
+    const call = { timeoutMs, signal };
+    if (this.#revision !== undefined) {
+      const header = await this.currentHeader(call);
+      const isSameCluster = !areFromDifferentClusters(this.#header!, header);
+      // `sync` may have cleared the revision during the read.
+      if (isSameCluster && header.revision >= (this.#revision ?? Number.POSITIVE_INFINITY)) return;
+    }
+    await this.load(call);
+  }
+
+  /** Delivers events until the client is closed or the watch has to be replaced. */
+  async #watch(revision: number): Promise<'closed' | 'replace'> {
+    const { prefix, signal, progressIntervalMs } = this.#options;
+    const options = { startRevision: revision + 1, requireLeader: true, progressNotify: true, signal };
+    const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
+    const stalls = new StallDetector(watcher, this.#space, progressIntervalMs);
+    this.#watcher = watcher;
+    try {
+      for await (const update of watcher) {
+        stalls.responded();
+        const { header } = update;
+        // The member lags behind the consumer, or has lost its data.
+        if (header.revision < revision || this.#revision === undefined) return 'replace';
+        this.#header = header;
+        if (update.kind === 'events') this.#consumer.apply(update.events);
+        this.#reach(update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision);
+      }
+    } finally {
+      stalls.end();
+    }
+    return stalls.isStalled ? 'replace' : 'closed';
+  }
+
+  /**
+   * Sends one progress request for all callers of `sync`. Resolves when the revision has advanced,
+   * or when it is time for another request.
+   */
+  #requestProgress(): Promise<void> {
+    if (this.#wait === undefined) {
+      this.#watcher?.requestProgress();
+      const reached = new AbortController();
+      const over = pause(this.#space.clock, syncPollMs, reached.signal).then(() => {
+        this.#wait = undefined;
+      });
+      this.#wait = { reached, over };
+    }
+    return this.#wait.over;
+  }
+
+  #reach(revision: number): void {
+    // A lagging member reports the same revision repeatedly.
+    if (revision === this.#revision) return;
+    this.#revision = revision;
+    this.#wait?.reached.abort();
+  }
+}
+
+export function isCompacted(error: unknown): boolean {
+  return error instanceof KvError && error.code === 'compacted';
+}
+
+/** Cancels a watch on a hung member, which ignores progress requests and would never fail. */
+class StallDetector {
+  isStalled = false;
+  readonly #watcher: Watcher;
+  readonly #space: Space;
+  readonly #maxMs: number;
+  #timer: Timer;
+  #hasResponded = true;
+
+  constructor(watcher: Watcher, space: Space, maxMs: number) {
+    this.#watcher = watcher;
+    this.#space = space;
+    this.#maxMs = maxMs;
+    this.#timer = this.#next();
+  }
+
+  responded(): void {
+    this.#hasResponded = true;
+  }
+
+  end(): void {
+    this.#timer.cancel();
+  }
+
+  #next(): Timer {
+    return this.#space.clock.after(this.#maxMs, () => {
+      if (this.#hasResponded) {
+        this.#hasResponded = false;
+        this.#watcher.requestProgress();
+        this.#timer = this.#next();
+      } else {
+        this.isStalled = true;
+        this.#watcher.cancel();
+      }
+    });
+  }
+}

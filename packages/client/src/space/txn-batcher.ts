@@ -1,0 +1,173 @@
+/**
+ * Sends concurrent small transactions, reads and deletes as the operations of one request. Each
+ * still succeeds or fails independently. It never resends a write whose outcome is unknown.
+ *
+ * The first operation is sent right away. While a request is in flight, the operations of a whole
+ * event loop iteration are collected, so batches grow with the load and never wait for a timer.
+ */
+import { Deferred, keyFromBytes, microtask } from '@quorate/base';
+import { KvError, type RangeResponse, type RequestOp, type ResponseOp, type TxnResponse } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { failedCall } from '../common/caller-stack.ts';
+import { isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
+import type { Limits } from '../common/time-limits.ts';
+import { BuiltTransaction, op, type Transaction } from '../kv/txn.ts';
+import type { Space } from './space.ts';
+
+/** The outcome of one transaction in a batch, and the revision that the whole batch shares. */
+export interface BatchedTxnResult extends Pick<TxnResponse, 'succeeded' | 'responses'> {
+  readonly revision: number;
+}
+
+export interface TxnBatcherOptions {
+  /** Cancels all requests. */
+  readonly signal?: AbortSignal;
+  /** Maximum number of requests in flight. Further operations wait. Default: no limit. */
+  readonly inFlightMax?: number;
+  /** Awaited before each batch is sent. A rejection fails the batch. */
+  readonly admit?: (txnCount: number, putBytes: number) => Promise<void>;
+}
+
+interface Pending {
+  readonly id: string;
+  readonly request: RequestOp;
+  readonly putBytes: number;
+  readonly timeoutMs: number | undefined;
+  readonly signal: AbortSignal | undefined;
+  readonly result: Deferred<{ readonly response: ResponseOp; readonly revision: number }>;
+}
+
+/** By default, servers accept 128 operations across all nesting levels. */
+const batchSizeDefault = 100;
+/** By default, servers accept requests of 1.5 MiB. */
+const batchBytesMax = 500_000;
+/** Timeout of an operation that has none, in a batch whose other operations do. */
+const defaultTimeoutMs = 10_000;
+
+export class TxnBatcher {
+  readonly #space: Space;
+  readonly #options: TxnBatcherOptions;
+  readonly #pending: Pending[] = [];
+  #inFlight = 0;
+  /** Shrinks until it fits the server's `--max-txn-ops`. */
+  #batchSizeMax = batchSizeDefault;
+
+  constructor(space: Space, options: TxnBatcherOptions = {}) {
+    this.#space = space;
+    this.#options = options;
+  }
+
+  /**
+   * Transactions with the same `id` never share a request, because servers reject two writes to
+   * one key. A transaction whose signal is aborted before its batch is sent is dropped. A batch has
+   * the longest timeout of its transactions.
+   */
+  run(id: string, txn: Transaction, limits: Limits = {}): Promise<BatchedTxnResult> {
+    return this.#add(id, op.txn(txn), limits).then(({ response, revision }) => {
+      const { succeeded, responses } = response.responseTxn!;
+      return { succeeded, responses, revision };
+    }, failedCall);
+  }
+
+  /** Reads a key. A batch that has only reads bypasses the log. */
+  get(key: Buffer, limits: Limits = {}): Promise<RangeResponse> {
+    return this.#add(keyFromBytes(key), op.get(key), limits).then(
+      ({ response }) => response.responseRange!,
+      failedCall,
+    );
+  }
+
+  /** Deletes a key, and resolves with true if it existed. */
+  delete(key: Buffer, limits: Limits = {}): Promise<boolean> {
+    const deleting = this.#add(keyFromBytes(key), op.delete(key), limits);
+    return deleting.then(({ response }) => response.responseDeleteRange!.deleted > 0, failedCall);
+  }
+
+  #add(id: string, request: RequestOp, { timeoutMs, signal }: Limits): Pending['result']['promise'] {
+    const result: Pending['result'] = new Deferred();
+    this.#pending.push({ id, request, putBytes: putBytesOf(request), timeoutMs, signal, result });
+    if (this.#pending.length === 1) {
+      if (this.#inFlight === 0) microtask(this.#flush);
+      else this.#space.clock.soon(this.#flush);
+    }
+    return result.promise;
+  }
+
+  readonly #flush = (): void => {
+    const { inFlightMax = Number.POSITIVE_INFINITY } = this.#options;
+    while (this.#pending.length > 0 && this.#inFlight < inFlightMax) void this.#sendBatch(this.#nextBatch());
+  };
+
+  #nextBatch(): Pending[] {
+    const batch = new Map<string, Pending>();
+    const conflicting: Pending[] = [];
+    let putBytes = 0;
+    for (const pending of this.#pending) {
+      putBytes += pending.putBytes;
+      if (batch.size + conflicting.length === this.#batchSizeMax || (batch.size > 0 && putBytes > batchBytesMax)) break;
+      if (batch.has(pending.id)) conflicting.push(pending);
+      else batch.set(pending.id, pending);
+    }
+    this.#pending.splice(0, batch.size + conflicting.length, ...conflicting);
+    return [...batch.values()];
+  }
+
+  async #sendBatch(batch: readonly Pending[]): Promise<void> {
+    this.#inFlight++;
+    try {
+      const { admit } = this.#options;
+      const putBytes = batch.reduce((sum, pending) => sum + pending.putBytes, 0);
+      if (admit !== undefined) await admit(batch.length, putBytes);
+      await this.#send(batch);
+    } catch (error) {
+      // In an outage, the waiting operations would time out one batch after another.
+      const isBlocking = isTransient(error) && this.#inFlight === this.#options.inFlightMax;
+      for (const { result } of [...batch, ...(isBlocking ? this.#pending.splice(0) : [])]) result.reject(error);
+    } finally {
+      this.#inFlight--;
+      this.#flush();
+    }
+  }
+
+  /** Isolates the operations that cause a rejection. Throws errors that concern all of them. */
+  async #send(candidates: readonly Pending[]): Promise<void> {
+    for (const { signal, result } of candidates) if (signal?.aborted) result.reject(signal.reason);
+    const batch = candidates.filter(({ signal }) => !signal?.aborted);
+    if (batch.length === 0) return;
+    try {
+      const txn = new BuiltTransaction(batch.map(({ request }) => request));
+      const call = { ...longestTimeout(batch), signal: this.#options.signal };
+      const { header, responses } = await this.#space.kv.txn(txn, call);
+      for (const [i, { result }] of batch.entries())
+        result.resolve({ response: responses[i]!, revision: header.revision });
+    } catch (error) {
+      if (!isRejection(error)) throw error;
+      await this.#split(batch, error);
+    }
+  }
+
+  async #split(batch: readonly Pending[], rejection: unknown): Promise<void> {
+    const deletesOnly = batch.filter(({ putBytes }) => putBytes === 0);
+    if (isNoSpace(rejection) && deletesOnly.length < batch.length) {
+      for (const { putBytes, result } of batch) if (putBytes > 0) result.reject(rejection);
+      return this.#send(deletesOnly);
+    }
+    if (batch.length === 1) return batch[0]!.result.reject(rejection);
+    const half = Math.ceil(batch.length / 2);
+    if (rejection instanceof KvError && rejection.code === 'tooManyOps')
+      this.#batchSizeMax = Math.min(this.#batchSizeMax, half);
+    const halves = await Promise.allSettled([this.#send(batch.slice(0, half)), this.#send(batch.slice(half))]);
+    for (const outcome of halves) if (outcome.status === 'rejected') throw outcome.reason;
+  }
+}
+
+/** Gives a batch the longest timeout of its operations; each caller enforces its own. */
+export function longestTimeout(batch: readonly Pick<Limits, 'timeoutMs'>[]): CallOptions {
+  if (batch.every(({ timeoutMs }) => timeoutMs === undefined)) return {};
+  return { timeoutMs: batch.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs ?? defaultTimeoutMs), 0) };
+}
+
+function putBytesOf({ requestPut: put, requestTxn: txn }: RequestOp): number {
+  if (put !== undefined) return put.key.length + put.value.length;
+  return txn?.success.reduce((sum, nested) => sum + putBytesOf(nested), 0) ?? 0;
+}

@@ -1,0 +1,58 @@
+/**
+ * The interface between the client and its transports, which carry encoded messages to one
+ * endpoint. Production uses HTTP/2; the simulator substitutes its own network.
+ */
+
+import type { AsyncReader } from '../common/mailbox.ts';
+import type { Endpoint } from './endpoint.ts';
+
+/** Timeout, signal and metadata of one attempt. */
+export interface Attempt {
+  /** Timeout in milliseconds, or undefined for none. */
+  readonly timeoutMs: number | undefined;
+  readonly signal: AbortSignal | undefined;
+  /** Request metadata, with lowercase names. */
+  readonly metadata: Readonly<Record<string, string>>;
+}
+
+/** A bidirectional stream of encoded messages. */
+export interface BidiStream {
+  /**
+   * The responses, in order. Throws RpcError or the signal's reason. The transport buffers about 1
+   * MiB. Leaving the loop cancels the call.
+   */
+  readonly responses: AsyncReader<Buffer>;
+  /** Queues a request, unless the call has ended. Callers must bound what they send. */
+  send(request: Buffer): void;
+  /** Half-closes the stream. Responses may still arrive. */
+  end(): void;
+  /** Cancels the call; `responses` ends without an error. */
+  cancel(): void;
+}
+
+/** A connection to one endpoint that reconnects automatically. Calls fail with RpcError. */
+export interface Channel {
+  /** True if a call would be sent immediately. */
+  readonly isConnected: boolean;
+  /**
+   * Set to true if the channel passes any path to its server, which enables exactly-once writes.
+   * Otherwise the client calls only etcd's methods.
+   */
+  readonly carriesAnyPath?: boolean;
+  /**
+   * Connects if necessary. Resolves when the attempt has succeeded or failed: the next call is then
+   * either sent or fails immediately with `sent: false`. Rejects only with an RpcError after
+   * `timeoutMs`, or with the signal's reason.
+   */
+  connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void>;
+  unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer>;
+  /** Makes a server-streaming call. Leaving the loop early cancels it. */
+  serverStream(path: string, request: Buffer, attempt: Attempt): AsyncIterable<Buffer>;
+  /** Opens a stream after `connect` has been called. Errors are reported through its responses. */
+  bidiStream(path: string, attempt: Attempt): BidiStream;
+  /** Rejects new calls and stops connecting. Calls in flight complete. */
+  close(): void;
+}
+
+/** Creates a channel without connecting it. */
+export type OpenChannel = (endpoint: Endpoint) => Channel;

@@ -1,0 +1,57 @@
+import { once } from 'node:events';
+import { createServer, type ServerHttp2Session } from 'node:http2';
+import type { AddressInfo } from 'node:net';
+import { silentLogger } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
+import { connectH2, h2Limits } from '@quorate/rpc/client';
+import { expect, test, vi } from 'vitest';
+import { systemClock } from '../common/system.ts';
+import { parseEndpoint } from './endpoint.ts';
+import { Http2Channel } from './http2-channel.ts';
+
+test('doubles the ping interval after the server reports too many pings', async () => {
+  const clock = new ManualClock();
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  const options = {
+    host: '127.0.0.1',
+    port,
+    clock,
+    logger: silentLogger,
+    receiveBytesMax: 1024,
+    keepalive: { intervalMs: 1_000, timeoutMs: 100_000 },
+    connectTimeoutMs: 100_000,
+  };
+  const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
+    clock: systemClock,
+    keepalive: options.keepalive,
+    connect: (events) => connectH2({ ...options, ...events }, h2Limits),
+    explain: String,
+  });
+
+  const connected = async (): Promise<ServerHttp2Session> => {
+    const session = once(server, 'session');
+    await channel.connect(10_000, undefined);
+    return (await session)[0];
+  };
+  const first = await connected();
+  const pinged = once(first, 'ping');
+  clock.advance(1_000);
+  await pinged;
+  first.goaway(11, 0, Buffer.from('too_many_pings'));
+  await vi.waitFor(() => expect(channel.isConnected).toBe(false));
+
+  const second = await connected();
+  let pings = 0;
+  second.on('ping', () => pings++);
+  clock.advance(1_999);
+  await new Promise((resolve) => second.ping(resolve));
+  expect(pings).toBe(0);
+  // The server's own ping counts as traffic and restarts the interval.
+  const pingedLater = once(second, 'ping');
+  clock.advance(2_000);
+  await pingedLater;
+  channel.close();
+  server.close();
+});

@@ -1,0 +1,54 @@
+/** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
+import { silentLogger } from '@quorate/base';
+import { backgroundClock } from '@quorate/base/node';
+import { connectH2, h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
+import { systemClock } from '../common/system.ts';
+import { closedImmediately, connectionFailure } from './connection-failure.ts';
+import { type Endpoint, grpcTarget } from './endpoint.ts';
+import { Http2Channel } from './http2-channel.ts';
+import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
+
+/** A connection attempt is abandoned after this long. Calls time out earlier. */
+const connectTimeoutMs = 20_000;
+
+/** Creates a channel. Throws if the certificates are invalid. */
+export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Http2Channel {
+  const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
+  const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
+  const options = {
+    host: endpoint.host,
+    port: endpoint.port,
+    tls,
+    clock: backgroundClock,
+    logger: silentLogger,
+    receiveBytesMax: responseBytesMax,
+    connectTimeoutMs,
+    sleepsWhenIdle: true,
+  };
+  // A client does not limit the memory of responses that it has requested.
+  const limits = { ...h2Limits, heldBytesMax: Number.POSITIVE_INFINITY };
+  return new Http2Channel(endpoint, {
+    clock: systemClock,
+    keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
+    connect: (events) => connectH2({ ...options, ...events }, limits),
+    explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
+  });
+}
+
+function secureOptions({ ca, cert, key, skipVerify = false, serverName }: TlsOptions = {}): SecureOptions {
+  const terms = { secureContext: h2ClientContext({ ca, cert, key }), verifies: !skipVerify, serverName };
+  return { connectOptions: (host) => h2ConnectOptions(host, terms) };
+}
+
+function explain(endpoint: Endpoint, secure: boolean, reason: string, error: Error | undefined): string {
+  if (error === undefined) {
+    if (secure || !/TLS|closed the connection/.test(reason)) return `Failed to connect: ${reason}`;
+    return closedImmediately;
+  }
+  if ((error as NodeJS.ErrnoException).syscall === 'getaddrinfo') {
+    return `Name resolution failed for target ${grpcTarget(endpoint)}`;
+  }
+  // A host name with several addresses yields one error per address.
+  const { message } = error instanceof AggregateError ? (error.errors.at(-1) as Error) : error;
+  return connectionFailure(message);
+}

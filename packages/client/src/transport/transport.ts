@@ -1,0 +1,43 @@
+/**
+ * Selects a client's transport: the built-in HTTP/2 implementation, or grpc-js for features that it
+ * lacks, such as proxies. Each is loaded by the first connection that needs it.
+ */
+
+import { systemEnvironment } from '../common/system.ts';
+import type { Channel, OpenChannel } from './channel.ts';
+import type { Endpoint } from './endpoint.ts';
+import { grpcChannel } from './grpc-channel.ts';
+import { LazyChannel } from './lazy-channel.ts';
+import { proxyOf } from './proxy.ts';
+import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
+
+/** Returns the default transport. Throws TypeError for invalid certificates. */
+export function defaultTransport(options: GrpcOptions): OpenChannel {
+  const settings = settingsOf(options);
+  return (endpoint) =>
+    new LazyChannel(async () => {
+      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings);
+      const { http2Channel } = await import('./http2-transport.ts');
+      return http2Channel(endpoint, settings);
+    });
+}
+
+/**
+ * Returns a channel to the Unix socket of a shared data directory. It sends no pings, because the
+ * kernel reports a process that has exited, and a frozen one is worth waiting for.
+ */
+export async function ownerChannel(path: string): Promise<Channel & { abort(): void }> {
+  const { http2Channel } = await import('./http2-transport.ts');
+  const endpoint: Endpoint = { text: 'embedded', host: path, port: 0, security: 'plain' };
+  return http2Channel(endpoint, { ...settingsOf({}), keepaliveTimeMs: 0 });
+}
+
+/**
+ * Returns true if the connection uses a proxy, or TLS configured through the environment variables
+ * of grpc-js. Throws TypeError for an invalid proxy.
+ */
+function needsGrpcJs(endpoint: Endpoint, settings: TransportSettings): boolean {
+  if (proxyOf(endpoint, systemEnvironment) !== undefined) return true;
+  const { GRPC_SSL_CIPHER_SUITES: ciphers, GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: roots } = systemEnvironment;
+  return isSecure(endpoint, settings) && Boolean(ciphers || roots);
+}

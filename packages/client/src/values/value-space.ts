@@ -1,0 +1,53 @@
+/** Typed values (`text`, `json`, `bytes`) and locks on top of a `Space`. */
+import type { Clock } from '@quorate/base';
+import type { Bytes } from '../common/bytes.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { Lease } from '../leases/lease.ts';
+import { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from '../locks/with-lock.ts';
+import type { Space } from '../space/space.ts';
+import type { Watcher, WatchOptions } from '../watches/watch.ts';
+import { bytesCodec, jsonCodec, textCodec } from './value-codec.ts';
+import { Values } from './values.ts';
+
+/** The base class of clients, embedded members and namespaces. */
+export abstract class ValueSpace implements Space {
+  abstract readonly kv: Kv;
+  abstract readonly lease: Lease;
+  abstract readonly clock: Clock;
+
+  /** Reads and writes string values: `await db.text.get('greeting')`. */
+  readonly text: Values<string> = new Values(this, textCodec);
+  /** Reads and writes JSON values: `await db.json.get<User>('user/1')`. */
+  readonly json: Values<unknown> = new Values(this, jsonCodec);
+  /** Reads and writes binary values. */
+  readonly bytes: Values<Uint8Array> = new Values(this, bytesCodec);
+
+  /** Watches a key or a range of keys. */
+  abstract watch(key: Bytes, options?: WatchOptions): Watcher;
+
+  /** Runs `body` while holding the lock `name`. See the function {@link withLock}. */
+  withLock<Result>(
+    name: Bytes,
+    body: (lock: HeldLock) => Result | Promise<Result>,
+    options?: LockOptions,
+    ...extra: never[]
+  ): Promise<Result> {
+    return withLock(this, name, body, options, ...extra);
+  }
+
+  /** Runs `body` only if the lock `name` is free; see the function {@link tryWithLock}. */
+  tryWithLock<Result>(
+    name: Bytes,
+    body: (lock: HeldLock) => Result | Promise<Result>,
+    options?: LockOptions,
+    ...extra: never[]
+  ): Promise<TryLockResult<Result>> {
+    return tryWithLock(this, name, body, options, ...extra);
+  }
+}
+
+/** A client or an embedded member. Unlike a namespace, it can be closed. */
+export interface ClosableSpace extends ValueSpace {
+  /** Closes the client or the member. */
+  close(): void | Promise<void>;
+}

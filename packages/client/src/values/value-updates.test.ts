@@ -1,0 +1,220 @@
+import { SeededRandom, sleep } from '@quorate/base';
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import type { Client } from '../client.ts';
+import { MiniCluster } from '../testing/mini-cluster.ts';
+import { jsonCodec } from './value-codec.ts';
+import { ValueUpdates } from './value-updates.ts';
+
+function setUp() {
+  const cluster = new MiniCluster();
+  return { cluster, client: cluster.client() };
+}
+
+/** Delays each request and each response of a client. */
+function withLatency({ clock }: MiniCluster, client: Client, oneWayMs: number): Client {
+  const unary = client.unary.bind(client);
+  client.unary = async (method, request, call) => {
+    await sleep(clock, oneWayMs);
+    return unary(method, request, call).finally(() => sleep(clock, oneWayMs));
+  };
+  return client;
+}
+
+const plusOne = (count = 0): number => count + 1;
+
+describe('Values.update', () => {
+  test('batches concurrent updates into one write and returns each caller its own result', async () => {
+    const { cluster, client } = setUp();
+    const first = client.json.update<number>('n', plusOne);
+    const others = Array.from({ length: 99 }, () => client.json.update<number>('n', plusOne));
+    expect(await Promise.all([first, ...others])).toEqual(Array.from({ length: 100 }, (_, i) => i + 1));
+    // The second write contains the updates that arrived during the first.
+    expect([cluster.state, cluster.revision]).toEqual([{ n: '100' }, 3]);
+  });
+
+  test('passes the timeout of the caller to every call', async () => {
+    const { client } = setUp();
+    const unary = client.unary.bind(client);
+    const given: unknown[] = [];
+    client.unary = (method, request, call) => {
+      given.push(call?.timeoutMs);
+      return unary(method, request, call);
+    };
+    await client.json.update('n', plusOne, { timeoutMs: 60_000, ttl: 60 });
+    // The read, the lease grant and the transaction.
+    expect(given).toEqual([60_000, 60_000, 60_000]);
+  });
+
+  test('batching across keys does not replace the timeout of the client with that of another key', async () => {
+    const { cluster } = setUp();
+    const updates = new ValueUpdates(cluster.client({ timeoutMs: 500 }), jsonCodec, { batchesKeys: true });
+    cluster.network.isUnanswered = () => true;
+    const failed: string[] = [];
+    updates.update('patient', () => 1, { timeoutMs: 60_000 }).catch(() => failed.push('patient'));
+    updates.update('default', () => 1, {}).catch(() => failed.push('default'));
+    await cluster.clock.run(1_000);
+    expect(failed).toEqual(['default']);
+  });
+
+  test('a short timeout of one update does not apply to the others in its batch', async () => {
+    const { cluster, client } = setUp();
+    const slow = withLatency(cluster, client, 10);
+    const updates = [{}, { timeoutMs: 1 }, {}].map((options) => slow.json.update<number>('n', plusOne, options));
+    const outcomes = await cluster.clock.settle(Promise.allSettled(updates));
+    expect(outcomes).toMatchObject([{ value: 1 }, { status: 'rejected' }, { value: 2 }]);
+    expect(cluster.network.seen.filter(({ attempt }) => attempt.timeoutMs === 1)).toEqual([]);
+  });
+
+  test.each([
+    { latenciesMs: [1, 2, 2], options: {} },
+    { latenciesMs: [1, 2, 2], options: { ttl: 60 } },
+    { latenciesMs: [1, 1, 2, 3, 20], options: {} },
+    { latenciesMs: [100, 150, 150], options: {} },
+    { latenciesMs: [100, 100], options: { ttl: 60 } },
+  ])('no writer of a hot key starves: %o', async ({ latenciesMs, options }) => {
+    const cluster = new MiniCluster();
+    const { clock } = cluster;
+    const slowestRoundTripMs = 2 * Math.max(...latenciesMs);
+    const untilMs = 80 * slowestRoundTripMs;
+    const results: number[] = [];
+    const writers = latenciesMs.map(async (latencyMs) => {
+      const { json } = withLatency(cluster, cluster.client(), latencyMs).namespace('app/');
+      let longestMs = 0;
+      const caller = async (): Promise<void> => {
+        for (let startMs = 0; startMs < untilMs; startMs = clock.nowMs()) {
+          results.push(await json.update<number>('n', plusOne, options));
+          longestMs = Math.max(longestMs, clock.nowMs() - startMs);
+        }
+      };
+      await Promise.all([caller(), caller()]);
+      return longestMs;
+    });
+    const longestMs = await clock.settle(Promise.all(writers));
+    expect(Math.max(...longestMs)).toBeLessThan(40 * slowestRoundTripMs);
+    expect(new Set(results).size).toBe(results.length);
+    expect(cluster.state).toEqual({ 'app/n': String(results.length) });
+    // Watchers see nothing but the updates, and every claim was released.
+    expect((await cluster.client().kv.get('app/n')).kvs[0]!.version).toBe(cluster.revision - 1);
+    await clock.run(1_000);
+    expect([...cluster.leases.values()].filter((ttl) => ttl < 60)).toEqual([]);
+  });
+
+  test.each([
+    ['delays one update by a second, and is then ignored', 0, [1_000]],
+    ['delays no update after a leader change', 1, []],
+  ])('a claim that is never released %s', async (_name, nextTerm, expectedMs) => {
+    const { cluster, client } = setUp();
+    const { clock } = cluster;
+    for (let i = 0; i < 8; i++) await clock.settle(client.json.update<number>('n', plusOne));
+    const crashing = cluster.client();
+    let runs = 0;
+    void crashing.json.update<number>('n', () => {
+      if (++runs > 2) return new Promise<never>(() => {});
+      cluster.put('n', '0');
+      return 1;
+    });
+    await clock.run(0);
+    cluster.term = nextTerm;
+    const tookMs: number[] = [];
+    for (let i = 0; i < 20; i++) {
+      const startMs = clock.nowMs();
+      await clock.settle(client.json.update<number>('n', plusOne).then(() => tookMs.push(clock.nowMs() - startMs)));
+    }
+    expect([tookMs.filter((ms) => ms > 0), cluster.state]).toEqual([expectedMs, { n: '20' }]);
+  });
+
+  test('reruns an update on the value that another client wrote concurrently', async () => {
+    const { cluster, client } = setUp();
+    cluster.put('n', '1');
+    const seen: unknown[] = [];
+    const result = await client.json.update<number>('n', (count = 0) => {
+      if (seen.push(count) === 1) cluster.put('n', '7');
+      return count + 1;
+    });
+    expect([seen, result, cluster.state]).toEqual([[1, 7], 8, { n: '8' }]);
+  });
+
+  test('an update may mutate its argument without affecting other updates', async () => {
+    const { cluster, client } = setUp();
+    const add =
+      (name: string) =>
+      (names: string[] = []) => {
+        names.push(name);
+        if (name === 'bad') throw new Error('refused');
+        return names;
+      };
+    const lists = ['a', 'bad', 'b'].map((name) => client.json.update('names', add(name)).catch(String));
+    expect(await Promise.all(lists)).toEqual([['a'], 'Error: refused', ['a', 'b']]);
+    expect(cluster.state).toEqual({ names: '["a","b"]' });
+  });
+
+  test('an update that throws writes nothing, and rejects only if it saw the current value', async () => {
+    const { cluster, client } = setUp();
+    cluster.put('seats', '1');
+    const take = (onNone = (): void => {}): Promise<number> =>
+      client.json.update<number>('seats', (left = 0) => {
+        if (left > 0) return left - 1;
+        onNone();
+        throw new Error('sold out');
+      });
+    // The second update first sees the result of the first, which another client has since
+    // overwritten.
+    const both = [take(), take(() => cluster.put('seats', '5'))];
+    expect(await Promise.all(both)).toEqual([0, 4]);
+    cluster.put('seats', '0');
+    await expect(take()).rejects.toThrow('sold out');
+    expect(cluster.state).toEqual({ seats: '0' });
+  });
+
+  test('keeps the TTL of a key unless the update sets a new one', async () => {
+    const { cluster, client } = setUp();
+    await client.json.put('n', 1, { ttl: 30 });
+    await client.json.update<number>('n', plusOne);
+    const [before] = (await client.kv.get('n')).kvs;
+    expect(cluster.leases.get(before!.lease)).toBe(30);
+    await client.json.update<number>('n', plusOne, { ttl: 60 });
+    const [after] = (await client.kv.get('n')).kvs;
+    expect([cluster.leases.get(after!.lease), cluster.state]).toEqual([60, { n: '3' }]);
+  });
+
+  test('skips an aborted update without delaying the others', async () => {
+    const { cluster, client } = setUp();
+    const controller = new AbortController();
+    const first = client.json.update<number>('n', plusOne);
+    const aborted = client.json.update<number>('n', () => 1_000, { signal: controller.signal });
+    controller.abort(new Error('enough'));
+    await expect(aborted).rejects.toThrow('enough');
+    expect([await first, await client.json.update<number>('n', plusOne), cluster.state]).toEqual([1, 2, { n: '2' }]);
+  });
+
+  test('rejects invalid arguments', async () => {
+    const { client } = setUp();
+    await expect(client.json.update('n', 5 as never)).rejects.toThrow('update takes a function');
+    await expect(client.json.update('n', plusOne as never, { ttl: 0 })).rejects.toThrow('ttl must be a number');
+    await expect(client.json.update('n', (() => undefined) as never)).rejects.toThrow('cannot encode a value');
+  });
+
+  test('applies every update from several clients exactly once under rejected requests', async () => {
+    await fc.assert(
+      fc.asyncProperty(fc.integer(), async (seed) => {
+        const cluster = new MiniCluster();
+        const random = new SeededRandom(seed);
+        cluster.fault = () => (random.below(5) === 0 ? 'before' : 'none');
+        const counting = Promise.all(
+          [cluster.client(), cluster.client()].flatMap((client) =>
+            Array.from({ length: 10 }, async () => {
+              await sleep(cluster.clock, random.below(5));
+              return client.json.update<number>('n', plusOne).catch(() => undefined);
+            }),
+          ),
+        );
+        await cluster.clock.outcome(counting);
+        const made = (await counting).filter((count) => count !== undefined);
+        expect(new Set(made).size).toBe(made.length);
+        expect(cluster.state['n'] ?? '0').toBe(String(made.length));
+      }),
+      { numRuns: 30 },
+    );
+  });
+});

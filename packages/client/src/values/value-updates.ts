@@ -1,0 +1,256 @@
+/**
+ * Read-modify-write of single values, such as counters, using compare-and-swap. Each process
+ * batches concurrent updates of a key into one write, and a starvation guard shares the key fairly
+ * between processes.
+ */
+import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
+import type { KeyValue } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { withTtlLeases } from '../calls/ttl-leases.ts';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type Limits, within } from '../common/time-limits.ts';
+import { compare, op, type Transaction } from '../kv/txn.ts';
+import type { Space } from '../space/space.ts';
+import { type BatchedTxnResult, longestTimeout, TxnBatcher } from '../space/txn-batcher.ts';
+import { readValue, type ValueCodec } from './value-codec.ts';
+
+/**
+ * Computes a key's new value from its current one, which is undefined if the key does not exist.
+ */
+export type Change<Value> = (value: Value | undefined) => Value | Promise<Value>;
+
+/** Options of {@link Values.update}. */
+export interface UpdateOptions extends Limits {
+  /** Time to live in seconds. If omitted, the key keeps its current TTL. */
+  readonly ttl?: number;
+}
+
+/** An update whose caller is waiting for the result. */
+interface PendingUpdate<Base> {
+  readonly change: Change<Base>;
+  readonly ttl: number | undefined;
+  readonly timeoutMs: number | undefined;
+  readonly done: Deferred<Base>;
+  /** True if the caller has stopped waiting, so the update can be skipped. */
+  isAbandoned: boolean;
+}
+
+/** The stored state of a key. */
+interface KeyState {
+  /** The value, or undefined if the key does not exist. */
+  readonly value: Buffer | undefined;
+  readonly revision: number;
+  /**
+   * True if it was read after the updates were requested, rather than cached from an earlier write.
+   */
+  readonly isFresh: boolean;
+}
+
+interface Write {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly ttl: number | undefined;
+}
+
+/** Updates of one key that are written together. */
+interface Batch<Base> {
+  readonly key: Key;
+  readonly ttl: number | undefined;
+  /** Updates of the key that are not in the batch yet. */
+  readonly queue: PendingUpdate<Base>[];
+  changes: PendingUpdate<Base>[];
+}
+
+interface Batchers {
+  readonly reads: TxnBatcher;
+  readonly writes: TxnBatcher;
+}
+
+/** A retry adds newer updates to its batch only below this size, because it reruns all of them. */
+const refillBelow = 1_000;
+
+type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
+
+/** The pending updates of one client. */
+export class ValueUpdates<Base> {
+  readonly #space: Space;
+  readonly #codec: ValueCodec<Base>;
+  /** Queued updates by key. An entry exists only while the key is being updated. */
+  readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
+  /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
+  readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
+
+  /**
+   * With `batchesKeys`, concurrent updates of different keys share requests and revisions too. That
+   * suits only small values, because etcd does not apply its quota to nested transactions.
+   */
+  constructor(space: Space, codec: ValueCodec<Base>, { batchesKeys = false }: { batchesKeys?: boolean } = {}) {
+    const batchers = (): Batchers => ({ reads: new TxnBatcher(space), writes: new TxnBatcher(space) });
+    this.#batchers = batchesKeys ? { timed: batchers(), untimed: batchers() } : undefined;
+    this.#space = space;
+    this.#codec = codec;
+  }
+
+  /** Resolves with the result of `change` once it is stored. */
+  async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
+    limits.signal?.throwIfAborted();
+    const waiting: PendingUpdate<Base> = {
+      change,
+      ttl,
+      timeoutMs: limits.timeoutMs,
+      done: new Deferred(),
+      isAbandoned: false,
+    };
+    const { promise } = waiting.done;
+    this.#add(keyFromBytes(toBuffer(key)), waiting);
+    if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;
+    try {
+      return await within(this.#space, limits, (signal) => unlessAborted(promise, signal));
+    } finally {
+      waiting.isAbandoned = true;
+    }
+  }
+
+  #add(key: Key, waiting: PendingUpdate<Base>): void {
+    const queue = this.#queues.get(key);
+    if (queue !== undefined) {
+      queue.push(waiting);
+      return;
+    }
+    const begun = [waiting];
+    this.#queues.set(key, begun);
+    void this.#work(key, begun);
+  }
+
+  async #work(key: Key, queue: PendingUpdate<Base>[]): Promise<void> {
+    let current: KeyState | undefined;
+    while (queue.length > 0) {
+      const [{ ttl }] = queue as [PendingUpdate<Base>];
+      const batch: Batch<Base> = { key, ttl, queue, changes: [] };
+      try {
+        current = await this.#commitBatch(batch, current);
+      } catch (error) {
+        current = undefined;
+        for (const { done } of batch.changes) done.reject(error);
+      }
+    }
+    this.#queues.delete(key);
+  }
+
+  /**
+   * Applies the changes in order and stores the last value. Returns the key's state afterward, if
+   * known. Rejects without a retry when a request fails, because the write may have taken effect.
+   */
+  async #commitBatch(batch: Batch<Base>, known: KeyState | undefined): Promise<KeyState | undefined> {
+    const key = keyToBytes(batch.key);
+    const guard = this.#space.kv.turns.guard(this.#space, batch.key);
+    refill(batch);
+    try {
+      const hasWaited = await guard.yieldToStarving();
+      if (hasWaited) refill(batch);
+      for (let current = hasWaited ? undefined : known; ; ) {
+        const call = longestTimeout(batch.changes);
+        current ??= await this.#read(key, call);
+        batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
+        const { changes, ttl } = batch;
+        if (changes.length === 0) return undefined;
+        const { outcomes, value } = await this.#apply(key, changes, current.value);
+        if (value === undefined) {
+          // All changes threw, possibly because of a value that is out of date.
+          if (!current.isFresh) {
+            current = undefined;
+            continue;
+          }
+          settle(changes, outcomes);
+          return { ...current, isFresh: false };
+        }
+        const response = await this.#store({ key, value, ttl }, current, call);
+        if (response.succeeded) {
+          settle(changes, outcomes);
+          return { value, revision: response.revision, isFresh: false };
+        }
+        guard.conflict();
+        // The response may be older than the updates that join now.
+        current = { ...stateOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
+      }
+    } finally {
+      guard.end();
+    }
+  }
+
+  /**
+   * Runs the changes. Returns their outcomes and the value to store, which is undefined if all
+   * threw.
+   */
+  async #apply(
+    key: Buffer,
+    changes: readonly PendingUpdate<Base>[],
+    current: Buffer | undefined,
+  ): Promise<{ readonly outcomes: readonly Outcome<Base>[]; readonly value: Buffer | undefined }> {
+    let value = current;
+    let isChanged = false;
+    const outcomes: Outcome<Base>[] = [];
+    for (const { change } of changes) {
+      try {
+        // Decode the value for each change, because a change may mutate its argument.
+        const changed = await change(value === undefined ? undefined : readValue(this.#codec, { key, value }));
+        value = toBuffer(this.#codec.encode(changed), 'value');
+        isChanged = true;
+        outcomes.push({ value: changed });
+      } catch (error) {
+        outcomes.push({ error });
+      }
+    }
+    return { outcomes, value: isChanged ? value : undefined };
+  }
+
+  #batchersOf({ timeoutMs }: CallOptions): Batchers | undefined {
+    return this.#batchers?.[timeoutMs === undefined ? 'untimed' : 'timed'];
+  }
+
+  async #read(key: Buffer, call: CallOptions): Promise<KeyState> {
+    const { kvs } = await (this.#batchersOf(call)?.reads.get(key, call) ?? this.#space.kv.get(key, {}, call));
+    return stateOf(kvs);
+  }
+
+  async #txn(key: Buffer, txn: Transaction, call: CallOptions): Promise<BatchedTxnResult> {
+    const batchers = this.#batchersOf(call);
+    if (batchers !== undefined) return batchers.writes.run(keyFromBytes(key), txn, call);
+    const { succeeded, responses, header } = await this.#space.kv.txn(txn, call);
+    return { succeeded, responses, revision: header.revision };
+  }
+
+  async #store({ key, value, ttl }: Write, current: KeyState, call: CallOptions): Promise<BatchedTxnResult> {
+    const isUnchanged = [compare.modRevision(key, '=', current.revision)];
+    const send = (options: { lease?: bigint; ignoreLease?: boolean }): Promise<BatchedTxnResult> =>
+      this.#txn(key, { compare: isUnchanged, success: [op.put(key, value, options)], failure: [op.get(key)] }, call);
+    if (ttl === undefined) return send(current.value === undefined ? {} : { ignoreLease: true });
+    let response: BatchedTxnResult;
+    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
+      response = await send({ lease: leases.get(ttl)! });
+      return response.succeeded;
+    });
+    return response!;
+  }
+}
+
+/** Adds the next queued updates that have the batch's TTL. Returns true if there were any. */
+function refill<Base>(batch: Batch<Base>): boolean {
+  const { queue, changes, ttl } = batch;
+  const end = changes.length >= refillBelow ? 0 : queue.findIndex((waiting) => waiting.ttl !== ttl);
+  const added = queue.splice(0, end < 0 ? queue.length : end);
+  batch.changes = changes.concat(added);
+  return added.length > 0;
+}
+
+function stateOf([kv]: readonly KeyValue[]): KeyState {
+  return { value: kv?.value, revision: kv?.modRevision ?? 0, isFresh: true };
+}
+
+function settle<Base>(changes: readonly PendingUpdate<Base>[], outcomes: readonly Outcome<Base>[]): void {
+  for (const [i, { done }] of changes.entries()) {
+    const outcome = outcomes[i]!;
+    if ('value' in outcome) done.resolve(outcome.value);
+    else done.reject(outcome.error);
+  }
+}

@@ -1,0 +1,93 @@
+/** A watch that yields individual events with decoded values. */
+import { Fifo } from '@quorate/base';
+import { EventEventType, type KeyValue } from '@quorate/proto';
+import type { WatchEvent } from '../calls/api.ts';
+import type { AsyncReader } from '../common/mailbox.ts';
+import type { Watcher, WatchOptions } from '../watches/watch.ts';
+import { InvalidValues } from './invalid-values.ts';
+
+/** A put or delete of a key. */
+export interface ValueChange<Value> {
+  readonly key: string;
+  /** The new value, or undefined if the key was deleted. */
+  readonly value: Value | undefined;
+  /** The store revision of the change. */
+  readonly revision: number;
+}
+
+/** Options of {@link Values.watch}. */
+export interface ValueWatchOptions extends Pick<WatchOptions, 'startRevision' | 'signal'> {
+  /** Matches only this exact key instead of treating it as a prefix. */
+  readonly exact?: boolean;
+  /**
+   * Called with the error for a value that cannot be decoded, which is then skipped. Default: emits
+   * a process warning.
+   */
+  readonly onInvalid?: (error: unknown) => void;
+}
+
+/**
+ * A running watch of decoded values. Read it with one `for await` loop; leaving the loop cancels
+ * it. It ends under the same conditions as a {@link Watcher}.
+ */
+export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
+  /** Resolves when the watch is established, so that no later change is missed. */
+  readonly created: Promise<void>;
+  readonly #watcher: Watcher;
+  readonly #read: (kv: KeyValue) => Value;
+  readonly #invalid: InvalidValues;
+  readonly #changes = new Fifo<ValueChange<Value>>();
+
+  /** @internal Use {@link Values.watch}. */
+  constructor(watcher: Watcher, read: (kv: KeyValue) => Value, onInvalid: ValueWatchOptions['onInvalid']) {
+    this.#watcher = watcher;
+    this.#read = read;
+    this.#invalid = new InvalidValues(onInvalid);
+    this.created = watcher.created.then(() => undefined);
+    // The reader gets the same error.
+    this.created.catch(() => undefined);
+  }
+
+  async next(): Promise<IteratorResult<ValueChange<Value>, undefined>> {
+    for (;;) {
+      const value = this.#changes.shift();
+      if (value !== undefined) return { done: false, value };
+      const update = await this.#watcher.next();
+      if (update.done === true) return update;
+      if (update.value.kind === 'events') for (const event of update.value.events) this.#take(event);
+    }
+  }
+
+  /** Called when a `for await` loop is left early. */
+  async return(): Promise<IteratorResult<ValueChange<Value>, undefined>> {
+    this.cancel();
+    return { done: true, value: undefined };
+  }
+
+  /** Cancels the watch. */
+  cancel(): void {
+    this.#watcher.cancel();
+  }
+
+  /** Cancels the watch at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.cancel();
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  #take({ type, kv }: WatchEvent): void {
+    const [key, revision] = [kv.key.toString(), kv.modRevision];
+    if (type === EventEventType.DELETE) {
+      this.#changes.push({ key, value: undefined, revision });
+      return;
+    }
+    try {
+      this.#changes.push({ key, value: this.#read(kv), revision });
+    } catch (error) {
+      this.#invalid.report(error);
+    }
+  }
+}

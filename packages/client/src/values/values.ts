@@ -1,0 +1,455 @@
+/**
+ * Typed access to values (`text`, `json`, `bytes`), with TTLs, conditional writes, atomic updates,
+ * scans and watches.
+ */
+import { inspect } from 'node:util';
+import type { Compare, KeyValue } from '@quorate/proto';
+import { type CallOptions, callNames } from '../calls/call-options.ts';
+import { checkTtl, withTtlLeases } from '../calls/ttl-leases.ts';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { checkArgumentCount, checkOnly, type OptionTable } from '../common/check-options.ts';
+import { callListener } from '../common/listener.ts';
+import { limitNames } from '../common/time-limits.ts';
+import type { PutOptions } from '../kv/ranges.ts';
+import { compare, op } from '../kv/txn.ts';
+import { type MirrorOptions, pagesOf } from '../space/mirror.ts';
+import type { Space } from '../space/space.ts';
+import { LiveMap, type LiveMapOptions } from './live-map.ts';
+import { putMany } from './put-many.ts';
+import { type StandardSchema, toParser } from './standard-schema.ts';
+import { readValue, type ValueCodec } from './value-codec.ts';
+import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
+import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
+
+/** A value and its revision. */
+export interface Entry<Value> {
+  /** The value, or undefined if the key does not exist. */
+  readonly value: Value | undefined;
+  /** The key's mod revision, or 0 if it does not exist. */
+  readonly revision: number;
+}
+
+/** The condition of a compare-and-swap. */
+export interface IfRevision {
+  /**
+   * Applies the change only if this is the key's mod revision, as returned by {@link Values.entry}.
+   * 0 requires that the key does not exist.
+   */
+  readonly ifRevision: number;
+}
+
+/** Options for writing a value. */
+export interface PutValueOptions extends CallOptions {
+  /**
+   * Time to live in seconds: the key expires unless it is overwritten. A put without `ttl` makes
+   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
+   * about the same time share leases, and may expire up to 5% late.
+   *
+   * As in etcd, the TTL restarts after a leader change or a restart of a single-member cluster. If
+   * the exact time matters, store it in the value and check it on read.
+   */
+  readonly ttl?: number;
+}
+
+/** Options of {@link Values.scan} and {@link Values.map}. */
+export interface ScanOptions extends CallOptions, Pick<MirrorOptions, 'pageKeys'> {
+  /** Revision to read at. Default: 0, the current revision. */
+  readonly revision?: number;
+  /** Returns only keys after this one, such as the last key of the previous page. */
+  readonly after?: Bytes | undefined;
+  /** Maximum number of keys. Default: 0, for no limit. */
+  readonly limit?: number;
+  /**
+   * Called with the error for a value that cannot be decoded, which is then skipped. Default: the
+   * scan fails with that error.
+   */
+  readonly onInvalid?: ((error: unknown) => void) | undefined;
+}
+
+/** Options of {@link Values.pages}. */
+export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
+  /** Number of keys per page. Default: 1,000. */
+  readonly limit?: number;
+}
+
+/** Performs a write and returns its revision, or undefined if its condition failed. */
+type Write = (lease: { readonly lease?: bigint }, call: CallOptions) => Promise<number | undefined>;
+
+/** Like JSON.parse, a JSON update needs no type argument: `(count = 0) => count + 1`. */
+// biome-ignore lint/suspicious/noExplicitAny: a parameter of type unknown would need a cast.
+type Unchecked<Base> = unknown extends Base ? any : Base;
+
+const ifRevisionNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'number' };
+const putNames: OptionTable<PutValueOptions & IfRevision> = { ...ifRevisionNames, ttl: true };
+const updateNames: OptionTable<UpdateOptions> = { ...limitNames, ttl: true };
+const watchNames: OptionTable<ValueWatchOptions> = {
+  exact: 'flag',
+  startRevision: 'number',
+  signal: 'signal',
+  onInvalid: true,
+};
+const followNames: OptionTable<LiveMapOptions<unknown>> = {
+  exact: 'flag',
+  parse: true,
+  timeoutMs: 'number',
+  onChange: true,
+  onInvalid: true,
+  onProblem: true,
+  signal: 'signal',
+};
+const scanNames: OptionTable<ScanOptions> = {
+  ...callNames,
+  revision: 'number',
+  pageKeys: 'number',
+  after: true,
+  limit: 'number',
+  onInvalid: true,
+};
+
+/**
+ * Reads and writes values in one format: text, JSON or bytes. A type argument describes the value,
+ * but is not checked at runtime.
+ *
+ * @example
+ * ```ts
+ * await client.json.put('user/1', { name: 'Ann' });
+ * const user = await client.json.get<User>('user/1');
+ * await client.text.put('token/1', 'abc', { ttl: 60 });
+ * ```
+ */
+export class Values<Base> {
+  readonly #space: Space;
+  readonly #codec: ValueCodec<Base>;
+  readonly #updates: ValueUpdates<Base>;
+
+  /** @internal */
+  constructor(space: Space, codec: ValueCodec<Base>) {
+    this.#space = space;
+    this.#codec = codec;
+    this.#updates = new ValueUpdates(space, codec);
+  }
+
+  /** Returns the value of a key, or undefined if it does not exist. */
+  async get<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Value | undefined> {
+    checkArgumentCount('get(key, options)', extra);
+    if (call !== undefined) checkOnly('get', call, callNames);
+    const { kvs } = await this.#space.kv.get(key, {}, call);
+    return kvs[0] === undefined ? undefined : this.#read<Value>(kvs[0]);
+  }
+
+  /**
+   * Returns the value of a key with its revision, for a later compare-and-swap.
+   *
+   * @example
+   * ```ts
+   * const { value, revision } = await client.json.entry<Page>('page/1');
+   * const saved = await client.json.save('page/1', edit(value), { ifRevision: revision });
+   * ```
+   */
+  async entry<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Entry<Value>> {
+    checkArgumentCount('entry(key, options)', extra);
+    if (call !== undefined) checkOnly('entry', call, callNames);
+    const { kvs } = await this.#space.kv.get(key, {}, call);
+    return kvs[0] === undefined
+      ? { value: undefined, revision: 0 }
+      : { value: this.#read<Value>(kvs[0]), revision: kvs[0].modRevision };
+  }
+
+  /** Writes a value. With `ifRevision`, it writes conditionally and returns whether it did. */
+  put<Value extends Base = Base>(key: Bytes, value: Value, options: PutValueOptions & IfRevision): Promise<boolean>;
+  put<Value extends Base = Base>(key: Bytes, value: Value, options?: PutValueOptions): Promise<void>;
+  put<Value extends Base = Base>(
+    key: Bytes,
+    value: Value,
+    options: PutValueOptions & Partial<IfRevision>,
+  ): Promise<boolean | undefined>;
+  async put(
+    key: Bytes,
+    value: Base,
+    options: PutValueOptions & Partial<IfRevision> = {},
+    ...extra: never[]
+  ): Promise<unknown> {
+    checkArgumentCount('put(key, value, options)', extra);
+    const revision = await this.save(key, value, options);
+    return Object.hasOwn(options, 'ifRevision') ? revision !== undefined : undefined;
+  }
+
+  /**
+   * Writes a value like {@link put}, and returns the revision of the write, or undefined if the
+   * `ifRevision` condition failed.
+   *
+   * @example
+   * ```ts
+   * const revision = await client.json.save('page/1', page, { ifRevision: 0 });
+   * ```
+   */
+  async save<Value extends Base = Base>(
+    key: Bytes,
+    value: Value,
+    options: PutValueOptions & Partial<IfRevision> = {},
+    ...extra: never[]
+  ): Promise<number | undefined> {
+    checkArgumentCount('save(key, value, options)', extra);
+    const bytes = this.#codec.encode(value);
+    const ifRevision = revisionOf(options);
+    if (ifRevision === undefined) {
+      const put: Write = async (lease, call) => (await this.#space.kv.put(key, bytes, lease, call)).header.revision;
+      return this.#write(options, put);
+    }
+    checkOnly('put', options, putNames);
+    const { ifRevision: _, ...rest } = options;
+    return this.#putIf(compare.modRevision(key, '=', ifRevision), key, bytes, rest);
+  }
+
+  /**
+   * Writes the entries of a Map, an array of pairs or a generator, up to 1,000 at a time. Keys must
+   * be unique. Rejects with the first error, in which case other entries may have been written.
+   *
+   * @example
+   * ```ts
+   * await client.json.putAll(users.map((user) => [`user/${user.id}`, user]));
+   * ```
+   */
+  async putAll<Value extends Base = Base>(
+    entries: Iterable<readonly [Bytes, Value]> | AsyncIterable<readonly [Bytes, Value]>,
+    options: PutValueOptions = {},
+    ...extra: never[]
+  ): Promise<void> {
+    checkArgumentCount('putAll(entries, options)', extra);
+    await putMany(entries, ([key, value]) => this.put(key, value, options));
+  }
+
+  /**
+   * Atomically replaces a value with the result of `change`, and returns it once it is stored.
+   * `change` runs again if another client modifies the key concurrently, so it must have no side
+   * effects. If it throws, the key is unchanged. Concurrent updates of a key are batched into one
+   * write, so a process can count tens of thousands of events per second.
+   *
+   * @example
+   * ```ts
+   * const visits = await client.json.update<number>('visits', (count = 0) => count + 1);
+   * ```
+   */
+  async update<Value extends Base = Unchecked<Base>>(
+    key: Bytes,
+    change: Change<Value>,
+    options: UpdateOptions = {},
+    ...extra: never[]
+  ): Promise<Value> {
+    checkArgumentCount('update(key, change, options)', extra);
+    checkOnly('update', options, updateNames);
+    if (typeof change !== 'function') throw new TypeError('update takes a function that returns the new value');
+    if (options.ttl !== undefined) checkTtl(options.ttl);
+    const changed = this.#updates.update(key, (value) => change(value as Value | undefined), options);
+    return changed as Promise<Value>;
+  }
+
+  /** Sets a new time to live and keeps the key's value. Returns whether the key exists. */
+  async touch(
+    key: Bytes,
+    options: PutValueOptions & Required<Pick<PutValueOptions, 'ttl'>>,
+    ...extra: never[]
+  ): Promise<boolean> {
+    checkArgumentCount('touch(key, options)', extra);
+    checkTtl(options?.ttl);
+    return (await this.#putIf(compare.version(key, '>', 0), key, '', options, { ignoreValue: true })) !== undefined;
+  }
+
+  /**
+   * Puts the key if it does not exist, and returns whether it did. An existing key keeps its value
+   * and time to live.
+   */
+  async create<Value extends Base = Base>(
+    key: Bytes,
+    value: Value,
+    options: PutValueOptions = {},
+    ...extra: never[]
+  ): Promise<boolean> {
+    checkArgumentCount('create(key, value, options)', extra);
+    return (await this.#putIf(compare.version(key, '=', 0), key, this.#codec.encode(value), options)) !== undefined;
+  }
+
+  /** Deletes a key, conditionally if `ifRevision` is set. Returns whether it was deleted. */
+  async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}, ...extra: never[]): Promise<boolean> {
+    checkArgumentCount('delete(key, options)', extra);
+    checkOnly('delete', options, ifRevisionNames);
+    const { ifRevision: _, ...call } = options;
+    const ifRevision = revisionOf(options);
+    if (ifRevision === undefined) return (await this.#space.kv.delete(key, {}, call)).deleted > 0;
+    const isSame = [compare.modRevision(key, '=', ifRevision), compare.version(key, '>', 0)];
+    return (await this.#space.kv.txn({ compare: isSame, success: [op.delete(key)] }, call)).succeeded;
+  }
+
+  /** Reads all keys under `prefix` into a Map, at one revision. */
+  async map<Value extends Base = Base>(
+    prefix: Bytes,
+    options: ScanOptions = {},
+    ...extra: never[]
+  ): Promise<Map<string, Value>> {
+    checkArgumentCount('map(prefix, options)', extra);
+    const found = new Map<string, Value>();
+    for await (const [key, value] of this.scan<Value>(prefix, options)) found.set(key, value);
+    return found;
+  }
+
+  /**
+   * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
+   * the range can be of any size.
+   */
+  async *scan<Value extends Base = Base>(
+    prefix: Bytes,
+    options: ScanOptions = {},
+    ...extra: never[]
+  ): AsyncGenerator<[string, Value], void, undefined> {
+    checkArgumentCount('scan(prefix, options)', extra);
+    checkOnly('scan', options, scanNames);
+    const { revision = 0, pageKeys = 1_000, after = '', limit = 0, onInvalid, ...call } = options;
+    const range = { prefix: toBuffer(prefix), revision, pageKeys, after: toBuffer(after, 'after'), limit };
+    // A caller that passes only the suffix of a key would get the first page forever.
+    if (range.after.length > 0 && range.after.compare(range.prefix) < 0)
+      throw new TypeError(`after must be a full key that starts with ${inspect(String(range.prefix))}`);
+    if (!(Number.isInteger(limit) && limit >= 0) && limit !== Number.POSITIVE_INFINITY)
+      throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
+    for await (const { kvs } of pagesOf(this.#space, range, call)) {
+      for (const kv of kvs) {
+        let value: Value;
+        try {
+          value = this.#read<Value>(kv);
+        } catch (error) {
+          if (onInvalid === undefined) throw error;
+          callListener(onInvalid, error);
+          continue;
+        }
+        yield [kv.key.toString(), value];
+      }
+    }
+  }
+
+  /**
+   * Iterates over the keys under `prefix` as one Map per page, all at one revision.
+   *
+   * @example
+   * ```ts
+   * for await (const page of client.json.pages<User>('user/', { limit: 100 })) {
+   *   await notify([...page.values()]);
+   * }
+   * ```
+   */
+  async *pages<Value extends Base = Base>(
+    prefix: Bytes,
+    { limit: pageKeys = 1_000, ...options }: PagesOptions = {},
+    ...extra: never[]
+  ): AsyncGenerator<Map<string, Value>, void, undefined> {
+    checkArgumentCount('pages(prefix, options)', extra);
+    let page = new Map<string, Value>();
+    for await (const [key, value] of this.scan<Value>(prefix, { ...options, pageKeys })) {
+      page.set(key, value);
+      if (page.size < pageKeys) continue;
+      yield page;
+      page = new Map();
+    }
+    if (page.size > 0) yield page;
+  }
+
+  /**
+   * Watches the keys under `prefix`, from now on or from a given revision. The value of a deleted
+   * key is undefined.
+   *
+   * @example
+   * ```ts
+   * for await (const { key, value } of client.json.watch<Job>('job/')) {
+   *   console.log(key, value?.state);
+   * }
+   * ```
+   */
+  watch<Value extends Base = Base>(
+    prefix: Bytes,
+    options: ValueWatchOptions = {},
+    ...extra: never[]
+  ): ValueWatcher<Value> {
+    checkArgumentCount('watch(prefix, options)', extra);
+    checkOnly('watch', options, watchNames);
+    const { onInvalid, exact = false, ...rest } = options;
+    const watcher = this.#space.watch(prefix, { ...rest, prefix: !exact });
+    return new ValueWatcher(watcher, (kv) => this.#read<Value>(kv), onInvalid);
+  }
+
+  /**
+   * Reads all keys under `prefix` into a map that stays up to date until it is closed. `parse` may
+   * be a function or a synchronous {@link StandardSchema}, and determines the type of the values.
+   *
+   * @example
+   * ```ts
+   * const limits = await client.json.follow('limits/', { parse: z.number().positive() });
+   * ```
+   */
+  follow<Value>(
+    prefix: Bytes,
+    options: Omit<LiveMapOptions<Value>, 'parse'> & { readonly parse: StandardSchema<Value> },
+  ): Promise<LiveMap<Value>>;
+  follow<Value>(
+    prefix: Bytes,
+    options: LiveMapOptions<Value> & Required<Pick<LiveMapOptions<Value>, 'parse'>>,
+  ): Promise<LiveMap<Value>>;
+  follow<Value extends Base = Base>(prefix: Bytes, options?: LiveMapOptions<Value>): Promise<LiveMap<Value>>;
+  async follow(
+    prefix: Bytes,
+    options: Omit<LiveMapOptions<unknown>, 'parse'> & { readonly parse?: Parameters<typeof toParser>[0] } = {},
+    ...extra: never[]
+  ): Promise<LiveMap<unknown>> {
+    checkArgumentCount('follow(prefix, options)', extra);
+    checkOnly('follow', options, followNames);
+    const { parse: given, ...rest } = options;
+    const parse = toParser(given);
+    const codec = this.#codec;
+    const read = (kv: KeyValue): unknown => readValue(codec, kv, parse);
+    return LiveMap.open(this.#space, { ...rest, prefix, read });
+  }
+
+  /** Puts a key if the condition holds. Returns the revision of the write, or undefined. */
+  #putIf(
+    condition: Compare,
+    key: Bytes,
+    value: Bytes,
+    options: PutValueOptions,
+    putOptions: Pick<PutOptions, 'ignoreValue'> = {},
+  ): Promise<number | undefined> {
+    return this.#write(options, async (lease, call) => {
+      const put = op.put(key, value, { ...putOptions, ...lease });
+      const { succeeded, header } = await this.#space.kv.txn({ compare: [condition], success: [put] }, call);
+      return succeeded ? header.revision : undefined;
+    });
+  }
+
+  /**
+   * Calls `write` with a lease for the TTL, if any, and revokes the lease if nothing was written.
+   */
+  async #write(options: PutValueOptions, write: Write): Promise<number | undefined> {
+    checkOnly('put', options, putNames);
+    const { ttl, ...call } = options;
+    if (ttl === undefined) return write({}, call);
+    checkTtl(ttl);
+    let revision: number | undefined;
+    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
+      revision = await write({ lease: leases.get(ttl)! }, call);
+      // A retry's condition may have failed on its own first attempt, whose key needs the lease.
+      return revision !== undefined || call.retry === 'always';
+    });
+    return revision;
+  }
+
+  #read<Value extends Base>(kv: KeyValue): Value {
+    return readValue(this.#codec, kv) as Value;
+  }
+}
+
+/**
+ * Returns `ifRevision`, or undefined if the option is absent. An explicit undefined, such as from a
+ * missing HTTP header, is rejected so that the write does not become unconditional.
+ */
+function revisionOf(options: Partial<IfRevision>): number | undefined {
+  if (!Object.hasOwn(options, 'ifRevision')) return undefined;
+  const { ifRevision } = options;
+  if (Number.isSafeInteger(ifRevision) && ifRevision! >= 0) return ifRevision;
+  throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
+}

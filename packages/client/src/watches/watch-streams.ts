@@ -1,0 +1,303 @@
+/**
+ * Multiplexes a client's watches over one stream, plus a second one for watches that require a
+ * leader, because that is stream metadata. When a stream breaks, its watches are recreated on a new
+ * one at their resume revisions.
+ *
+ * Create responses are matched to requests by order, because a rejection carries no watch id. A
+ * watch with a slow reader is canceled on the member and recreated later with a new id; responses
+ * for its old id are dropped.
+ */
+import type { Timer } from '@quorate/base';
+import {
+  KvError,
+  kvErrorCodeOf,
+  type ResponseHeader,
+  Status,
+  type WatchCreateRequest,
+  type WatchRequest,
+  type WatchResponse,
+  watchService,
+} from '@quorate/proto';
+import { isConnectionLost } from '../calls/bidi.ts';
+import type { BidiCall, Caller } from '../calls/caller.ts';
+import type { Bytes } from '../common/bytes.ts';
+import {
+  CompactedError,
+  deadlineError,
+  endedByMember,
+  StoreReplacedError,
+  WatchCanceledError,
+} from '../common/errors.ts';
+import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
+import type { Watcher, WatchOptions } from './watch.ts';
+import { type WatchHost, WatchState } from './watch-state.ts';
+
+type Call = BidiCall<WatchRequest, WatchResponse>;
+
+const { watch: watchMethod } = watchService.methods;
+
+/** How long to wait for a create response before moving the watches to another endpoint. */
+const responseTimeoutMs = 5_000;
+
+/** The watch id of a response that addresses the whole stream, or no watch. */
+const noWatch = -1n;
+
+/** The watches of one client. */
+export class Watches {
+  readonly #plain: SharedStream;
+  readonly #withLeader: SharedStream;
+
+  constructor(caller: Caller) {
+    this.#plain = new SharedStream(caller, false);
+    this.#withLeader = new SharedStream(caller, true);
+  }
+
+  watch(key: Bytes, options: WatchOptions = {}): Watcher {
+    const stream = options.requireLeader === true ? this.#withLeader : this.#plain;
+    options.signal?.throwIfAborted();
+    const watch = new WatchState(key, options, stream);
+    stream.add(watch);
+    return watch;
+  }
+}
+
+class SharedStream implements WatchHost {
+  readonly #caller: Caller;
+  readonly #requireLeader: boolean;
+  readonly #watches = new Set<WatchState>();
+  /**
+   * Watches awaiting a create response, in order. An entry is undefined if its watch was withdrawn.
+   */
+  readonly #pending: (WatchState | undefined)[] = [];
+  readonly #byId = new Map<bigint, WatchState>();
+  readonly #ids = new Map<WatchState, bigint>();
+  /** Endpoints that reported no leader since the last create response. */
+  readonly #leaderless = new Set<string>();
+  /** True when every endpoint has reported no leader or was unreachable. */
+  #isLeaderless = false;
+  #call: Call | undefined;
+  /** Fires when a create response is overdue. */
+  #overdue: Timer | undefined;
+  #isRunning = false;
+  readonly #check: StoreCheck;
+  /** Aborts the current stream or connection attempt when no watches remain. */
+  #attempt = new AbortController();
+
+  constructor(caller: Caller, requireLeader: boolean) {
+    this.#caller = caller;
+    this.#requireLeader = requireLeader;
+    this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
+  }
+
+  get fragmentByDefault(): boolean {
+    return this.#caller.acceptsLargeResponses !== true;
+  }
+
+  add(watch: WatchState): void {
+    this.#watches.add(watch);
+    this.#create(watch);
+    if (!this.#isRunning) void this.#run();
+  }
+
+  full(watch: WatchState): void {
+    this.#withdraw(watch);
+  }
+
+  drained(watch: WatchState): void {
+    this.#create(watch);
+  }
+
+  wantsProgress(): void {
+    this.#call?.send({ progressRequest: {} });
+  }
+
+  left(watch: WatchState): void {
+    this.#watches.delete(watch);
+    this.#withdraw(watch);
+    if (this.#watches.size === 0) this.#attempt.abort();
+  }
+
+  /** Reopens the stream for as long as there are watches. */
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#watches.size > 0) {
+      this.#attempt = new AbortController();
+      const failure = await this.#serve();
+      this.#forget();
+      const isFatal = failure !== undefined && !this.#isResumable(failure);
+      for (const watch of [...this.#watches]) {
+        const reason = watch.reasonNotToResume();
+        if (reason !== undefined && !isFatal && this.#watches.delete(watch)) watch.fail(reason.error);
+      }
+      if (isFatal) this.#failAll(failure);
+    }
+    this.#isRunning = false;
+  }
+
+  /** Runs one stream. Returns the error that ended it, or undefined if no watch is left. */
+  async #serve(): Promise<unknown> {
+    const { signal } = this.#attempt;
+    let call: Call | undefined;
+    try {
+      call = await this.#caller.bidiStream(watchMethod, { signal, requireLeader: this.#requireLeader });
+      this.#begin(call);
+      for await (const response of call.responses) this.#receive(response);
+    } catch (error) {
+      if (signal.aborted) return undefined;
+      if (call !== undefined && isNoLeader(error)) this.#noLeaderAt(call.endpoint);
+      return error;
+    }
+    // A healthy member never ends the stream, so move to another one.
+    const failure = endedByMember(call.endpoint);
+    call.cancel(failure);
+    return failure;
+  }
+
+  /**
+   * Endpoints are tried round robin, so a repeated one means that all others have no leader or are
+   * unreachable.
+   */
+  #noLeaderAt(endpoint: string): void {
+    this.#isLeaderless = this.#leaderless.has(endpoint);
+    this.#leaderless.add(endpoint);
+    if (this.#leaderless.size >= this.#caller.endpoints.length) this.#isLeaderless = true;
+  }
+
+  #begin(call: Call): void {
+    this.#call = call;
+    for (const watch of this.#watches) this.#create(watch);
+    if ([...this.#watches].some((watch) => watch.awaitsProgress)) this.wantsProgress();
+  }
+
+  /** Detaches all watches from a stream that has ended. */
+  #forget(): void {
+    this.#call = undefined;
+    this.#pending.length = 0;
+    this.#overdue?.cancel();
+    this.#overdue = undefined;
+    this.#byId.clear();
+    this.#ids.clear();
+    this.#check.forget();
+    for (const watch of this.#watches) watch.detach();
+  }
+
+  #create(watch: WatchState): void {
+    if (this.#call === undefined || watch.isFull) return;
+    this.#pending.push(watch);
+    const createRequest: WatchCreateRequest = watch.createRequest();
+    this.#call.send({ createRequest });
+    this.#overdue ??= this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
+  }
+
+  /** Cancels the stalled stream, which makes `#run` open another one. */
+  #stalled(): void {
+    this.#call?.cancel(deadlineError({ endpoint: this.#call.endpoint, sent: true }));
+  }
+
+  /** Cancels the watch on the member, now or as soon as its id is known. */
+  #withdraw(watch: WatchState): void {
+    watch.detach();
+    const index = this.#pending.indexOf(watch);
+    if (index >= 0) this.#pending[index] = undefined;
+    const id = this.#ids.get(watch);
+    if (id !== undefined) this.#cancel(id);
+  }
+
+  #cancel(id: bigint): void {
+    const watch = this.#byId.get(id);
+    this.#byId.delete(id);
+    if (watch !== undefined) this.#ids.delete(watch);
+    this.#call?.send({ cancelRequest: { watchId: id } });
+  }
+
+  #receive(response: WatchResponse): void {
+    if (response.created) {
+      this.#created(response);
+      return;
+    }
+    if (response.watchId === noWatch) {
+      for (const watch of this.#byId.values()) watch.streamProgress(response.header);
+      return;
+    }
+    const watch = this.#byId.get(response.watchId);
+    if (watch === undefined) return;
+    if (response.canceled) this.#reject(watch, response);
+    else watch.receive(response);
+  }
+
+  #created(response: WatchResponse): void {
+    this.#foundLeader();
+    const watch = this.#pending.shift();
+    this.#overdue?.cancel();
+    this.#overdue =
+      this.#pending.length === 0 ? undefined : this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
+    if (response.canceled) {
+      if (watch !== undefined) this.#reject(watch, response);
+      return;
+    }
+    if (watch === undefined) {
+      this.#call?.send({ cancelRequest: { watchId: response.watchId } });
+      return;
+    }
+    this.#byId.set(response.watchId, watch);
+    this.#ids.set(watch, response.watchId);
+    const { newest } = watch;
+    watch.accept(response.header);
+    const { header } = response;
+    if (newest === undefined || header === undefined) return;
+    if (areFromDifferentClusters(header, newest)) this.#replaced(watch, newest.revision, header);
+    else if (header.revision < newest.revision) this.#check.verify(watch, newest.revision);
+  }
+
+  /** Fails a watch because the cluster was wiped or restored. */
+  #replaced(watch: WatchState, seenRevision: number, header: ResponseHeader): void {
+    if (!this.#watches.delete(watch)) return;
+    this.#withdraw(watch);
+    watch.fail(new StoreReplacedError(header, seenRevision));
+    if (this.#watches.size === 0) this.#attempt.abort();
+  }
+
+  #reject(watch: WatchState, response: WatchResponse): void {
+    const reason = cancellationError(response);
+    // The watch will be recreated on the next stream.
+    if (reason instanceof KvError && this.#call?.refused?.(reason) === true) return;
+    const id = this.#ids.get(watch);
+    if (id !== undefined) this.#byId.delete(id);
+    this.#ids.delete(watch);
+    this.#watches.delete(watch);
+    watch.fail(reason);
+    if (this.#watches.size === 0) this.#attempt.abort();
+  }
+
+  #isResumable(failure: unknown): boolean {
+    if (isNoLeader(failure)) return !this.#requireLeader || !this.#isLeaderless;
+    if (isConnectionLost(failure)) return true;
+    if (!(failure instanceof KvError)) return false;
+    // A member cancels its watches when it shuts down.
+    return failure.status === Status.UNAVAILABLE || failure.code === 'watchCanceled';
+  }
+
+  #foundLeader(): void {
+    this.#leaderless.clear();
+    this.#isLeaderless = false;
+  }
+
+  #failAll(failure: unknown): void {
+    this.#foundLeader();
+    const failed = [...this.#watches];
+    this.#watches.clear();
+    for (const watch of failed) watch.fail(failure);
+  }
+}
+
+function isNoLeader(failure: unknown): boolean {
+  return failure instanceof KvError && failure.code === 'noLeader';
+}
+
+/** Returns the error for a watch that a member rejected or canceled. */
+function cancellationError({ header, compactRevision, cancelReason }: WatchResponse): Error {
+  if (compactRevision !== 0) return new CompactedError(compactRevision, header);
+  const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
+  const code = kvErrorCodeOf(text);
+  return code === undefined ? new WatchCanceledError(text) : new KvError(code);
+}
