@@ -1,7 +1,6 @@
 /** The `cluster` options of `open`: membership and peer discovery, named after kvd's flags. */
-import { hostname } from 'node:os';
 import type { OptionTable } from '@quorate/client/internal';
-import { peerFinder, reachableUrls } from '@quorate/runtime';
+import { type HostLookup, peerFinder, reachableUrls } from '@quorate/runtime';
 import type { DiscoverySettings, Runtime } from '@quorate/server';
 import { type PeerTlsOptions, peerTlsNames } from './ports.ts';
 
@@ -149,11 +148,12 @@ function checkVoters(cluster: ClusterOptions): void {
 /** With `join`, returns the options with `members` set to this member alone. */
 export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(
   options: Options,
+  host: string,
 ): Options {
   const { cluster } = options;
   if (cluster?.join === undefined) return options;
-  const { name = hostname() } = options;
-  const { listenPeerUrls = [], initialAdvertisePeerUrls = reachableUrls(listenPeerUrls) } = cluster;
+  const { name = host } = options;
+  const { listenPeerUrls = [], initialAdvertisePeerUrls = reachableUrls(listenPeerUrls, host) } = cluster;
   return { ...options, name, cluster: { ...cluster, members: { [name]: initialAdvertisePeerUrls } } };
 }
 
@@ -171,9 +171,10 @@ export function discoverySettingsOf(cluster: ClusterOptions | undefined): Discov
 }
 
 /** Returns the function that lists candidate peer URLs, if discovery is enabled. */
-export function findPeersOf(cluster: ClusterOptions | undefined): Runtime['findPeers'] {
+export function findPeersOf(cluster: ClusterOptions | undefined, lookup?: HostLookup): Runtime['findPeers'] {
   const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
   if (discoverySettingsOf(cluster) === undefined) return undefined;
-  if (join !== undefined) return peerFinder(join, listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http');
+  const scheme = listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http';
+  if (join !== undefined) return peerFinder(join, scheme, lookup);
   return () => Promise.resolve(Object.values(members).flat());
 }

@@ -1,10 +1,10 @@
 /** Starts and stops a member in this process, together with its ports. */
 import { type Clock, Problems, silentMeter, unlessAborted } from '@quorate/base';
 import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
-import { type DataDir, type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
+import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
 import {
-  Member,
+  type Member,
   MemberChannel,
   memberServices,
   type Replica,
@@ -13,15 +13,15 @@ import {
   type StartError,
 } from '@quorate/server';
 import { findPeersOf } from './cluster-options.ts';
-import { createRuntime } from './environment.ts';
 import type { MemberLogs } from './logger.ts';
 import { memberConfigOf, type OpenOptions, settingNames } from './options.ts';
+import type { Platform, Storage } from './platform.ts';
 import { hasPorts, makeServer } from './ports.ts';
 
 /** What `open` provides to the replica that it starts. */
 export interface ReplicaContext {
-  /** The locked data directory, which outlives the replica. Undefined for `inMemory`. */
-  readonly directory: DataDir | undefined;
+  readonly platform: Platform;
+  readonly storage: Storage;
   readonly logs: MemberLogs;
   /** Aborts the startup. */
   readonly stop: AbortSignal;
@@ -30,8 +30,8 @@ export interface ReplicaContext {
   readonly onFatal: (error: unknown) => void;
   /** Called when the cluster rejects the member, for example because it was removed. */
   readonly onRejected: (error: StartError) => void;
-  /** Lets tests replace the member's dependencies. */
-  readonly runtime: (usual: Runtime) => Runtime;
+  /** Adds a fleet's hooks to the member's runtime. */
+  readonly runtime?: (base: Runtime) => Runtime;
   /** Further methods for the member's peer port. */
   readonly peerMethods?: readonly ServiceMethod[];
 }
@@ -56,24 +56,24 @@ export class EmbeddedMember implements Replica {
 
   /** Resolves when the member can serve calls. On failure, it releases all that it acquired. */
   static async start(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedMember> {
-    const { directory, logs, stop, broken } = context;
+    const { platform, storage, logs, stop, broken } = context;
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const { onFatal, onRejected, peerMethods } = context;
-    const usual = await createRuntime(options, directory, { logs, meter, onFatal, onRejected, peerMethods });
-    const discovery = { findPeers: findPeersOf(options.cluster), startSignal: stop, startNotices: logs.notices };
-    const base = context.runtime({ ...usual, ...discovery, settingNames });
+    const host = await storage.createRuntime(options, { logs, meter, onFatal, onRejected, peerMethods });
+    const findPeers = findPeersOf(options.cluster, platform.lookup);
+    const plain = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
+    const base = context.runtime?.(plain) ?? plain;
     const runtime = { ...base, problems: new Problems(base) };
     let server: MemberServer | undefined;
     let started: EmbeddedMember | undefined;
     try {
       stop.throwIfAborted();
-      const directories = directory === undefined ? [] : [directory.path];
-      server = await makeServer(options, config, { runtime, directories });
+      server = await makeServer(options, config, { runtime, directories: storage.paths });
       await server?.listen();
-      const member = await Member.start(config, runtime);
+      const member = await platform.startMember(config, runtime);
       started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });
-      const known = published(member, logs);
+      const known = published(member, context);
       await unlessAborted(server?.serve(member, known) ?? known, AbortSignal.any([stop, broken]));
       return started;
     } catch (error) {
@@ -147,8 +147,8 @@ export class EmbeddedMember implements Replica {
 }
 
 /** Resolves when the member is published and can serve calls. Warns while that takes long. */
-async function published(member: Member, logs: MemberLogs): Promise<void> {
-  const waiting = new Problems({ clock: nodeClock, logger: logs.notices });
+async function published(member: Member, { platform, logs }: ReplicaContext): Promise<void> {
+  const waiting = new Problems({ clock: platform.clock, logger: logs.notices });
   const facts = { member: member.config.name };
   try {
     await member.published((missing) => {

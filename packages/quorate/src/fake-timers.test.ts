@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client } from '@quorate/client';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { open } from './quorate.ts';
+import { open } from './open.ts';
 
 // Applications may fake the timers and Date in their own tests.
 let directory: string;

@@ -17,11 +17,12 @@ export type {
 } from './cluster-options.ts';
 export { type Answer, EventEventType } from './deprecated.ts';
 export type { LogTarget } from './logger.ts';
+export { open } from './open.ts';
 export type {
   DurableOptions,
   InMemoryOptions,
   OpenOptions,
   Tuning,
 } from './options.ts';
-export { open, Quorate } from './quorate.ts';
+export { Quorate } from './quorate.ts';
 export { TestClock } from './test-clock.ts';

@@ -1,108 +1,15 @@
 /**
- * `open` and the embedded member that it returns. The API is the client's, without a network hop,
+ * The embedded member that `open` returns. The API is the client's, without a network hop,
  * and the guarantees are kvd's: an acknowledged write is durable on a quorum.
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { type CallOptions, ClosedError, KvError } from '@quorate/client';
 import { checkNames, deadlineError, limitNames, Services } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
-import { TlsError } from '@quorate/rpc/tls';
-import { type DataDir, nodeClock, nodeRandom } from '@quorate/runtime';
-import { type Replica, ReplicaCaller, type Runtime, SharedReplica, StartError } from '@quorate/server';
-import { withOwnMember } from './cluster-options.ts';
+import { type Replica, ReplicaCaller, SharedReplica } from '@quorate/server';
 import { EmbeddedMember } from './embedded-member.ts';
-import { lockDirectory } from './environment.ts';
-import { logsOf } from './logger.ts';
-import { checkOptions, type OpenOptions } from './options.ts';
+import type { ExclusiveStorage, Platform } from './platform.ts';
 import { RetryingCaller } from './retrying-caller.ts';
-import { startShared } from './shared.ts';
-import { startReplica } from './start-replica.ts';
-
-/**
- * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
- * then writable. On failure, it releases all resources, including the data directory, and rejects
- * with:
- *
- * - StorageError if the directory is in use and not shared, or cannot be read or written;
- * - StartError if the cluster rejects the member or has no quorum within `timeoutMs`, or if the
- *   options conflict with those of a shared directory's owner;
- * - CorruptionError if the files are corrupt, in which case nothing was changed;
- * - ListenError if a port cannot be bound;
- * - TypeError if an option is invalid;
- * - the reason of `signal` if it is aborted.
- *
- * @example
- * ```ts
- * const db = await open({ dataDir: 'data' });
- * await db.kv.put('hello', 'world');
- * await db.close();
- * ```
- */
-export async function open(options: OpenOptions): Promise<Quorate> {
-  try {
-    checkOptions(options);
-  } catch (error) {
-    // Start the stack trace at the caller, where the mistake is.
-    if (error instanceof Error) Error.captureStackTrace(error, open);
-    throw error;
-  }
-  const { signal, timeoutMs } = options;
-  const signals = signal === undefined ? [] : [signal];
-  const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
-  const timeoutError = (): Error => new StartError(`no ${missing} was available within ${timeoutMs} ms`);
-  const limits = { clock: nodeClock, signals, timeoutMs, timeoutError };
-  try {
-    return await withSignal(limits, (stop) => openUntil(options, stop));
-  } catch (error) {
-    // An unusable certificate file is an invalid option.
-    throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
-  }
-}
-
-/**
- * Like {@link open}, but without validation, and abortable through `stop`. Tests use `runtime` to
- * replace the member's dependencies.
- *
- * @internal
- */
-export async function openUntil(
-  given: OpenOptions,
-  stop: AbortSignal,
-  runtime: (usual: Runtime) => Runtime = (usual) => usual,
-): Promise<Quorate> {
-  const options = withOwnMember(given);
-  const logs = logsOf(options.logger);
-  const broken = new AbortController();
-  const onFatal = (error: unknown): void => {
-    // Report only the first fatal error.
-    if (broken.signal.aborted) return;
-    broken.abort(error);
-    if (options.onFatal === undefined) throwUncaught(error);
-    else options.onFatal(error);
-  };
-  const canLeave = options.cluster?.voters !== undefined;
-  const context = { logs, stop, broken: broken.signal, onFatal, onRejected: onFatal, runtime };
-  if (options.shared === true) {
-    const replica = await startShared(options, context);
-    return new Quorate({ replica, directory: undefined, broken: broken.signal, canLeave });
-  }
-  const locked = options.inMemory === true ? undefined : await lockDirectory(options.dataDir);
-  const directory = locked?.directory;
-  try {
-    const replica = await startReplica(options, { ...context, directory });
-    return new Quorate({ replica, directory, broken: broken.signal, canLeave });
-  } catch (error) {
-    if (!broken.signal.aborted) await locked?.abandon();
-    throw error;
-  }
-}
-
-/** Throws on a later turn of the event loop, so that no caller can catch the error. */
-function throwUncaught(error: unknown): void {
-  nodeClock.soon(() => {
-    throw error;
-  });
-}
 
 /** Serves the member's methods on a server that the application owns. */
 interface ExternalServer {
@@ -111,9 +18,10 @@ interface ExternalServer {
 }
 
 interface Parts {
+  readonly platform: Platform;
   readonly replica: Replica;
-  /** The directory to release after the replica has closed, if any. */
-  readonly directory: DataDir | undefined;
+  /** The storage to release after the replica has closed. A shared replica releases its own. */
+  readonly storage?: ExclusiveStorage;
   /** Aborted by a fatal error. */
   readonly broken: AbortSignal;
   /** Whether the replica belongs to a fleet. */
@@ -135,11 +43,11 @@ export class Quorate extends Services {
 
   /** @internal Use {@link open}. */
   constructor(parts: Parts) {
-    const { replica, broken } = parts;
+    const { platform, replica, broken } = parts;
     const caller =
       replica instanceof EmbeddedMember
         ? new RetryingCaller(replica.clock, replica.methods, replica.usesRequestIds)
-        : new ReplicaCaller(replica.channel, { clock: nodeClock, random: nodeRandom });
+        : new ReplicaCaller(replica.channel, { clock: platform.clock, random: platform.random });
     super(caller);
     this.#parts = parts;
     this.#caller = caller;
@@ -218,7 +126,7 @@ export class Quorate extends Services {
    */
   async leave(options: Pick<CallOptions, 'signal' | 'timeoutMs'> = {}): Promise<void> {
     checkNames('leave', options, limitNames);
-    const { replica, broken } = this.#parts;
+    const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
     if (this.#closing !== undefined) throw new ClosedError({ details: 'the member is closed' });
     if (!this.#parts.canLeave)
@@ -226,7 +134,7 @@ export class Quorate extends Services {
     const { signal, timeoutMs = leaveTimeoutMs } = options;
     const explanation = 'no other replica has taken the seat; that needs a replica without one, and a quorum';
     const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
-    const limits = { clock: nodeClock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
+    const limits = { clock: platform.clock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
     await withSignal(limits, (stop) => unlessAborted(replica.leave!(), stop));
   }
 
@@ -265,12 +173,12 @@ export class Quorate extends Services {
   }
 
   async #close(): Promise<void> {
-    const { replica, directory, broken } = this.#parts;
+    const { replica, storage, broken } = this.#parts;
     if (broken.aborted) return;
     this.#caller.close();
     for (const external of this.#externalServers) external.stop();
     await replica.close();
     if (this.#caller instanceof RetryingCaller) this.#caller.closed();
-    await directory?.release();
+    await storage?.release();
   }
 }

@@ -7,8 +7,9 @@ import { Client, ClosedError, KvError } from '@quorate/client';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
+import { open } from './open.ts';
 import type { DurableOptions } from './options.ts';
-import { open, type Quorate } from './quorate.ts';
+import type { Quorate } from './quorate.ts';
 
 const eventually = { timeout: 20_000 };
 

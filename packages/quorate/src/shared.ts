@@ -1,9 +1,6 @@
-/** Implements `shared: true` on Node.js, with the lock and the socket of a real data directory. */
-import { resolve } from 'node:path';
+/** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
 import { geteuid } from 'node:process';
-import { ownerChannel } from '@quorate/client/internal';
-import { nodeClock, SharedDataDir } from '@quorate/runtime';
-import { type Settings, type SharedDirectory, SharedReplica } from '@quorate/server';
+import { type Settings, SharedReplica } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
 import { type DurableOptions, memberConfigOf } from './options.ts';
 import { startReplica } from './start-replica.ts';
@@ -14,29 +11,18 @@ const requiredSettings = ['name', 'cluster', 'the user id'];
 /** Becomes the owner of the directory, or attaches to the process that is. */
 export async function startShared(
   options: DurableOptions,
-  context: Omit<ReplicaContext, 'directory'>,
+  context: Omit<ReplicaContext, 'storage'>,
 ): Promise<SharedReplica> {
-  const { logs, stop, broken, onFatal } = context;
+  const { platform, logs, stop, broken, onFatal } = context;
   const { logger, notices } = logs;
   const settings = settingsOf(options);
-  const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
-  const { socket } = dataDir;
-  const directory: SharedDirectory = {
-    dial: async () => ((await socket.exists()) ? ownerChannel(socket.address) : undefined),
-    tryLock: async () => {
-      const locked = await dataDir.tryLock();
-      if (locked === undefined) return undefined;
-      return {
-        listen: (methods) => socket.listen(methods, logger),
-        start: (stop) => startReplica(options, { ...context, directory: locked, stop }),
-        release: () => locked.release(),
-      };
-    },
-    checkOwner: () => dataDir.checkOwner(),
-    close: () => socket.close(),
-  };
+  const directory = await platform.shareStorage(
+    options.dataDir,
+    logs,
+    (storage) => (stop) => startReplica(options, { ...context, storage, stop }),
+  );
   const reporting = { logger, notices, broken, onFatal };
-  return SharedReplica.start({ ...reporting, clock: nodeClock, directory, settings, requiredSettings }, stop);
+  return SharedReplica.start({ ...reporting, clock: platform.clock, directory, settings, requiredSettings }, stop);
 }
 
 /** Lists the options that configure the member rather than one handle. None contains a secret. */

@@ -1,10 +1,10 @@
 /** Selects the kind of replica that the options of `open` describe. */
-import { nodeClock, nodeRandom, PromMeter } from '@quorate/runtime';
-import { FleetReplica, type FleetSettings, peerChannels, type Replica } from '@quorate/server';
+import { PromMeter } from '@quorate/runtime';
+import { FleetReplica, type FleetSettings, type Replica } from '@quorate/server';
 import { discoverySettingsOf } from './cluster-options.ts';
 import { EmbeddedMember, type ReplicaContext } from './embedded-member.ts';
-import { memberConfigOf, type OpenOptions, peerSecretOf } from './options.ts';
-import { hasPorts, peerTlsOf } from './ports.ts';
+import { memberConfigOf, type OpenOptions } from './options.ts';
+import { hasPorts } from './ports.ts';
 
 /**
  * Starts the replica of a locked directory. A handle calls an EmbeddedMember directly, and any
@@ -20,21 +20,19 @@ async function startFleetReplica(
   settings: FleetSettings,
   context: ReplicaContext,
 ): Promise<Replica> {
-  const { logs, broken, onFatal } = context;
+  const { platform, logs, broken, onFatal } = context;
   // The replica's successive members share one meter, which collects the process metrics once.
   const needsMeter = hasPorts(given) && given.meter === undefined;
   const options = needsMeter ? { ...given, meter: new PromMeter({ processMetrics: true }) } : given;
-  const credentials = { tls: peerTlsOf(options.cluster ?? {}), secret: peerSecretOf(options) };
   const replica = await FleetReplica.start(
     {
       config: memberConfigOf(options),
       settings,
-      clock: nodeClock,
-      random: nodeRandom,
+      clock: platform.clock,
+      random: platform.random,
       logger: logs.logger,
-      openChannel: peerChannels({ ...credentials, clock: nodeClock, logger: logs.peers }),
-      startMember: ({ runtime, ...member }) =>
-        EmbeddedMember.start(options, { ...context, ...member, runtime: (usual) => runtime(context.runtime(usual)) }),
+      openChannel: platform.peerChannels(options, logs),
+      startMember: (member) => EmbeddedMember.start(options, { ...context, ...member }),
       onFatal,
     },
     context.stop,

@@ -13,7 +13,7 @@ export { NodeDisk } from './node-disk.ts';
 export { nodeRandom } from './node-random.ts';
 export { type NodeRuntimeOptions, nodeRuntime } from './node-runtime.ts';
 export { ThreadedPasswords } from './passwords.ts';
-export { peerFinder, reachableUrls } from './peer-lookup.ts';
+export { type HostLookup, peerFinder, reachableUrls } from './peer-lookup.ts';
 export { tuneGarbageCollection } from './platform/gc-tuning.ts';
 export { killSelf } from './platform/kill-self.ts';
 export { notifyServiceManager, type ServiceState } from './platform/service-manager.ts';

@@ -20,7 +20,7 @@ export {
 export { Leadership } from './consensus/leadership.ts';
 export { type FleetMemberContext, FleetReplica } from './fleet/fleet-replica.ts';
 export { fleetKeepalive, peerChannels } from './fleet/peer-channels.ts';
-export type { PeerTarget } from './fleet/peer-target.ts';
+export type { OpenPeerChannel, PeerTarget } from './fleet/peer-target.ts';
 export { Member } from './member.ts';
 export { computeAddedMemberId, computeClusterId, computeMemberId } from './membership/member-ids.ts';
 export { sortedPeerUrls } from './membership/peer-urls.ts';

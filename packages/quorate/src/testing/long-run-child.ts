@@ -11,7 +11,9 @@ import type { Backend } from '@quorate/backend';
 import { type Clock, nextTurn, type Timer } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
 import { op, type Quorate } from '../index.ts';
-import { open, openUntil } from '../quorate.ts';
+import { nodePlatform } from '../node-platform.ts';
+import { open, openOn } from '../open.ts';
+import type { Platform } from '../platform.ts';
 
 const keys = Array.from({ length: 1_000 }, (_, i) => `counter/${i}`);
 const value = 'x'.repeat(100);
@@ -68,16 +70,18 @@ class LeapClock implements Clock {
 async function live(dataDir: string, updates: number, minutes: number): Promise<Report> {
   const clock = new LeapClock();
   let backend: Backend | undefined;
-  const db = await openUntil({ dataDir }, new AbortController().signal, (usual) => {
-    const { backends } = usual;
+  const startMember: Platform['startMember'] = (config, runtime) => {
+    const { backends } = runtime;
     const open: typeof backends.open = async (name, reading) => {
       backend = await backends.open(name, reading);
       return backend;
     };
     const exists = (name: string): Promise<boolean> => backends.exists(name);
     const replace = (from: string, to: string): Promise<void> => backends.replace(from, to);
-    return { ...usual, clock, backends: { open, exists, replace, remove: (name) => backends.remove(name) } };
-  });
+    const remove = (name: string): Promise<void> => backends.remove(name);
+    return nodePlatform.startMember(config, { ...runtime, clock, backends: { open, exists, replace, remove } });
+  };
+  const db = await openOn({ ...nodePlatform, startMember }, { dataDir });
   const startMs = performance.now();
   let [done, rejected, fileBytes] = [0, 0, 0];
   for (let minute = leapMinutes; minute <= minutes; minute += leapMinutes) {

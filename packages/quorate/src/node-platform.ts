@@ -1,15 +1,33 @@
-/** Sets up an embedded member's storage, on disk or in memory, and its peer transport. */
+/** Implements the platform on Node.js: storage on disk or in memory, and the peer transport. */
 import { existsSync } from 'node:fs';
 import { rmdir } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { MemoryBackendFactory } from '@quorate/backend';
-import { type Clock, MemoryDisk, type Meter, noCrashPoints } from '@quorate/base';
-import type { ServiceMethod } from '@quorate/rpc';
-import { acquireDataDir, type DataDir, nodeClock, nodeRandom, nodeRuntime, ThreadedPasswords } from '@quorate/runtime';
-import { etcdVersion, GrpcPeerTransport, type PeerTransport, type Runtime, type StartError } from '@quorate/server';
+import { type Clock, MemoryDisk, noCrashPoints } from '@quorate/base';
+import { ownerChannel } from '@quorate/client/internal';
+import {
+  acquireDataDir,
+  type DataDir,
+  nodeClock,
+  nodeRandom,
+  nodeRuntime,
+  SharedDataDir,
+  ThreadedPasswords,
+} from '@quorate/runtime';
+import {
+  etcdVersion,
+  GrpcPeerTransport,
+  Member,
+  type PeerTransport,
+  peerChannels,
+  type Runtime,
+  type SharedDirectory,
+} from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
 import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
+import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
 import { peerTlsOf } from './ports.ts';
 
 /** Next.js evaluates a module in several build workers, and again after each change. */
@@ -18,24 +36,32 @@ const sharingAdvice =
   'others with a Client; with Next.js or hot reloading, also open it on first use instead of at import time: ' +
   'globalThis.db ??= open(options)';
 
-export interface EnvironmentOptions {
-  readonly logs: MemberLogs;
-  readonly meter: Meter;
-  readonly onRejected: (error: StartError) => void;
-  readonly onFatal: (error: unknown) => void;
-  /** Further methods for the peer port. */
-  readonly peerMethods?: readonly ServiceMethod[] | undefined;
-}
+export const nodePlatform: Platform = {
+  clock: nodeClock,
+  random: nodeRandom,
+  hostname,
+  openStorage: (options) =>
+    options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options.dataDir),
+  shareStorage,
+  peerChannels: (options, logs) =>
+    peerChannels({
+      tls: peerTlsOf(options.cluster ?? {}),
+      secret: peerSecretOf(options),
+      clock: nodeClock,
+      logger: logs.peers,
+    }),
+  startMember: (config, runtime) => Member.start(config, runtime),
+};
 
-/** A data directory that `open` has locked. */
-export interface LockedDirectory {
-  readonly directory: DataDir;
-  /** Releases the directory after a failed startup, and removes it if it is new and empty. */
-  abandon(): Promise<void>;
-}
+const memoryStorage: ExclusiveStorage = {
+  paths: [],
+  createRuntime: async (options, environment) =>
+    memoryRuntime(options.clock ?? nodeClock, await peersOf(options, environment), environment),
+  release: () => Promise.resolve(),
+  abandon: () => Promise.resolve(),
+};
 
-/** Locks the data directory, creating it if necessary. Rejects with StorageError. */
-export async function lockDirectory(dataDir: string): Promise<LockedDirectory> {
+async function lockDirectory(dataDir: string): Promise<ExclusiveStorage> {
   const path = resolve(dataDir);
   const made = missingDirectories(path);
   const directory = await acquireDataDir(path, nodeClock, undefined, sharingAdvice);
@@ -43,23 +69,38 @@ export async function lockDirectory(dataDir: string): Promise<LockedDirectory> {
     await directory.release();
     await removeEmpty(made);
   };
-  return { directory, abandon };
+  return { ...storageIn(directory), release: () => directory.release(), abandon };
 }
 
-/**
- * Creates the runtime of a member in `directory`, or in memory without one, and binds its peer
- * URLs. Rejects with StartError.
- */
-export async function createRuntime(
-  options: OpenOptions,
-  directory: DataDir | undefined,
-  environment: EnvironmentOptions,
-): Promise<Runtime> {
-  const peers = await peersOf(options, environment);
-  if (directory === undefined) return memoryRuntime(options.clock ?? nodeClock, peers, environment);
-  const { logs, ...rest } = environment;
-  const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
-  return { ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers }), spaceNotices: noticesOf(logs) };
+async function shareStorage(...[path, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
+  const dataDir = await SharedDataDir.open(resolve(path), nodeClock);
+  const { socket } = dataDir;
+  return {
+    dial: async () => ((await socket.exists()) ? ownerChannel(socket.address) : undefined),
+    tryLock: async () => {
+      const locked = await dataDir.tryLock();
+      if (locked === undefined) return undefined;
+      return {
+        listen: (methods) => socket.listen(methods, logs.logger),
+        start: start(storageIn(locked)),
+        release: () => locked.release(),
+      };
+    },
+    checkOwner: () => dataDir.checkOwner(),
+    close: () => socket.close(),
+  };
+}
+
+function storageIn(directory: DataDir): Storage {
+  return {
+    paths: [directory.path],
+    createRuntime: async (options, environment) => {
+      const peers = await peersOf(options, environment);
+      const { logs, ...rest } = environment;
+      const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
+      return { ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers }), spaceNotices: noticesOf(logs) };
+    },
+  };
 }
 
 /** Returns the directories that must be created for `path` to exist, innermost first. */
@@ -77,7 +118,7 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   }
 }
 
-function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environment }: EnvironmentOptions): Runtime {
+function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environment }: MemberEnvironment): Runtime {
   return {
     ...environment,
     logger: logs.logger,
@@ -103,7 +144,7 @@ function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceN
   return { logger, advice };
 }
 
-async function peersOf(options: OpenOptions, { logs, meter, peerMethods }: EnvironmentOptions): Promise<PeerTransport> {
+async function peersOf(options: OpenOptions, { logs, meter, peerMethods }: MemberEnvironment): Promise<PeerTransport> {
   if (options.cluster === undefined) return standaloneTransport();
   const listenUrls = listenPeerUrlsOf(options);
   const advertiseUrls = advertisedPeerUrlsOf(options);

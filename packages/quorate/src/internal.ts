@@ -1,0 +1,5 @@
+/** The parts of the embedded library that the simulator uses. They are not published. */
+export { openOn } from './open.ts';
+export type { OpenOptions } from './options.ts';
+export type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
+export type { Quorate } from './quorate.ts';

@@ -1,0 +1,91 @@
+/** `open`: validates the options, locks the data directory and starts the replica. */
+import { withSignal } from '@quorate/base';
+import { TlsError } from '@quorate/rpc/tls';
+import { StartError } from '@quorate/server';
+import { withOwnMember } from './cluster-options.ts';
+import { logsOf } from './logger.ts';
+import { nodePlatform } from './node-platform.ts';
+import { checkOptions, type OpenOptions } from './options.ts';
+import type { Platform } from './platform.ts';
+import { Quorate } from './quorate.ts';
+import { startShared } from './shared.ts';
+import { startReplica } from './start-replica.ts';
+
+/**
+ * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
+ * then writable. On failure, it releases all resources, including the data directory, and rejects
+ * with:
+ *
+ * - StorageError if the directory is in use and not shared, or cannot be read or written;
+ * - StartError if the cluster rejects the member or has no quorum within `timeoutMs`, or if the
+ *   options conflict with those of a shared directory's owner;
+ * - CorruptionError if the files are corrupt, in which case nothing was changed;
+ * - ListenError if a port cannot be bound;
+ * - TypeError if an option is invalid;
+ * - the reason of `signal` if it is aborted.
+ *
+ * @example
+ * ```ts
+ * const db = await open({ dataDir: 'data' });
+ * await db.kv.put('hello', 'world');
+ * await db.close();
+ * ```
+ */
+export function open(options: OpenOptions): Promise<Quorate> {
+  return openOn(nodePlatform, options, open);
+}
+
+/** @internal Like {@link open}, on any platform. The application called `entry`. */
+export async function openOn(
+  platform: Platform,
+  options: OpenOptions,
+  entry: CallableFunction = openOn,
+): Promise<Quorate> {
+  try {
+    checkOptions(options);
+  } catch (error) {
+    // Start the stack trace at the caller, where the mistake is.
+    if (error instanceof Error) Error.captureStackTrace(error, entry);
+    throw error;
+  }
+  const { signal, timeoutMs } = options;
+  const signals = signal === undefined ? [] : [signal];
+  const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
+  const timeoutError = (): Error => new StartError(`no ${missing} was available within ${timeoutMs} ms`);
+  const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };
+  try {
+    return await withSignal(limits, (stop) => openUntil(platform, withOwnMember(options, platform.hostname()), stop));
+  } catch (error) {
+    // An unusable certificate file is an invalid option.
+    throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
+  }
+}
+
+async function openUntil(platform: Platform, options: OpenOptions, stop: AbortSignal): Promise<Quorate> {
+  const logs = logsOf(options.logger);
+  const broken = new AbortController();
+  const onFatal = (error: unknown): void => {
+    // Report only the first fatal error.
+    if (broken.signal.aborted) return;
+    broken.abort(error);
+    if (options.onFatal === undefined) throwUncaught(platform, error);
+    else options.onFatal(error);
+  };
+  const context = { platform, logs, stop, broken: broken.signal, onFatal, onRejected: onFatal };
+  const parts = { platform, broken: broken.signal, canLeave: options.cluster?.voters !== undefined };
+  if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context) });
+  const storage = await platform.openStorage(options);
+  try {
+    return new Quorate({ ...parts, storage, replica: await startReplica(options, { ...context, storage }) });
+  } catch (error) {
+    if (!broken.signal.aborted) await storage.abandon();
+    throw error;
+  }
+}
+
+/** Throws on a later turn of the event loop, so that no caller can catch the error. */
+function throwUncaught({ clock }: Platform, error: unknown): void {
+  clock.soon(() => {
+    throw error;
+  });
+}

@@ -1,0 +1,60 @@
+/**
+ * Everything that `open` needs from its host. Node.js provides it in production, and the simulator
+ * on virtual time, so that both run the same option handling and startup code.
+ */
+import type { Clock, Meter, Random } from '@quorate/base';
+import type { ServiceMethod } from '@quorate/rpc';
+import type { HostLookup } from '@quorate/runtime';
+import type {
+  DirectoryLock,
+  Member,
+  MemberConfig,
+  OpenPeerChannel,
+  Runtime,
+  SharedDirectory,
+  StartError,
+} from '@quorate/server';
+import type { MemberLogs } from './logger.ts';
+import type { OpenOptions } from './options.ts';
+
+export interface Platform {
+  readonly clock: Clock;
+  readonly random: Random;
+  hostname(): string;
+  /** Resolves the names in `cluster.join`. Default: the system's resolver. */
+  readonly lookup?: HostLookup;
+  /** Locks the data directory, creating it if necessary. Rejects with StorageError. */
+  openStorage(options: OpenOptions): Promise<ExclusiveStorage>;
+  /** Opens a directory that several processes share. `start` starts the replica of its owner. */
+  shareStorage(
+    dataDir: string,
+    logs: MemberLogs,
+    start: (storage: Storage) => DirectoryLock['start'],
+  ): Promise<SharedDirectory>;
+  /** Returns the function that connects a replica of a fleet to the peer port of another. */
+  peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
+  startMember(config: MemberConfig, runtime: Runtime): Promise<Member>;
+}
+
+/** A locked data directory, or the memory of an in-memory member. It outlives its members. */
+export interface Storage {
+  /** The directories whose file system is monitored. */
+  readonly paths: readonly string[];
+  /** Creates the runtime of a member, and binds its peer URLs. Rejects with StartError. */
+  createRuntime(options: OpenOptions, environment: MemberEnvironment): Promise<Runtime>;
+}
+
+export interface ExclusiveStorage extends Storage {
+  release(): Promise<void>;
+  /** Releases the directory after a failed startup, and removes it if it is new and empty. */
+  abandon(): Promise<void>;
+}
+
+export interface MemberEnvironment {
+  readonly logs: MemberLogs;
+  readonly meter: Meter;
+  readonly onRejected: (error: StartError) => void;
+  readonly onFatal: (error: unknown) => void;
+  /** Further methods for the peer port. */
+  readonly peerMethods?: readonly ServiceMethod[] | undefined;
+}
