@@ -13,7 +13,7 @@ export { checkTtl, SharedLeases, withTtlLeases } from './calls/ttl-leases.ts';
 export { WriteSession } from './calls/write-session.ts';
 export { endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
-export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './common/check-options.ts';
+export { checkArgumentCount, checkNames, checkOnly, isCollection, type OptionTable } from './common/check-options.ts';
 export { isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
 export { callListener, warn } from './common/listener.ts';

@@ -8,9 +8,9 @@ import {
   type MemberUpdateResponse,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
-import { checkNames, type Id, idOf } from '../common/check-options.ts';
+import { type Id, idOf } from '../common/check-options.ts';
 
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = clusterService.methods;
 
@@ -39,7 +39,7 @@ export class Cluster {
     options: { readonly linearizable?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberListResponse>> {
-    checkNames('memberList', options, { linearizable: 'flag' });
+    checkOperation('memberList', options, { linearizable: 'flag' });
     const { linearizable = true } = options;
     return invoke(this.#caller, memberList, { linearizable }, resolveCallOptions(options, call));
   }
@@ -53,7 +53,7 @@ export class Cluster {
     options: { readonly isLearner?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberAddResponse>> {
-    checkNames('memberAdd', options, { isLearner: 'flag' });
+    checkOperation('memberAdd', options, { isLearner: 'flag' });
     return invoke(
       this.#caller,
       memberAdd,

@@ -1,6 +1,6 @@
 /** Options that apply to a single call, such as its timeout and retry policy. */
 
-import type { OptionTable } from '../common/check-options.ts';
+import { checkNames, type OptionTable } from '../common/check-options.ts';
 import type { RetryMode } from './call-retry.ts';
 
 /** Options that apply to a single call. */
@@ -27,6 +27,16 @@ export const callNames: OptionTable<CallOptions> = {
   endpoint: true,
   requireLeader: true,
 };
+
+/** Like `checkNames`, for an operation whose options may include those of its call. */
+export function checkOperation(
+  what: string,
+  options: object,
+  known: Readonly<Record<string, unknown>>,
+  elsewhere?: Readonly<Record<string, unknown>>,
+): void {
+  checkNames(what, options, known, elsewhere, callNames);
+}
 
 /**
  * Returns `call`, or else the call options found in the operation's options. Only the type checker

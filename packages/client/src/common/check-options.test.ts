@@ -3,16 +3,18 @@ import { describe, expect, test } from 'vitest';
 import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
 import { type GetOptions, rangeRequest } from '../kv/ranges.ts';
+import { op } from '../kv/txn.ts';
 import { Election } from '../locks/election.ts';
 import { Mutex } from '../locks/mutex.ts';
 import { Session } from '../locks/session.ts';
 import { Mirror } from '../space/mirror.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
+import { warningsOf } from '../testing/warnings.ts';
 import { grpcTransport } from '../transport/grpc-channel.ts';
 import { atomically } from '../values/atomically.ts';
 import { watchRequest } from '../watches/watch.ts';
 import { toBuffer } from './bytes.ts';
-import { checkNames, idOf, requestOf } from './check-options.ts';
+import { checkArgumentCount, checkNames, idOf, requestOf } from './check-options.ts';
 
 describe('request validation', () => {
   test('rejects a string in a numeric field', () => {
@@ -54,11 +56,10 @@ describe('request validation', () => {
   });
 });
 
-test('suggests the correct name for a misspelled option and allows unrelated options', () => {
+test('suggests the correct name for a misspelled option', () => {
   expect(() => checkNames('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
     'a call has no option "timeout"; it is called timeoutMs',
   );
-  checkNames('a call', { traceId: 'x' }, { timeoutMs: true });
 });
 
 /** Calls as untyped JavaScript would make them. */
@@ -72,6 +73,10 @@ test.each([
     () => loose.kv['put']!('a', 'b', { ttl: 5 }),
     'put has no option "ttl"; it has lease, prevKv, ignoreValue, ignoreLease',
   ],
+  [() => loose.kv['put']!('a', 'b', { ifRevision: 1 }), 'put has no option "ifRevision"; use text, json or bytes'],
+  [() => loose.kv['delete']!('a', { ifRevision: 0 }), 'delete has no option "ifRevision"'],
+  [async () => op.put('a', 'b', { ifRevision: 1 } as object), 'put has no option "ifRevision"'],
+  [async () => op.txn({ compares: [] } as object), 'op.txn has no option "compares"; it is called compare'],
   [() => loose.kv['get']!('a', { prefx: true }), 'get has no option "prefx"; it is called prefix'],
   [() => loose.kv['get']!('a', { limit: Number.NaN }), 'limit must be a number, not NaN'],
   [() => loose.kv['delete']!('a', { prefix: 'yes' }), "prefix must be true or false, not 'yes'"],
@@ -97,6 +102,31 @@ test.each([
   [() => loose.cluster['memberAdd']!([], { islearner: true }), 'memberAdd has no option "islearner"'],
 ])('rejects options that would be ignored or misinterpreted (%#)', async (call, message) => {
   await expect(call()).rejects.toThrow(message);
+});
+
+test.each([
+  [() => new Client({ hosts: 'a:1' } as object), 'Client has no option "hosts"; did you mean endpoints?'],
+  [() => loose.kv['get']!('a', { timeout: 5 }), 'get has no option "timeout"; did you mean timeoutMs?'],
+  [() => loose.kv['put']!('a', 'b', { leaseId: 1n }), 'put has no option "leaseId"; did you mean lease?'],
+  [() => loose.kv['get']!('a', {}, { traceId: 'x' }), 'a call has no option "traceId"; it has timeoutMs, signal,'],
+])('accepts any other unknown option, and warns of it once (%#)', async (call, message) => {
+  const warnings = await warningsOf(async () => [await call(), await call()]);
+  expect(warnings).toEqual([expect.stringContaining(message)]);
+});
+
+test('does not warn of options that take effect or are undefined', async () => {
+  const client = new MiniCluster().client();
+  const warnings = await warningsOf(async () => {
+    await loose.kv['put']!('a', 'b', { retry: 'never', ifRevision: undefined });
+    await loose.lease['grant']!(5, { requireLeader: true });
+    await atomically(client, (atomic) => atomic.get('a'), { isolation: 'serializable', retry: 'never' });
+  });
+  expect(warnings).toEqual([]);
+});
+
+test.each([[['a']], [new Set(['a'])], [new Map([['k', 'a']])]])('accepts the arguments of forEach on %o', (keys) => {
+  const remove = (_key: string, ...extra: unknown[]): void => checkArgumentCount('remove(key)', extra);
+  expect(() => keys.forEach(remove)).not.toThrow();
 });
 
 test('accepts null as the options', async () => {

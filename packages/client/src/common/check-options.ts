@@ -1,12 +1,13 @@
 /**
  * Validates options and arguments at runtime, for JavaScript callers and loosely typed objects.
- * Misspelled names and wrong types are rejected, and common alternative spellings are accepted, so
- * that no option is silently ignored.
+ * Misspelled names and wrong types are rejected, and other unknown names cause a warning, so that
+ * no option is silently ignored.
  */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { parseId } from '@quorate/base';
 import type { Codec, FieldInfo } from '@quorate/proto';
+import { warnOnce } from './listener.ts';
 
 /**
  * The expected type of an option. An array lists the allowed strings, and `true` allows anything.
@@ -18,12 +19,30 @@ export type OptionTable<Options> = Readonly<Record<keyof Options, OptionKind>>;
 
 type AnyOptions = Readonly<Record<string, unknown>>;
 
+/** Our options, and the names that other libraries have for them. */
+const synonyms: Readonly<Record<string, readonly string[]>> = {
+  endpoints: ['hosts', 'host', 'port', 'url', 'urls', 'address', 'nodes', 'servers'],
+  tls: ['credentials', 'ssl'],
+  timeoutMs: ['deadline', 'wait'],
+  ttl: ['expire', 'expiresIn', 'duration'],
+  dataDir: ['path', 'directory'],
+  listenClientUrls: ['port', 'host'],
+  cluster: ['peers', 'nodes', 'hosts', 'endpoints'],
+  members: ['peers', 'nodes', 'hosts', 'endpoints'],
+};
+
 /**
  * Throws TypeError for a value of the wrong type, a misspelled option (`datadir`, `timeout`), or an
- * option listed in `elsewhere`. Other unknown options are allowed, because the object may be shared
- * with other functions.
+ * option listed in `elsewhere`. Other unknown options only cause a warning, because the object may
+ * be shared with other functions. Those in `passedOn` are checked by the function that gets them.
  */
-export function checkNames(what: string, options: object, known: AnyOptions, elsewhere?: AnyOptions): void {
+export function checkNames(
+  what: string,
+  options: object,
+  known: AnyOptions,
+  elsewhere?: AnyOptions,
+  passedOn?: AnyOptions,
+): void {
   if (!isObject(options)) throw notAnObject(what, options);
   for (const name in options) {
     const kind = known[name];
@@ -41,7 +60,26 @@ export function checkNames(what: string, options: object, known: AnyOptions, els
       throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
     if (elsewhere !== undefined && name in elsewhere)
       throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
+    if (passedOn?.[name] === undefined && (options as AnyOptions)[name] !== undefined)
+      warnOfUnknown(what, name, { ...known, ...passedOn });
   }
+}
+
+/** Warns once of an unknown option, and names the one that was probably meant. */
+function warnOfUnknown(what: string, name: string, known: AnyOptions): void {
+  const names = Object.keys(known);
+  const given = normalize(name);
+  const isSimilar = (one: string): boolean =>
+    isMisspelling(given, one) || (given.length >= 4 && one.includes(given)) || (one.length >= 4 && given.includes(one));
+  const intended = names.find((one) => synonyms[one]?.includes(name)) ?? names.find((one) => isSimilar(normalize(one)));
+  const hint = intended === undefined ? `it has ${names.join(', ')}` : `did you mean ${intended}?`;
+  warnOnce(`${what} has no option ${JSON.stringify(name)}; ${hint}`);
+}
+
+/** Throws TypeError if a write that cannot be conditional is given a condition. */
+export function rejectCondition(what: string, options: object): void {
+  if ((options as AnyOptions)['ifRevision'] === undefined) return;
+  throw new TypeError(`${what} has no option "ifRevision"; use text, json or bytes, or txn with compare.modRevision`);
 }
 
 /** Like {@link checkNames}, but rejects all unknown options. */
@@ -52,15 +90,20 @@ export function checkOnly(what: string, options: unknown, known: AnyOptions): vo
 
 /**
  * Throws TypeError when a call has arguments beyond its parameters. `signature` names the method
- * and its parameters, and `extra` is its rest parameter. Accepts the index and array that `map` and
- * `forEach` pass to a callback.
+ * and its parameters, and `extra` is its rest parameter. Accepts the key and collection that `map`
+ * and `forEach` pass to a callback.
  */
 export function checkArgumentCount(signature: string, extra: readonly unknown[]): void {
-  if (Array.isArray(extra.at(-1))) return;
+  if (extra.length === 0 || isCollection(extra.at(-1))) return;
   const unexpected = extra.find((argument) => argument !== undefined);
   if (unexpected === undefined) return;
   const shown = inspect(unexpected, { depth: 0, maxStringLength: 100, breakLength: Number.POSITIVE_INFINITY });
   throw new TypeError(`${signature} got an unexpected extra argument: ${shown}`);
+}
+
+/** Returns true for the last argument that `forEach` passes: an array, a Set, a Map or the like. */
+export function isCollection(value: unknown): boolean {
+  return isObject(value) && typeof (value as Set<unknown>).forEach === 'function';
 }
 
 /** Throws TypeError unless the value is absent or can be sent as a number. */

@@ -20,3 +20,14 @@ export function callListener<Args extends unknown[]>(
 export function warn(text: string): void {
   system().warn(text);
 }
+
+/** Limits the output and the memory if the keys of {@link warnOnce} come from data. */
+const warnedMax = 100;
+const warned = new Set<string>();
+
+/** Emits a process warning about a mistake in the application's code, once for each `key`. */
+export function warnOnce(text: string, key: string = text): void {
+  if (warned.has(key) || warned.size >= warnedMax) return;
+  warned.add(key);
+  warn(text);
+}

@@ -9,11 +9,11 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { Turns } from '../calls/conflict-turns.ts';
 import type { Bytes } from '../common/bytes.ts';
-import { checkArgumentCount, checkNames, checkNumber, requestOf } from '../common/check-options.ts';
+import { checkArgumentCount, checkNumber, requestOf } from '../common/check-options.ts';
 import {
   type DeleteOptions,
   deleteRequest,
@@ -123,7 +123,7 @@ export class Kv {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<CompactionResponse>> {
     checkNumber('revision', revision);
-    checkNames('compact', options, { physical: 'flag' });
+    checkOperation('compact', options, { physical: 'flag' });
     return invoke(this.#caller, compact, { ...options, revision }, resolveCallOptions(options, call));
   }
 }

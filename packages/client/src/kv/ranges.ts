@@ -9,8 +9,9 @@ import {
   RangeRequestSortOrder,
   RangeRequestSortTarget,
 } from '@quorate/proto';
+import { checkOperation } from '../calls/call-options.ts';
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
-import { checkNames, idOf, type OptionTable } from '../common/check-options.ts';
+import { idOf, type OptionTable, rejectCondition } from '../common/check-options.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
@@ -76,7 +77,7 @@ export interface DeleteOptions extends KeyRange {
 /** Builds a range request. */
 export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
   if (options === undefined) return RangeRequest.create({ key: toBuffer(key) });
-  checkNames('get', options, getNames, operationNames);
+  checkOperation('get', options, getNames, operationNames);
   const { prefix, fromKey, end, sortBy = 'KEY', order = 'NONE', limit = 0, ...fields } = options;
   return RangeRequest.create({
     ...fields,
@@ -92,7 +93,7 @@ export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
 /** Builds a put request. */
 export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutRequest {
   // JavaScript callers may pass null.
-  if (options !== undefined && options !== null) checkNames('put', options, putNames, operationNames);
+  if (options !== undefined && options !== null) checkWrite('put', options, putNames);
   const request = PutRequest.create(options);
   if (typeof request.lease !== 'bigint') request.lease = idOf('lease', request.lease);
   request.key = toBuffer(key);
@@ -103,9 +104,15 @@ export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutR
 /** Builds a delete request. */
 export function deleteRequest(key: Bytes, options?: DeleteOptions): DeleteRangeRequest {
   if (options === undefined) return DeleteRangeRequest.create({ key: toBuffer(key) });
-  checkNames('delete', options, deleteNames, operationNames);
+  checkWrite('delete', options, deleteNames);
   const { prevKv, ...range } = options;
   return DeleteRangeRequest.create({ ...keyRange(key, range), prevKv: prevKv === true });
+}
+
+function checkWrite(what: string, options: object, known: typeof putNames | typeof deleteNames): void {
+  // A write must never lose its condition, so this option gets more than a warning.
+  if (options) rejectCondition(what, options);
+  checkOperation(what, options, known, operationNames);
 }
 
 export const rangeNames: OptionTable<KeyRange> = { prefix: 'flag', fromKey: 'flag', end: true };

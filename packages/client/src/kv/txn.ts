@@ -1,6 +1,7 @@
 /** Builders for the comparisons and operations of a transaction. */
 import { Compare, CompareCompareResult, CompareCompareTarget, RequestOp, TxnRequest } from '@quorate/proto';
 import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { checkNames, type OptionTable } from '../common/check-options.ts';
 import {
   type DeleteOptions,
   deleteRequest,
@@ -91,8 +92,14 @@ export const op: {
   get: (key, options) => RequestOp.create({ requestRange: rangeRequest(key, options) }),
   put: (key, value, options) => RequestOp.create({ requestPut: putRequest(key, value, options) }),
   delete: (key, options) => RequestOp.create({ requestDeleteRange: deleteRequest(key, options) }),
-  txn: (txn) => RequestOp.create({ requestTxn: TxnRequest.create(txn as Partial<TxnRequest>) }),
+  txn: (txn) => {
+    // JavaScript callers may pass nothing.
+    if (txn) checkNames('op.txn', txn, txnNames);
+    return RequestOp.create({ requestTxn: TxnRequest.create(txn as Partial<TxnRequest>) });
+  },
 };
+
+const txnNames: OptionTable<Transaction> = { compare: true, success: true, failure: true };
 
 function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): Compare {
   const result = results[operator];

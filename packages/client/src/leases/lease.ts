@@ -9,7 +9,7 @@ import {
   leaseService,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { SharedLeases } from '../calls/ttl-leases.ts';
 import { withStack } from '../common/caller-stack.ts';
@@ -67,7 +67,7 @@ export class Lease {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<LeaseGrantResponse>> {
     checkNumber('ttl', ttl);
-    checkNames('grant', options, { id: true });
+    checkOperation('grant', options, { id: true });
     const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
     return invoke(this.#caller, leaseGrant, { ...id, ttl }, resolveCallOptions(options, call));
   }
@@ -87,7 +87,7 @@ export class Lease {
     options: { readonly keys?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<LeaseTimeToLiveResponse>> {
-    checkNames('timeToLive', options, { keys: 'flag' });
+    checkOperation('timeToLive', options, { keys: 'flag' });
     return invoke(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, resolveCallOptions(options, call));
   }
 

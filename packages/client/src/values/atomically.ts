@@ -137,7 +137,7 @@ export async function atomically<T>(
   };
   // The callback may be blocked on something that ignores the signal. Its writes are then
   // discarded.
-  return within(space, options, (signal) => unlessAborted(run(signal), signal));
+  return within(space, { timeoutMs, signal: options.signal }, (signal) => unlessAborted(run(signal), signal));
 }
 
 const atomicNames: OptionTable<AtomicOptions> = {
