@@ -18,6 +18,8 @@ ENV KVD_DATA_DIR=/var/lib/kvd \
 # Keeps other web pages out of the JSON gateway. Flags and KVD_ variables override ETCD_ variables without a conflict.
 ENV ETCD_CORS=self \
   ETCD_HOST_WHITELIST=auto
+# Compacts the oldest history instead of rejecting writes. Set KVD_AUTO_COMPACTION_RETENTION to compact sooner.
+ENV ETCD_AUTO_COMPACTION_ON_NOSPACE=true
 USER node
 VOLUME /var/lib/kvd
 EXPOSE 2379 2380

@@ -20,6 +20,9 @@ x-member: &member
     KVD_REJOIN_AFTER_DATA_LOSS: "true"
     KVD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     KVD_PEER_SECRET_FILE: /run/peer-secret/secret
+    # Keeps one hour of history, and less if the store would otherwise be full.
+    KVD_AUTO_COMPACTION_RETENTION: 1h
+    KVD_AUTO_COMPACTION_ON_NOSPACE: "true"
     # Keeps other web pages out of the published ports. Add any other name under which HTTP clients reach a member.
     KVD_CORS: self
     KVD_HOST_WHITELIST: localhost,127.0.0.1,m1,m2,m3

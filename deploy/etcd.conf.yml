@@ -23,4 +23,5 @@ peer-transport-security:
 
 auto-compaction-mode: periodic
 auto-compaction-retention: 24h
+auto-compaction-on-nospace: true
 log-outputs: [stderr]

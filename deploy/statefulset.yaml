@@ -84,6 +84,10 @@ spec:
             - { name: KVD_INITIAL_ADVERTISE_PEER_URLS, value: "http://$(KVD_NAME).kvd-members:2380" }
             - { name: KVD_ADVERTISE_CLIENT_URLS, value: "http://$(KVD_NAME).kvd-members:2379" }
             - { name: KVD_PEER_SECRET_FILE, value: /run/peer-secret/secret }
+            - { name: KVD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381" }
+            # Keeps one hour of history, and less if the store would otherwise be full.
+            - { name: KVD_AUTO_COMPACTION_RETENTION, value: 1h }
+            - { name: KVD_AUTO_COMPACTION_ON_NOSPACE, value: "true" }
             # Keeps other web pages out of the JSON gateway, also during a "kubectl port-forward".
             - { name: KVD_CORS, value: self }
             - { name: KVD_HOST_WHITELIST, value: auto }
@@ -97,13 +101,15 @@ spec:
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
+            - { name: metrics, containerPort: 2381 }
           readinessProbe:
             httpGet: { path: /readyz, port: client }
+          # The client port does not respond until there is a quorum, and restarting a waiting member would not help.
           livenessProbe:
-            httpGet: { path: /livez, port: client }
+            httpGet: { path: /livez, port: metrics }
             failureThreshold: 6
           startupProbe:
-            httpGet: { path: /livez, port: client }
+            httpGet: { path: /livez, port: metrics }
             failureThreshold: 120
             periodSeconds: 5
           resources:

@@ -63,6 +63,7 @@ function launch(member) {
     ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster', members.map((one) => `${one.name}=${one.peerUrl}`).join(',')],
     ...['--initial-cluster-token', 'quorate-start', '--log-outputs', log],
+    ...['--auto-compaction-retention', '1h', '--auto-compaction-on-nospace'],
     // Authentication is off, so block requests from other sites in the developer's browser.
     ...['--cors', 'self', '--host-whitelist', 'auto'],
   ];

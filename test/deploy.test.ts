@@ -105,6 +105,14 @@ test.each([
   for (const object of objects) new models[object.kind as keyof typeof models](object).validate();
 });
 
+test('Kubernetes does not restart a member that is waiting for a quorum', () => {
+  const [container] = parseAllDocuments(read('statefulset.yaml')).at(-1)!.toJS().spec.template.spec.containers;
+  const probe = { httpGet: { path: '/livez', port: 'metrics' } };
+  expect(container).toMatchObject({ livenessProbe: probe, startupProbe: probe });
+  expect(container.ports).toContainEqual({ name: 'metrics', containerPort: 2381 });
+  expect(container.env).toContainEqual({ name: 'KVD_LISTEN_METRICS_URLS', value: 'http://0.0.0.0:2381' });
+});
+
 describe('systemd', () => {
   test.each(['kvd.service', 'kvctl-standby.service', 'kvd-backup.service', 'kvd-backup.timer'])(
     'accepts %s without a warning',
@@ -136,9 +144,10 @@ test('every environment variable is a kvd setting', () => {
 });
 
 test.each(['Dockerfile', 'compose.yaml', 'statefulset.yaml', 'kvd.service', 'etcd.conf.yml', '../scripts/start.mjs'])(
-  '%s keeps other web pages out',
+  '%s keeps other web pages out and enables compaction',
   (name) => {
     expect(read(name)).toMatch(/cors\W+(?:value: )?self\b/i);
     expect(read(name)).toMatch(/host.whitelist\W+(?:value: )?(?:auto|localhost)\b/i);
+    expect(read(name)).toMatch(/auto.compaction.on.nospace(?:'|\W+(?:value: ")?true\b)/i);
   },
 );

@@ -6,6 +6,8 @@ module.exports = {
       interpreter: 'node',
       // The data directory is relative to this one.
       cwd: __dirname,
+      // The store changes its files even when idle, so `watch: true` would otherwise restart in a loop.
+      ignore_watch: ['data', 'node_modules'],
       exec_mode: 'cluster',
       instances: 4,
       // A reload stops an old process only once its replacement is serving.
