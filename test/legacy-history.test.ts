@@ -5,10 +5,11 @@ import { join } from 'node:path';
 import { type DurableOptions, open, type Quorate } from 'quorate';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { freePorts } from './support/ports.ts';
-import { releasedOpen } from './support/released.ts';
+import { releasedBuild, releasedOpen } from './support/released.ts';
 
 const open010 = await releasedOpen('bbf8609');
 const open045 = await releasedOpen('4c43b7d');
+const open0100 = (await releasedBuild('af4bd500')?.load<{ open: typeof open }>('quorate'))?.open;
 
 /** The default limits history to 25% of this quota, which {@link overwrite} exceeds. */
 const tuning = { quotaBackendBytes: 8_000_000, heartbeatMs: 20, electionMs: 400 };
@@ -91,6 +92,25 @@ describe.skipIf(open010 === undefined || open045 === undefined)('with the git hi
     expect(warnings).toEqual([expect.stringContaining('set tuning.autoCompaction')]);
   });
 
+  test('repairs a new store that 0.10.0 marked as legacy', async () => {
+    // A canceled downgrade leaves the same mark as the race in the first startup.
+    const old = await start(open0100!, { enableGrpcGateway: true, listenClientUrls: ['http://127.0.0.1:0'] });
+    const url = `http://127.0.0.1:${old.clientPorts[0]}/v3/maintenance/downgrade`;
+    const downgrade = (action: string): Promise<Response> =>
+      fetch(url, { method: 'POST', body: JSON.stringify({ action, version: '3.6' }) });
+    const version = async (): Promise<string> => (await old.maintenance.status()).storageVersion;
+    await downgrade('ENABLE');
+    await expect.poll(version, { timeout: 20_000 }).toBe('3.6.0');
+    await downgrade('CANCEL');
+    await expect.poll(version, { timeout: 20_000 }).toBe('3.7.0');
+    await overwrite(old);
+    await old.close();
+    expect(infos).not.toContain('compacting history to free space');
+    warnings = [];
+    await expectCompacted(await start(open));
+    expect(warnings).toEqual([]);
+  });
+
   test('compacts only when a write would be rejected', async () => {
     await writeWith(open045!);
     const db = await start(open);
@@ -127,6 +147,8 @@ describe.skipIf(open010 === undefined || open045 === undefined)('with the git hi
     const added = await newA.cluster.memberAdd([c], { isLearner: true });
     const newC = await start(open, { name: 'c', cluster: { members: { a, b, c }, state: 'existing' } });
     await vi.waitFor(() => newA.cluster.memberPromote(added.member!.id), { timeout: 20_000 });
+    // Until it has applied its promotion, the member ignores a leadership transfer.
+    await expect.poll(async () => (await newC.maintenance.status()).isLearner, { timeout: 20_000 }).toBe(false);
     await (newA.isLeader ? newA : newB).maintenance.moveLeader(newC.memberId);
     await expectKept(newC);
     expect(infos).toContain('received a snapshot');

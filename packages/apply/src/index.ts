@@ -19,6 +19,7 @@ export {
   neededVersionKey,
   withHistoryMark,
   withNeeded,
+  withNewClusterMark,
 } from './membership-store.ts';
 export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';

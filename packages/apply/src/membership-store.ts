@@ -18,12 +18,16 @@
  *
  * A cluster upgraded from a release before 0.5.0 has `-history` after its version: `3.7.0-history`.
  * Every release parses and replicates that as a semver prerelease tag, so it needs no feature gate.
+ *
+ * The first version of a new cluster states the minimum explicitly: `3.7.0+kvd.0.1.0`. That changes
+ * nothing for older releases, and gives the `createdBy` row to members that replay the log.
  */
 import { type Backend, type Bucket, buckets, type Row, requireMinimumVersion } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
 import { DowngradeInfo, KvError, Member, MemberAttributesSet, MemberRecord } from '@quorate/proto';
 import { firstVersion, isAtLeast, release } from './features.ts';
 import type { MembershipChange } from './membership-change.ts';
+import { createdByKey } from './write-sessions.ts';
 
 export const clusterVersionKey = 'clusterVersion';
 export const neededVersionKey = 'neededVersion';
@@ -147,6 +151,14 @@ export class MembershipStore {
     return version !== undefined && (version.endsWith(historyMark) || !isAtLeast(version, compactingVersion));
   }
 
+  /**
+   * Whether this member knows that 0.10.0 or later created the cluster. Members may disagree, so
+   * it must not affect the result of an entry.
+   */
+  get isNewCluster(): boolean {
+    return this.#backend.get(buckets.meta, createdByKey) !== undefined;
+  }
+
   /** Minimum kvd version required by the features that the cluster uses. Never decreases. */
   get neededVersion(): string {
     return this.#neededVersion;
@@ -222,6 +234,8 @@ export class MembershipStore {
    */
   setClusterVersion(decided: string): void {
     const [version, needed = firstVersion] = splitVersion(decided);
+    if (decided === withNewClusterMark(version!))
+      this.#backend.put(buckets.meta, createdByKey, Buffer.from(this.#ownVersion));
     if (!isAtLeast(this.#neededVersion, needed)) {
       this.#requireVersion(needed);
       this.#neededVersion = needed;
@@ -291,6 +305,11 @@ export class MembershipStore {
 /** Appends the minimum kvd version to a cluster version. */
 export function withNeeded(clusterVersion: string, needed: string): string {
   return needed === firstVersion ? clusterVersion : `${clusterVersion}${neededMark}${needed}`;
+}
+
+/** The first version of a cluster that has no older release to roll back to. */
+export function withNewClusterMark(clusterVersion: string): string {
+  return `${clusterVersion}${neededMark}${firstVersion}`;
 }
 
 /** The cluster version to propose so that `hasLegacyHistory` of `members` is preserved. */

@@ -2,18 +2,22 @@ import type { Gauge, MemberId, MetricSpec } from '@quorate/base';
 import { silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { DowngradeInfo, type InternalRaftRequest, KvError } from '@quorate/proto';
+import { Role } from '@quorate/raft';
 import { expect, test } from 'vitest';
 import type { ProposalDone } from '../consensus/proposals.ts';
 import { ClusterVersion, type ClusterVersionOptions } from './cluster-version.ts';
 
 /** Sets up member 1 of 3. Its proposals queue up in `proposed`. */
-function setUp({ lastIndex = 0 } = {}) {
+function setUp({ lastIndex = 1 } = {}) {
   const clock = new ManualClock();
   const members = {
     clusterVersion: undefined as string | undefined,
     downgrade: DowngradeInfo.create(),
     hasLegacyHistory: false,
-    records: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
+    isNewCluster: false,
+    count: 3,
+    records: () => [{ id: 1n }, { id: 2n }, { id: 3n }].slice(0, members.count),
+    removedIds: (): MemberId[] => [],
   };
   const versions = new Map<MemberId, string>();
   const leadership = { isLeader: true, onChange: (run: (leader: MemberId) => void) => listeners.push(run) };
@@ -36,7 +40,7 @@ function setUp({ lastIndex = 0 } = {}) {
       propose: (request: InternalRaftRequest, done: ProposalDone, term: number) =>
         proposed.push({ request, done, term }),
     },
-    consensus: { rawNode: { term: 7, lastIndex } },
+    consensus: { rawNode: { role: Role.leader, term: 7, lastIndex } },
     live,
   };
   const version = new ClusterVersion(options as unknown as ClusterVersionOptions);
@@ -47,7 +51,8 @@ function setUp({ lastIndex = 0 } = {}) {
   /** Applies the queued proposals and returns their descriptions. */
   const applied = (): string[] =>
     proposed.splice(0).map(({ request, done, term }) => {
-      if (request.clusterVersionSet !== undefined) members.clusterVersion = request.clusterVersionSet.version;
+      if (request.clusterVersionSet !== undefined)
+        members.clusterVersion = request.clusterVersionSet.version.slice(0, 5);
       if (request.downgradeInfoSet !== undefined) members.downgrade = request.downgradeInfoSet;
       done({} as never, Buffer.alloc(0));
       return `${request.clusterVersionSet?.version ?? 'downgrade over'} in term ${term}`;
@@ -65,7 +70,7 @@ test('a new leader immediately proposes the cluster version once, bound to its t
   expect(proposed).toEqual([]);
 });
 
-test('marks legacy history that is found only by replaying the log after a crash', () => {
+test('marks legacy history that is found only in the entries of earlier terms', () => {
   const { live, members, versions, tick, applied } = setUp({ lastIndex: 5 });
   versions.set(2n, '3.7.4').set(3n, '3.7.4');
   tick();
@@ -74,6 +79,36 @@ test('marks legacy history that is found only by replaying the log after a crash
   live.appliedIndex = 5;
   tick();
   expect(applied()).toEqual(['3.7.0-history in term 7']);
+});
+
+test('the first version tells joining members that the cluster is new', () => {
+  const { members, tick, applied } = setUp();
+  members.isNewCluster = true;
+  tick();
+  expect(applied()).toEqual(['3.7.0+kvd.0.1.0 in term 7']);
+});
+
+test.each([
+  ['the only member that a new cluster ever had', { isNewCluster: true, count: 1 }, ['3.7.0 in term 7']],
+  ['a store of unknown origin', { isNewCluster: false, count: 1 }, []],
+  ['one of several members', { isNewCluster: true, count: 3 }, []],
+  ['the last of several members', { isNewCluster: true, count: 1, removedIds: () => [2n] }, []],
+])('removes the legacy history mark only if it must be a mistake: %s', (_name, origin, proposals) => {
+  const { members, versions, tick, applied } = setUp();
+  versions.set(2n, '3.7.4').set(3n, '3.7.4');
+  Object.assign(members, { clusterVersion: '3.7.0', hasLegacyHistory: true, ...origin });
+  tick();
+  expect(applied()).toEqual(proposals);
+});
+
+test('a canceled downgrade does not mark the history as legacy', () => {
+  const { members, versions, tick, applied } = setUp();
+  versions.set(2n, '3.7.4').set(3n, '3.7.4');
+  members.clusterVersion = '3.7.0';
+  tick();
+  Object.assign(members, { clusterVersion: '3.6.0', hasLegacyHistory: true });
+  tick();
+  expect(applied()).toEqual(['3.7.0 in term 7']);
 });
 
 test('only the leader proposes the cluster version', () => {

@@ -4,17 +4,25 @@
  * all members are upgraded, and decreases only during a downgrade.
  */
 
-import { withHistoryMark } from '@quorate/apply';
-import type { MemberId } from '@quorate/base';
-import { type Gauge, noMember } from '@quorate/base';
+import { type MembershipStore, withHistoryMark, withNewClusterMark } from '@quorate/apply';
+import { type Gauge, type MemberId, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
+import { Role } from '@quorate/raft';
 import { etcdVersion } from '../common/etcd-versions.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { Proposals } from '../consensus/proposals.ts';
+import type { PeerTransport } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
+import { isProvablyNew } from '../state/legacy-history.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { type ClusterVersions, decideClusterVersion, isDowngraded, shortVersion } from './etcd-version-rules.ts';
+import {
+  type ClusterVersions,
+  clusterVersionOf,
+  decideClusterVersion,
+  isDowngraded,
+  shortVersion,
+} from './etcd-version-rules.ts';
 
 /** How often the leader checks the members' versions. */
 const checkIntervalMs = 1_000;
@@ -28,10 +36,22 @@ export interface ClusterVersionOptions {
   readonly live: LiveState;
 }
 
+/** Collects the versions that `memberId` knows of. */
+export function clusterVersionsOf(
+  members: MembershipStore,
+  memberId: MemberId,
+  peers: Pick<PeerTransport, 'versionOf'>,
+): ClusterVersions {
+  const servers = members.records().map(({ id }) => (id === memberId ? etcdVersion : peers.versionOf(id)));
+  return { cluster: members.clusterVersion, downgrade: members.downgrade, servers };
+}
+
 export class ClusterVersion {
   readonly #options: ClusterVersionOptions;
-  /** Last index of the log that an earlier process wrote; 0 for a new member. */
-  readonly #recoveredIndex: number;
+  /** The last term in which this member led, and the last index that earlier leaders wrote. */
+  #inherited = { term: 0, index: 0 };
+  /** Whether this process has seen the cluster without the exemption from default compaction. */
+  #wasCompacting = false;
   #proposing = false;
   #checkedMs = Number.NEGATIVE_INFINITY;
   /** The version currently exported in the metrics. */
@@ -40,9 +60,6 @@ export class ClusterVersion {
 
   constructor(options: ClusterVersionOptions) {
     this.#options = options;
-    const { term, lastIndex } = options.consensus.rawNode;
-    // Term 1 holds only the bootstrap configuration.
-    this.#recoveredIndex = term > 1 ? lastIndex : 0;
     options.leadership.onChange((leader) => {
       if (leader !== noMember) this.#check();
     });
@@ -56,27 +73,40 @@ export class ClusterVersion {
   }
 
   #check(): void {
-    const options = this.#options;
-    // After a crash, the current version may be in the part of the log that is not applied yet.
-    if (options.live.appliedIndex < Math.min(this.#recoveredIndex, options.consensus.rawNode.lastIndex)) return;
-    this.#checkedMs = options.runtime.clock.nowMs();
-    if (!options.live.isServing || this.#proposing || !options.leadership.isLeader) return;
-    const fields = this.#versions();
-    const version = decideClusterVersion(fields);
-    if (version !== undefined) {
-      const clusterVersionSet = ClusterVersionSet.create({
-        version: withHistoryMark(version, options.live.state.members),
-      });
-      this.#propose({ clusterVersionSet }, version);
-    } else if (isDowngraded(fields)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, fields.cluster);
+    const { leadership, live, memberId, runtime } = this.#options;
+    if (!live.isServing || (leadership.isLeader && !this.#hasAppliedEarlierTerms())) return;
+    this.#checkedMs = runtime.clock.nowMs();
+    const { members } = live.state;
+    this.#wasCompacting ||= members.clusterVersion !== undefined && !members.hasLegacyHistory;
+    if (this.#proposing || !leadership.isLeader) return;
+    const versions = clusterVersionsOf(members, memberId, runtime.peers);
+    const version = this.#nextVersion(versions, members);
+    if (version !== undefined) this.#propose({ clusterVersionSet: ClusterVersionSet.create({ version }) }, version);
+    else if (isDowngraded(versions)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, versions.cluster);
   }
 
-  #versions(): ClusterVersions {
-    const { memberId, runtime } = this.#options;
-    const { state } = this.#options.live;
-    const { members } = state;
-    const servers = members.records().map(({ id }) => (id === memberId ? etcdVersion : runtime.peers.versionOf(id)));
-    return { cluster: members.clusterVersion, downgrade: members.downgrade, servers };
+  /** After a crash or an election, the current version may be in entries that are not applied yet. */
+  #hasAppliedEarlierTerms(): boolean {
+    const { consensus, live } = this.#options;
+    const { role, term, lastIndex } = consensus.rawNode;
+    if (role !== Role.leader) return false;
+    // Term 1 holds only the bootstrap configuration, and each leader starts with an empty entry.
+    if (term !== this.#inherited.term) this.#inherited = { term, index: term > 2 ? lastIndex - 1 : 0 };
+    return live.appliedIndex >= this.#inherited.index;
+  }
+
+  /** Returns the version to propose, with its marks, or undefined if nothing should change. */
+  #nextVersion(versions: ClusterVersions, members: MembershipStore): string | undefined {
+    const decided = decideClusterVersion(versions);
+    if (versions.cluster === undefined) {
+      const isNew = members.isNewCluster && decided === clusterVersionOf(etcdVersion);
+      return isNew ? withNewClusterMark(decided!) : decided;
+    }
+    // Neither a canceled downgrade nor a race in the first startup of 0.10.0 makes a store old.
+    const isLegacy = members.hasLegacyHistory && !this.#wasCompacting && !isProvablyNew(members);
+    if (isLegacy) return decided && withHistoryMark(decided, members);
+    const isMarked = withHistoryMark(versions.cluster, members) !== versions.cluster;
+    return decided ?? (isMarked ? versions.cluster : undefined);
   }
 
   /**
@@ -88,7 +118,7 @@ export class ClusterVersion {
     const { logger } = runtime;
     this.#proposing = true;
     logger.info('proposing cluster version', {
-      version,
+      version: version && clusterVersionOf(version),
       isDowngradeOver: fields.clusterVersionSet === undefined,
     });
     try {

@@ -17,17 +17,17 @@ const alarm = InternalRaftRequest.create({ alarm: AlarmRequest.create() });
  * Sets up member 1 with voter 2 and learner 3, whose versions are in `programs`. Records proposals
  * and durable commits.
  */
-async function setUp() {
+async function setUp({ clusterVersion = '3.6.0', peerVersion = '3.6.0' } = {}) {
   const backend = await new MemoryBackendFactory().open('db');
   const members = MembershipStore.open(backend, release.version);
   for (const [i, name] of ['one', 'two', ''].entries()) {
     const member = MemberRecord.create({ id: BigInt(i + 1), name, peerUrls: [`http://m${i}`], isLearner: i === 2 });
     members.apply({ kind: 'add', member, learnersMax: 0 });
   }
-  members.setClusterVersion('3.6.0');
+  if (clusterVersion !== '') members.setClusterVersion(clusterVersion);
   const programs = new Map<MemberId, string>();
   const done: string[] = [];
-  const peers = { programOf: (id: MemberId) => programs.get(id) };
+  const peers = { programOf: (id: MemberId) => programs.get(id), versionOf: () => peerVersion };
   const commits = { commitDurably: async () => void done.push('durable') };
   const gate = new FeatureGate({
     memberId: 1n,
@@ -69,4 +69,15 @@ test('the first use of a feature durably raises the minimum version once, which 
   await gate.admit(compaction);
   gate.check(compaction);
   expect(done).toHaveLength(2);
+});
+
+test.each([
+  ['', '3.7.0+kvd.0.2.0'],
+  ['3.6.0', '3.7.0-history+kvd.0.2.0'],
+  ['3.7.0', '3.7.0+kvd.0.2.0'],
+])("cannot undo the leader's pending increase of the cluster version '%s'", async (clusterVersion, proposed) => {
+  const { gate, programs, done } = await setUp({ clusterVersion, peerVersion: '3.7.4' });
+  for (const id of [2n, 3n]) programs.set(id, '0.3.0');
+  await gate.admit(compaction);
+  expect(done).toEqual([proposed, 'durable']);
 });

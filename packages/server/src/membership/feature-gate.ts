@@ -19,11 +19,12 @@ import type { Caller } from '@quorate/auth';
 import { formatId, type MemberId } from '@quorate/base';
 import { InternalRaftRequest, KvError, kvErrors, type MemberRecord } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
-import { commonVersion } from '../common/etcd-versions.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import type { Runtime } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
+import { clusterVersionsOf } from './cluster-version.ts';
+import { decideClusterVersion } from './etcd-version-rules.ts';
 
 export interface FeatureGateOptions {
   readonly memberId: MemberId;
@@ -101,7 +102,10 @@ export class FeatureGate {
       },
     );
     const { members } = options.state();
-    const version = withNeeded(withHistoryMark(members.clusterVersion ?? commonVersion, members), needed);
+    // The entry also sets the cluster version, and the leader's proposal of a higher one may be in
+    // flight. All members are connected, so this member reaches the same decision as the leader.
+    const versions = clusterVersionsOf(members, options.memberId, options.runtime.peers);
+    const version = withNeeded(withHistoryMark(decideClusterVersion(versions) ?? versions.cluster!, members), needed);
     const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
     if (outcome instanceof KvError) throw outcome;
     // An older kvd started on this directory must see the minimum version before any data that it

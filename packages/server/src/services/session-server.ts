@@ -87,7 +87,7 @@ export class SessionServer {
     if (features.isAgreed(since)) {
       this.#expireIdle(nowMs);
     } else if (this.#hasOlderPeer()) {
-      if (this.#isNewCluster()) live.state.backend.remove(buckets.meta, createdByKey);
+      if (live.state.members.isNewCluster) live.state.backend.remove(buckets.meta, createdByKey);
     } else if (config.exactlyOnce === 'on' && nowMs >= this.#enableAtMs) {
       this.#enableAtMs = nowMs + enableRetryMs;
       this.#inBackground(this.#enable());
@@ -104,12 +104,12 @@ export class SessionServer {
   }
 
   async #raiseVersion(): Promise<void> {
-    const { config, features, reads, runtime } = this.#options;
-    const isNew = this.#isNewCluster();
-    if (isNew || config.exactlyOnce === 'on') return features.agreeOn(since, isNew ? 'info' : 'warn');
-    // Another member may have enabled it.
+    const { config, features, live, reads, runtime } = this.#options;
+    // Another member may have enabled it, and a joining member learns from the log that it may.
     await caughtUp(reads);
     if (features.isAgreed(since)) return;
+    const isNew = live.state.members.isNewCluster;
+    if (isNew || config.exactlyOnce === 'on') return features.agreeOn(since, isNew ? 'info' : 'warn');
     if (!this.#hasLoggedHint) {
       runtime.logger.info('exactly-once writes are not enabled, so that a rollback remains possible', {
         enableWith: '--exactly-once=on, or the exactlyOnce option',
@@ -117,10 +117,6 @@ export class SessionServer {
     }
     this.#hasLoggedHint = true;
     throw new KvError('notCapable');
-  }
-
-  #isNewCluster(): boolean {
-    return this.#options.live.state.backend.get(buckets.meta, createdByKey) !== undefined;
   }
 
   #hasOlderPeer(): boolean {

@@ -4,6 +4,7 @@
  * through the log or a snapshot.
  */
 
+import type { MembershipStore } from '@quorate/apply';
 import { commonVersion } from '../common/etcd-versions.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
@@ -24,7 +25,18 @@ export function keepsAllHistory(options: LegacyHistoryOptions): boolean {
   return hasLegacyHistory || clusterVersion === undefined;
 }
 
-/** Explains the exemption during the upgrade. Startups after the upgrade are silent. */
+/**
+ * Whether the store cannot hold history from an old release, although 0.10.0 may have marked it as
+ * such. That takes a sole initial member: one of several may have first started long after the rest.
+ */
+export function isProvablyNew(members: MembershipStore): boolean {
+  return members.isNewCluster && members.count === 1 && members.removedIds().length === 0;
+}
+
+/**
+ * Explains the exemption during the upgrade. Later startups are silent, unless the exemption is
+ * probably a mistake.
+ */
 export class LegacyHistoryWarning {
   readonly #options: LegacyHistoryOptions;
   #hasWarned = false;
@@ -33,14 +45,19 @@ export class LegacyHistoryWarning {
     this.#options = options;
   }
 
-  /** Warns at most once, and only while the cluster version is still that of the old release. */
+  /** Warns at most once. */
   check(): void {
     const options = this.#options;
     if (this.#hasWarned || !options.config.keepsLegacyHistory || !options.live.isServing) return;
-    if (options.live.state.members.clusterVersion !== commonVersion) return;
+    const { members } = options.live.state;
+    if (!members.hasLegacyHistory || isProvablyNew(members)) return;
+    if (!members.isNewCluster && members.clusterVersion !== commonVersion) return;
     this.#hasWarned = true;
+    const store = members.isNewCluster
+      ? 'store that was probably marked by mistake as from a release before 0.5.0'
+      : 'store from a release before 0.5.0';
     (options.runtime.spaceNotices ?? options.runtime).logger.warn(
-      'store from a release before 0.5.0 keeps its history until the quota is reached; set tuning.autoCompaction to opt in to automatic compaction',
+      `${store} keeps its history until the quota is reached; set tuning.autoCompaction to opt in to automatic compaction`,
       { example: "{ mode: 'periodic', periodMs: 3_600_000, versionsMax: 50_000 }" },
     );
   }

@@ -389,7 +389,11 @@ export class SimMember {
       // A tiny log window comes with tiny write buffers, so that backpressure is common too.
       memoryLimitBytes: 16 * this.config.logWindowBytesMax,
       onChanges: (revision, changes) => {
-        if (simProcess.alive) truth.record(this.name, revision, changes, scheduler.nowMs);
+        if (!simProcess.alive) return;
+        truth.record(this.name, revision, changes, scheduler.nowMs);
+        // All members run the current release, and no workload requests a downgrade.
+        if (this.serving?.state.members.hasLegacyHistory === true)
+          scheduler.fail(new Error(`the cluster version decreased on ${this.name}`));
       },
     };
   }
