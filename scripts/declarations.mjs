@@ -29,7 +29,9 @@ export function copyDeclarations(libraries, target) {
     waiting.push(...imported);
     const destination = join(target, targetPathOf(file));
     mkdirSync(dirname(destination), { recursive: true });
-    writeFileSync(destination, text);
+    // These types are missing if the application's target is ES2021 or older.
+    const lib = /\bErrorOptions\b/.test(text) ? '/// <reference lib="es2022.error" />\n' : '';
+    writeFileSync(destination, lib + text);
   }
   for (const library of libraries) {
     const path = join(target, targetPathOf(library)).replace(/\.d\.ts$/, '');

@@ -49,7 +49,7 @@ const env = {
 /** Uses types from both libraries, and reads responses without null checks in strict mode. */
 const typedProgram = `
 import { open, type Quorate } from 'quorate';
-import { Client, type GetOptions } from 'quorate/client';
+import { Client, compare, type GetOptions, type HeldLock } from 'quorate/client';
 import { type RateLimit, RateLimiter } from 'quorate/rate-limiter';
 import { simulate } from 'quorate/testing';
 
@@ -61,6 +61,10 @@ export async function valueOf(db: Quorate | Client, key: string, options: GetOpt
   const revision: number | undefined = header?.revision;
   return revision === undefined ? undefined : kvs[0]?.value.toString();
 }
+
+/** A lock for a unit test, as written for 0.9.0, and a handler as written for 0.10.0. */
+export const lock: HeldLock = { signal: AbortSignal.abort(), isOwner: () => compare.version('k', '=', 0) };
+export const tokenOf = (held: HeldLock): number => held.token;
 
 export function limit(db: Quorate | Client, key: string): Promise<RateLimit> {
   return new RateLimiter(db, 'calls', { points: 5, duration: 1 }).consume(key);
@@ -438,7 +442,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     for (const name of ['typed.mts', 'typed.cts']) writeFileSync(join(app, name), typedProgram);
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
     const types = ['--typeRoots', join(root, 'node_modules', '@types'), '--types', 'node'];
-    const options = ['--noEmit', '--strict', '--target', 'es2022', ...types, '--exactOptionalPropertyTypes'];
+    const options = ['--noEmit', '--strict', '--target', 'es2021', ...types, '--exactOptionalPropertyTypes'];
     const nodeNext = node(app, compiler, ...options, '--module', 'nodenext', 'typed.mts', 'typed.cts');
     expect(nodeNext).toMatchObject({ stdout: '', status: 0 });
     const bundler = ['--module', 'esnext', '--moduleResolution', 'bundler'];
