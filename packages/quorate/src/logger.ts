@@ -3,9 +3,13 @@
  * and problems that need action are reported, as process warnings.
  */
 import type { LogFields, Logger } from '@quorate/base';
+import { messageFirst } from '@quorate/client/internal';
 import { warningLogger } from '@quorate/runtime';
 
-/** A logger with one method per level. Each takes a constant message and structured fields. */
+/**
+ * A logger with one method per level. Each takes a constant message and structured fields. A pino
+ * logger gets them in its own order.
+ */
 export type LogTarget = Omit<Logger, 'with'>;
 
 /** A member's loggers. They are all the same if the application supplied one. */
@@ -29,7 +33,7 @@ export function logsOf(target: Logger | LogTarget | undefined): MemberLogs {
     if (typeof target[level] !== 'function')
       throw new TypeError(`logger has no method ${level}; it needs debug, info, warn and error, like console`);
   }
-  const logger = 'with' in target ? target : loggerWith(target, {});
+  const logger = 'with' in target ? target : loggerWith(messageFirst(target), {});
   return { logger, notices: logger, peers: logger, opened: () => {} };
 }
 

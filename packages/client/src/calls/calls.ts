@@ -23,6 +23,7 @@ import {
   publicError,
   RpcError,
 } from '../common/errors.ts';
+import { messageFirst } from '../common/logger.ts';
 import { systemClock, systemRandom } from '../common/system.ts';
 import type { Limits } from '../common/time-limits.ts';
 import { callChannel, traceCall } from '../common/tracing.ts';
@@ -84,7 +85,7 @@ export class Calls implements Caller {
     this.sharedLeases = new SharedLeases(this.clock);
     // A custom transport has its own size limit, which is unknown here.
     this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
-    this.#logger = options.logger;
+    this.#logger = messageFirst(options.logger);
     // JavaScript callers may pass null.
     this.#timeoutMs = options.timeoutMs ?? undefined;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;

@@ -1,4 +1,10 @@
-/** Converts keys and values, given as strings or bytes, to Buffers. */
+/**
+ * Converts keys and values, given as strings or bytes, to Buffers.
+ *
+ * The caller owns the bytes that it passes, and may overwrite them as soon as the function returns,
+ * even if it returns a promise or an iterator. So every public function either encodes its request
+ * before it returns, as `Calls` does, or starts by making a copy with {@link copyBytes}.
+ */
 import { keyFromBytes, keyToBytes, prefixEnd } from '@quorate/base';
 
 /** A key or value: raw bytes, or a string that is encoded as UTF-8. */
@@ -8,8 +14,8 @@ export type Bytes = string | Uint8Array;
 export const zeroKey: Buffer = Buffer.from([0]);
 
 /**
- * Encodes strings as UTF-8. Bytes are not copied, so they must not change during a call. Throws a
- * TypeError that names the argument for any other type.
+ * Encodes strings as UTF-8, and returns bytes without copying them. Throws a TypeError that names
+ * the argument for any other type.
  */
 export function toBuffer(bytes: Bytes, name: string = 'key'): Buffer {
   if (typeof bytes === 'string') return bytes.length <= shortLength ? shortText(bytes) : Buffer.from(bytes);
@@ -18,6 +24,20 @@ export function toBuffer(bytes: Bytes, name: string = 'key'): Buffer {
     throw new TypeError(`${name} must be a string or bytes, not ${bytes === null ? 'null' : typeof bytes}`);
   }
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+/** Copies bytes. Anything else is returned unchanged, and validated where it is used. */
+export function copyBytes(bytes: Bytes): Bytes {
+  return ArrayBuffer.isView(bytes) ? Buffer.from(toBuffer(bytes)) : bytes;
+}
+
+/** Copies the fields of options or of a flat message that are bytes. */
+export function copyByteFields<Fields>(fields: Fields): Fields {
+  let copy = fields;
+  for (const name in fields) {
+    if (ArrayBuffer.isView(fields[name])) copy = { ...copy, [name]: copyBytes(fields[name] as Bytes) };
+  }
+  return copy;
 }
 
 /**
