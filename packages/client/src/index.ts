@@ -36,7 +36,14 @@ export { Election, type LeaderUpdate } from './locks/election.ts';
 export { LockNameConflictError, type QueuePosition } from './locks/lock-queue.ts';
 export { Mutex } from './locks/mutex.ts';
 export { Session, SessionClosedError, SessionExpiredError, type SessionOptions } from './locks/session.ts';
-export { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './locks/with-lock.ts';
+export {
+  type AcquiredLock,
+  type HeldLock,
+  type LockOptions,
+  type TryLockResult,
+  tryWithLock,
+  withLock,
+} from './locks/with-lock.ts';
 export type * from './messages.ts';
 export { Namespace } from './services.ts';
 export { Mirror, type MirrorOptions } from './space/mirror.ts';

@@ -239,8 +239,8 @@ describe('get', () => {
     expect(stdout).toMatch(
       /"Revision" : 3\n(?:.*\n)*"Key" : "a"\n(?:.*\n)*"Key" : "c"\n(?:.*\n)*"More" : true\n"Count" : 9/,
     );
-    expect(requests.map(({ path }) => path)).toEqual([kv.rangeStream.path]);
-    expect(RangeRequest.decode(requests[0]!.request)).toMatchObject({ limit: 3, rangeEnd: Buffer.from('z') });
+    expect(requests.map(({ path }) => path)).toEqual([kv.range.path, kv.rangeStream.path]);
+    expect(RangeRequest.decode(requests[1]!.request)).toMatchObject({ limit: 3, rangeEnd: Buffer.from('z') });
   });
 
   test('get turns flags into a request', async () => {

@@ -45,7 +45,7 @@ export function isRetryable(failure: unknown, call: { mode: RetryMode; isRead: b
 }
 
 /** Returns true if the connection or the cluster failed, rather than the request itself. */
-export function isTransient(failure: unknown): boolean {
+export function isUnavailable(failure: unknown): boolean {
   if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
   if (failure.status === Status.UNAVAILABLE || kvCodeOf(failure) === 'proposalDropped') return true;
   return failure.status === Status.INTERNAL && failure.message.includes('RST_STREAM');

@@ -6,7 +6,7 @@
 import { type KvErrorCode, type RequestId, Status } from '@quorate/proto';
 import { ClosedError, isTimeout, kvCodeOf, publicError, RpcError } from '../common/errors.ts';
 import type { CallOptions } from './call-options.ts';
-import { isTransient } from './call-retry.ts';
+import { isUnavailable } from './call-retry.ts';
 import type { Slots, WriteSession } from './write-session.ts';
 
 /**
@@ -76,9 +76,9 @@ export class RetriableWrite {
     const code = kvCodeOf(failure);
     const failsFast = code === 'noLeader' && this.options?.requireLeader === true;
     const retry = isAlways || (isInTime && !failsFast) ? 'retry' : 'fail';
-    if (!this.isSent) return isTransient(failure) ? retry : 'fail';
+    if (!this.isSent) return isUnavailable(failure) ? retry : 'fail';
     if (this.id === undefined || (failure instanceof RpcError && !failure.sent)) return undefined;
-    if (isTransient(failure)) {
+    if (isUnavailable(failure)) {
       // Applications take these two errors to mean that the write was not applied.
       if (code === 'noLeader' || code === 'proposalDropped') this.unknownOutcome ??= failure;
       else this.unknownOutcome = failure;

@@ -1,6 +1,9 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { Session } from '../locks/session.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
+import { warningsOf } from '../testing/warnings.ts';
+import { warnOfMilliseconds } from './ttl-leases.ts';
 
 /** Expiry time by lease id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
@@ -112,4 +115,32 @@ test('a retry that reaches no member reports the write as sent, and keeps its le
   };
   const outcome = await cluster.clock.outcome(client.text.put('k', 'v', { ttl: 60, retry: 'always' }));
   expect([outcome, cluster.state]).toMatchObject([{ reason: { sent: true } }, { k: 'v' }]);
+});
+
+test('warns once each of a lock, a session and a value whose ttl was meant as milliseconds', async () => {
+  const client = new MiniCluster().client();
+  const warnings = await warningsOf(async () => {
+    for (const ttl of [5_000, 60_000]) {
+      await client.withLock('lock', () => {}, { ttl });
+      await (await Session.open(client, { ttl })).close();
+      await client.text.put('key', '', { ttl });
+    }
+  });
+  const advice = 'is in seconds, so 5000 is 83 minutes; did you mean ttl: 5?';
+  expect(warnings).toEqual(['lock', 'session', 'value'].map((what) => `the ttl of a ${what} ${advice}`));
+});
+
+test.each([
+  { isMistake: true, ttls: [1_000, 30_000, 180_000, 900_000, 3_600_000, 86_400_000, 604_800_000] },
+  { isMistake: false, ttls: [600, 3_600, 18_000, 86_400, 432_000, 2_592_000, 31_536_000, 315_360_000] },
+])('tells round milliseconds from round hours, days and years: $ttls', async ({ isMistake, ttls }) => {
+  for (const ttl of ttls)
+    expect(await warningsOf(() => warnOfMilliseconds('a value', ttl)), `${ttl}`).toHaveLength(Number(isMistake));
+});
+
+test('does not warn when a computed ttl happens to be round', async () => {
+  const countDown = (): void => {
+    for (let ttl = 3_600; ttl > 0; ttl--) warnOfMilliseconds('a value', ttl);
+  };
+  expect(await warningsOf(countDown)).toEqual([]);
 });

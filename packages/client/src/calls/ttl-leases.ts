@@ -9,6 +9,7 @@ import { type Clock, unlessAborted } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
 import { RpcError } from '../common/errors.ts';
+import { markWarned, warnOnce } from '../common/listener.ts';
 import { within } from '../common/time-limits.ts';
 import { type CallOptions, callNames } from './call-options.ts';
 
@@ -130,6 +131,27 @@ function isSame(a: CallOptions, b: CallOptions): boolean {
 export function checkTtl(ttl: unknown): void {
   if (typeof ttl === 'number' && ttl > 0 && Number.isFinite(ttl)) return;
   throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
+}
+
+/** Checks the `ttl` option of a write. */
+export function checkValueTtl(ttl: number): void {
+  checkTtl(ttl);
+  warnOfMilliseconds('a value', ttl);
+}
+
+/** Warns once if `ttl` is a round number of milliseconds, but not of hours, days or years. */
+export function warnOfMilliseconds(what: string, ttl: number): void {
+  if (!(ttl >= 1_000)) return;
+  const key = `ttl of ${what}`;
+  const [hours, days] = [ttl / 3_600, ttl / 86_400];
+  // The application computes its TTLs, so a round one is a coincidence.
+  if (ttl % 10 !== 0) markWarned(key);
+  const isRoundInSeconds = Number.isInteger(days)
+    ? days <= 400 || days % 365 === 0
+    : Number.isInteger(hours) && days < 2;
+  if (ttl % 1_000 !== 0 || isRoundInSeconds) return;
+  const duration = days >= 2 ? `${Math.round(days)} days` : `${Math.round(ttl / 60)} minutes`;
+  warnOnce(`the ttl of ${what} is in seconds, so ${ttl} is ${duration}; did you mean ttl: ${ttl / 1_000}?`, key);
 }
 
 /**

@@ -7,7 +7,7 @@ import { type Backoff, backoffDelayMs, type Clock } from '@quorate/base';
 import { type KvErrorCode, type OpenSessionResponse, type RequestId, sessionSlotsMax } from '@quorate/proto';
 import { deadlineError, kvCodeOf } from '../common/errors.ts';
 import type { Limits } from '../common/time-limits.ts';
-import { isTransient } from './call-retry.ts';
+import { isUnavailable } from './call-retry.ts';
 
 /** Requests a session. It has no timeout; `signal` aborts it once no write is waiting. */
 export type OpenSession = (signal: AbortSignal) => Promise<OpenSessionResponse>;
@@ -157,7 +157,7 @@ export class WriteSession {
       if (granted.session === 0) this.refused();
       else this.#adopt(granted, sentMs);
     } catch (failure) {
-      if (signal.aborted || isTransient(failure)) return failure;
+      if (signal.aborted || isUnavailable(failure)) return failure;
       if (inconclusive.has(kvCodeOf(failure))) this.slots = undefined;
       else this.refused();
     }

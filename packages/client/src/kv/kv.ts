@@ -12,8 +12,9 @@ import { invoke, type ResponseWithHeader } from '../calls/api.ts';
 import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { Turns } from '../calls/conflict-turns.ts';
-import type { Bytes } from '../common/bytes.ts';
+import { type Bytes, copyByteFields, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, checkNumber, requestOf } from '../common/check-options.ts';
+import { streamRange } from './range-stream.ts';
 import {
   type DeleteOptions,
   deleteRequest,
@@ -24,7 +25,7 @@ import {
 } from './ranges.ts';
 import { BuiltTransaction, type Transaction } from './txn.ts';
 
-const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods;
+const { range, put, deleteRange, txn, compact } = kvService.methods;
 
 /**
  * Reads and writes keys. Keys and values are passed as UTF-8 strings or bytes, and returned as
@@ -60,8 +61,8 @@ export class Kv {
   /**
    * Streams a range in chunks, so that neither side holds all of it in memory. Each chunk has the
    * next keys in `kvs`, and the last one has the header, `count` and `more`. All chunks are from
-   * one revision, in key order; other sort orders and revision filters are rejected. With etcd,
-   * this requires version 3.7.
+   * one revision, in key order; other sort orders and revision filters are rejected. It resumes
+   * if its connection breaks. With etcd, this requires version 3.7.
    *
    * @example
    * ```ts
@@ -70,19 +71,12 @@ export class Kv {
    * }
    * ```
    */
-  async *getStream(
-    key: Bytes,
-    options?: GetOptions,
-    call?: CallOptions,
-  ): AsyncGenerator<RangeResponse, void, undefined> {
-    const request = rangeRequest(key, options);
-    for await (const { rangeResponse } of this.#caller.serverStream(
-      rangeStream,
-      request,
-      resolveCallOptions(options, call),
-    )) {
-      if (rangeResponse !== undefined) yield rangeResponse;
-    }
+  getStream(key: Bytes, options?: GetOptions, call?: CallOptions): AsyncGenerator<RangeResponse, void, undefined> {
+    return this.#stream(copyBytes(key), copyByteFields(options), call);
+  }
+
+  async *#stream(key: Bytes, options?: GetOptions, call?: CallOptions): AsyncGenerator<RangeResponse, void, undefined> {
+    yield* streamRange(this.#caller, rangeRequest(key, options), resolveCallOptions(options, call));
   }
 
   /** Writes a key. */

@@ -1,6 +1,6 @@
 /** Builders for the comparisons and operations of a transaction. */
 import { Compare, CompareCompareResult, CompareCompareTarget, RequestOp, TxnRequest } from '@quorate/proto';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
 import {
   type DeleteOptions,
@@ -74,7 +74,8 @@ export const compare: {
   createRevision: (key, operator, createRevision) =>
     make(key, operator, { target: CompareCompareTarget.CREATE, createRevision }),
   modRevision: (key, operator, modRevision) => make(key, operator, { target: CompareCompareTarget.MOD, modRevision }),
-  value: (key, operator, value) => make(key, operator, { target: CompareCompareTarget.VALUE, value: toBuffer(value) }),
+  value: (key, operator, value) =>
+    make(key, operator, { target: CompareCompareTarget.VALUE, value: toBuffer(copyBytes(value)) }),
   lease: (key, operator, lease) => make(key, operator, { target: CompareCompareTarget.LEASE, lease }),
 };
 
@@ -89,9 +90,10 @@ export const op: {
   /** Runs a nested transaction. */
   readonly txn: (txn: Transaction) => RequestOp;
 } = {
-  get: (key, options) => RequestOp.create({ requestRange: rangeRequest(key, options) }),
-  put: (key, value, options) => RequestOp.create({ requestPut: putRequest(key, value, options) }),
-  delete: (key, options) => RequestOp.create({ requestDeleteRange: deleteRequest(key, options) }),
+  get: (key, options) => RequestOp.create({ requestRange: rangeRequest(copyBytes(key), copyByteFields(options)) }),
+  put: (key, value, options) => RequestOp.create({ requestPut: putRequest(copyBytes(key), copyBytes(value), options) }),
+  delete: (key, options) =>
+    RequestOp.create({ requestDeleteRange: deleteRequest(copyBytes(key), copyByteFields(options)) }),
   txn: (txn) => {
     // JavaScript callers may pass nothing.
     if (txn) checkNames('op.txn', txn, txnNames);
@@ -106,7 +108,7 @@ function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): 
   if (typeof result !== 'number')
     throw new TypeError(`a comparison must be one of =, !=, <, >, not ${JSON.stringify(operator)}`);
   const comparison = Compare.create(target);
-  comparison.key = toBuffer(key);
+  comparison.key = toBuffer(copyBytes(key));
   comparison.result = result;
   return comparison;
 }

@@ -3,6 +3,7 @@
  * ends the sessions, locks and elections that depend on it. Callers that keep the same lease alive
  * share its renewals.
  */
+import { AsyncResource } from 'node:async_hooks';
 import type { Clock, Timer } from '@quorate/base';
 import type { LeaseKeepAliveResponse } from '@quorate/proto';
 import { ClosedError, LeaseLostError } from '../common/errors.ts';
@@ -175,7 +176,7 @@ export class LeaseRenewal {
   #problem(rejection: unknown): void {
     if (rejection === this.#rejection) return;
     this.#rejection = rejection;
-    for (const { onProblem } of this.holders) callListener(onProblem, rejection);
+    for (const holder of this.holders) holder.report(rejection);
   }
 
   #over(): void {
@@ -196,7 +197,9 @@ export class LeaseRenewal {
 
 /** One caller's handle to a lease that is being renewed. */
 export class Holder implements KeepAlive {
-  readonly onProblem: KeepAliveOptions['onProblem'];
+  /** The caller's async context. The shared stream runs in that of its first user. */
+  readonly #context = new AsyncResource('QuorateKeepAlive');
+  readonly #onProblem: KeepAliveOptions['onProblem'];
   readonly #renewal: LeaseRenewal;
   readonly #signal: AbortSignal | undefined;
   readonly #lost = new AbortController();
@@ -208,7 +211,7 @@ export class Holder implements KeepAlive {
   #isOver = false;
 
   constructor(renewal: LeaseRenewal, { signal, validUntilMs, onProblem }: KeepAliveOptions) {
-    this.onProblem = onProblem;
+    this.#onProblem = onProblem;
     this.#renewal = renewal;
     this.#signal = signal;
     this.#responses = new Mailbox({ onLeave: () => this.stop() });
@@ -244,7 +247,11 @@ export class Holder implements KeepAlive {
     this.#finish();
     if (error instanceof ClosedError) this.#responses.end();
     else this.#responses.fail(error);
-    this.#lost.abort(error);
+    this.#context.runInAsyncScope(() => this.#lost.abort(error));
+  }
+
+  report(problem: unknown): void {
+    this.#context.runInAsyncScope(() => callListener(this.#onProblem, problem));
   }
 
   stop(): void {

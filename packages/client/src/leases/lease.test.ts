@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { Deferred, SeededRandom } from '@quorate/base';
 import { settled } from '@quorate/base/testing';
 import {
@@ -297,6 +298,19 @@ describe('keepAlive', () => {
       expect(alive.isAlive).toBe(true);
       expect(problems.at(-1)).toBeUndefined();
       expect(problems[0]).toMatchObject({ code: 'permissionDenied' });
+    });
+
+    test('reports a rejected renewal in the async context of each caller', async () => {
+      const { clock, client, refuse } = refusing({ 7: 6 });
+      const user = new AsyncLocalStorage<string>();
+      const seen = new Set<unknown>();
+      const onProblem = (): unknown => seen.add(user.getStore());
+      for (const name of ['ann', 'bob']) user.run(name, () => client.lease.keepAlive(7n, { onProblem }));
+      await clock.run(1_000);
+      refuse(true);
+      await clock.run(4_000);
+      user.disable();
+      expect([...seen]).toEqual(['ann', 'bob']);
     });
 
     test('loses the lease at its expiry, with the rejection as the cause', async () => {

@@ -9,8 +9,7 @@ import {
   type ResponseHeader,
 } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
-import type { Bytes } from '../common/bytes.ts';
-import { toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { ClosedError, CompactedError } from '../common/errors.ts';
 import { type Limits, withDefaultTimeout, within } from '../common/time-limits.ts';
@@ -58,7 +57,7 @@ export class Election {
    */
   static resume(session: Contender, name: Bytes, leader: QueuePosition): Election {
     const election = new Election(session, name);
-    election.#position = leader;
+    election.#position = copyByteFields(leader);
     return election;
   }
 
@@ -98,14 +97,15 @@ export class Election {
    */
   async campaign(value: Bytes, limits: Limits = {}): Promise<void> {
     const { space, done } = this.#session;
+    const proposed = copyBytes(value);
     const explanation = `the election ${inspect(this.#queue.name)} was not won`;
     await within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {
       try {
-        const position = await this.#queue.enqueue(value, withoutTimeout(signal));
+        const position = await this.#queue.enqueue(proposed, withoutTimeout(signal));
         const { key, oldValue } = position;
-        if (oldValue !== undefined && !oldValue.equals(toBuffer(value))) {
+        if (oldValue !== undefined && !oldValue.equals(toBuffer(proposed))) {
           // The comparison keeps a delayed attempt from overwriting a later proclamation.
-          const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, value)] });
+          const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, proposed)] });
           await this.#write(position, replace, { ...withoutTimeout(signal), retry: 'always' });
         }
         if (!position.isFirst) {

@@ -3,6 +3,7 @@
  * queue, as etcd's clients have, attached to a lease that it shares with other calls. An
  * uncontended lock therefore costs one put and one delete, each batched with those of other locks.
  */
+import { AsyncResource } from 'node:async_hooks';
 import { unlessAborted } from '@quorate/base';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
@@ -131,6 +132,8 @@ export class Ticket implements LeaseUser {
   #key: Buffer | undefined;
   #aborted: { readonly reason: unknown } | undefined;
   #controller: AbortController | undefined;
+  /** The async context for the signal's listeners. The lease's is that of its first user. */
+  #context: AsyncResource | undefined;
 
   constructor(locks: Locks, queue: LocalQueue, lease: LockLease) {
     this.#locks = locks;
@@ -143,8 +146,14 @@ export class Ticket implements LeaseUser {
   /** Aborted when the lock is lost or released. Created on first use, because it is expensive. */
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();
+    this.#context ??= new AsyncResource('QuorateLock');
     if (this.#aborted !== undefined) this.#controller.abort(this.#aborted.reason);
     return this.#controller.signal;
+  }
+
+  /** Aborts the ticket if its lease ran out while synchronous work kept the timers from firing. */
+  checkLease(): void {
+    if (this.#aborted === undefined && !this.#lease.isAlive) this.abort(new LeaseLostError(this.#lease.id, 'expired'));
   }
 
   throwIfAborted(): void {
@@ -156,7 +165,7 @@ export class Ticket implements LeaseUser {
     this.#aborted = { reason };
     this.held = undefined;
     if (this.#key !== undefined) this.#queue.waiters?.cancel(this.#key, reason);
-    this.#controller?.abort(reason);
+    this.#context?.runInAsyncScope(() => this.#controller!.abort(reason));
   }
 
   /** Resolves with true when the lock is held, or with false if a try finds it held. */

@@ -1,5 +1,6 @@
 /** A session is a lease that is kept alive. Locks and election candidacies end with it. */
 import { KvError, type KvErrorCode } from '@quorate/proto';
+import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
 import { newLeaseId, programName } from '../common/system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
@@ -97,6 +98,7 @@ export class Session implements Contender {
       throw new TypeError('a session needs a client: Session.open(client)');
     checkNames('a session', options, sessionNames);
     const { ttl = ttlDefault, lease, ...call } = options;
+    warnOfMilliseconds('a session', ttl);
     const known = lease === undefined ? await grantLease(space, ttl, call) : await renewLease(space, lease, call);
     const keepAlive = space.lease.keepAlive(known.id, { validUntilMs: known.validUntilMs });
     return new Session(space, known.id, keepAlive);

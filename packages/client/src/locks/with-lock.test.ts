@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { ClosedError, LeaseLostError } from '../common/errors.ts';
@@ -220,3 +221,30 @@ async function aborted(signal: AbortSignal, error: Error): Promise<never> {
   await new Promise((resolve) => signal.addEventListener('abort', resolve));
   throw error;
 }
+
+test('rejects if the lease ran out during synchronous work, before any timer could fire', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const block = (ms: number) =>
+    cluster.clock.outcome(withLock(client, 'lock', () => cluster.clock.skip(ms), { ttl: 10 }));
+  expect(await block(6_000)).toMatchObject({ status: 'fulfilled' });
+  expect(await block(10_000)).toMatchObject({ reason: { name: 'LeaseLostError', kind: 'expired' } });
+});
+
+test("runs the listeners of a lock's signal in the async context of its own caller", async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const user = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  const hold = (name: string) =>
+    withLock(client, name, ({ signal }) => {
+      signal.addEventListener('abort', () => seen.push(user.getStore()));
+      return once(signal, 'abort');
+    });
+  const held = Promise.allSettled(['ann', 'bob'].map((name) => user.run(name, hold, name)));
+  await cluster.clock.run(100);
+  for (const lease of cluster.leases.keys()) cluster.endLease(lease);
+  await cluster.clock.settle(held);
+  user.disable();
+  expect(seen).toEqual(['ann', 'bob']);
+});

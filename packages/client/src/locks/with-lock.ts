@@ -1,7 +1,8 @@
 /** Runs a function while holding a lock (`withLock`), and aborts it when the lock is lost. */
 import { unlessAborted } from '@quorate/base';
 import type { Compare } from '@quorate/proto';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { checkArgumentCount, checkNames, type OptionTable } from '../common/check-options.ts';
 import { deadlineError } from '../common/errors.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
@@ -28,22 +29,29 @@ const cleanupWaitMs = 250;
 
 const lockNames: OptionTable<LockOptions> = { ...limitNames, ttl: 'number' };
 
-/** The lock that is passed to the callback of {@link withLock}. */
+/** A lock that is held. The callback of {@link withLock} gets an {@link AcquiredLock}. */
 export interface HeldLock {
   /**
    * Aborted when the lock is lost, for example because the cluster was unreachable for too long.
    */
   readonly signal: AbortSignal;
-  /**
-   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
-   * they can reject a former holder.
-   */
-  readonly token: number;
+  /** The number {@link AcquiredLock.token}. A hand-written lock in a test may omit it. */
+  // biome-ignore lint/suspicious/noExplicitAny: no other optional type can be read as a number.
+  readonly token?: any;
   /**
    * Returns a transaction comparison that holds while the lock is held: `txn({ compare:
    * [lock.isOwner()], … })`.
    */
   isOwner(): Compare;
+}
+
+/** The lock that is passed to the callback of {@link withLock}. */
+export interface AcquiredLock extends HeldLock {
+  /**
+   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
+   * they can reject a former holder.
+   */
+  readonly token: number;
 }
 
 /** The result of {@link tryWithLock}, with the callback's return value if the lock was acquired. */
@@ -70,14 +78,15 @@ export type TryLockResult<Result> =
 export async function withLock<Result>(
   space: Space,
   name: Bytes,
-  body: (lock: HeldLock) => Result | Promise<Result>,
+  body: (lock: AcquiredLock) => Result | Promise<Result>,
   options: LockOptions = {},
   ...extra: never[]
 ): Promise<Result> {
   checkArguments('withLock', body, options, extra);
-  const acquired = await acquire(space, name, options, options.timeoutMs === 0 ? 'try' : 'wait');
+  const ownName = copyBytes(name);
+  const acquired = await acquire(space, ownName, options, options.timeoutMs === 0 ? 'try' : 'wait');
   if (acquired !== undefined) return run(acquired, body);
-  throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(toBuffer(name).toString()) });
+  throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(toBuffer(ownName).toString()) });
 }
 
 /**
@@ -92,7 +101,7 @@ export async function withLock<Result>(
 export async function tryWithLock<Result>(
   space: Space,
   name: Bytes,
-  body: (lock: HeldLock) => Result | Promise<Result>,
+  body: (lock: AcquiredLock) => Result | Promise<Result>,
   options: LockOptions = {},
   ...extra: never[]
 ): Promise<TryLockResult<Result>> {
@@ -113,6 +122,7 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
   const locks = Locks.of(space);
   const { ttl = 10, timeoutMs, signal } = options;
   const text = toBuffer(name).toString();
+  warnOfMilliseconds('a lock', ttl);
   if (mode === 'wait' && timeoutMs === undefined && signal === undefined)
     return traceLock(text, () => locks.acquire(name, { ttl, mode }));
   const limits =
@@ -131,16 +141,18 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
   return traceLock(text, () => within({ clock, explanation: notAcquired(text) }, limits, attempt));
 }
 
-async function run<Result>(ticket: Ticket, body: (lock: HeldLock) => Result | Promise<Result>): Promise<Result> {
+async function run<Result>(ticket: Ticket, body: (lock: AcquiredLock) => Result | Promise<Result>): Promise<Result> {
   const position = ticket.position!;
   try {
     const result = await body({
       get signal() {
+        ticket.checkLease();
         return ticket.signal;
       },
       token: position.revision,
       isOwner: () => isHeld(position),
     });
+    ticket.checkLease();
     ticket.throwIfAborted();
     return result;
   } catch (error) {

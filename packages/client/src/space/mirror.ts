@@ -2,7 +2,7 @@
 import type { KeyValue, RangeResponse } from '@quorate/proto';
 import type { ResponseWithHeader } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
-import { type Bytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
+import { type Bytes, copyBytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import type { Space } from './space.ts';
@@ -34,7 +34,7 @@ export class Mirror {
     checkNames('Mirror', options, mirrorNames);
     const { prefix = '', revision = 0, pageKeys = 1_000 } = options;
     this.#space = space;
-    this.#prefix = toBuffer(prefix);
+    this.#prefix = toBuffer(copyBytes(prefix));
     this.#revision = revision;
     this.#pageKeys = pageKeys;
   }

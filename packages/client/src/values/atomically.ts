@@ -8,8 +8,8 @@ import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } 
 import { type CallOptions, callNames } from '../calls/call-options.ts';
 import type { RetryMode } from '../calls/call-retry.ts';
 import type { Turn } from '../calls/conflict-turns.ts';
-import { checkTtl, withTtlLeases } from '../calls/ttl-leases.ts';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
 import { type Limits, limitNames, within } from '../common/time-limits.ts';
 import type { PutOptions } from '../kv/ranges.ts';
@@ -245,10 +245,11 @@ class Attempt implements Atomic {
   put(key: Bytes, value: Bytes, options: AtomicPutOptions = {}): void {
     this.#checkActive();
     const { ttl, ...rest } = options;
-    if (ttl !== undefined) checkTtl(ttl);
+    if (ttl !== undefined) checkValueTtl(ttl);
     if (ttl !== undefined && (rest.lease !== undefined || rest.ignoreLease === true))
       throw new TypeError('ttl makes a lease of its own: leave out lease and ignoreLease');
-    this.#writes.set(keyFromBytes(toBuffer(key)), { op: op.put(key, value, rest), ttl, value: toBuffer(value) });
+    const put = op.put(key, value, rest);
+    this.#writes.set(keyFromBytes(toBuffer(key)), { op: put, ttl, value: put.requestPut!.value });
   }
 
   delete(key: Bytes): void {
@@ -288,9 +289,10 @@ class Attempt implements Atomic {
 
   #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValues<Base> {
     return {
-      get: async <Value extends Base>(key: Bytes) => {
+      get: async <Value extends Base>(given: Bytes) => {
+        const key = toBuffer(copyBytes(given));
         const value = await this.get(key);
-        return value === undefined ? undefined : (readValue(codec, { key: toBuffer(key), value }) as Value);
+        return value === undefined ? undefined : (readValue(codec, { key, value }) as Value);
       },
       put: (key, value, options) => this.put(key, codec.encode(value), options),
     };

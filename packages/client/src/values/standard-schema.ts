@@ -32,16 +32,20 @@ export function toParser(parse: Parser | StandardSchema | null | undefined): Par
   // An ArkType schema is also a function, but one that returns its errors instead of throwing them.
   const standard = (parse as Partial<StandardSchema>)['~standard'];
   if (typeof standard?.validate === 'function')
-    return (value) => outputOf(standard.validate(value) as SchemaResult | Promise<SchemaResult>);
-  if (typeof parse === 'function') return parse;
+    return (value) => outputOf(synchronous(standard.validate(value)) as SchemaResult);
+  if (typeof parse === 'function') return (value) => synchronous(parse(value));
   throw new TypeError(`parse must be a function or a Standard Schema, not ${inspect(parse, { depth: 0 })}`);
 }
 
-function outputOf(result: SchemaResult | Promise<SchemaResult>): unknown {
-  if ('then' in result) {
-    result.then(undefined, () => {});
-    throw new TypeError('the schema returned a promise, but parse supports only synchronous validation');
-  }
+/** Throws TypeError for a promise, whose rejection would otherwise end the process. */
+function synchronous(result: unknown): unknown {
+  const promise = result as PromiseLike<unknown> | null | undefined;
+  if (typeof promise?.then !== 'function') return result;
+  promise.then(undefined, () => {});
+  throw new TypeError('got a promise, but parse supports only synchronous validation');
+}
+
+function outputOf(result: SchemaResult): unknown {
   if (!result.issues) return result.value;
   // Libraries may use array subclasses, whose methods behave differently.
   const issues = Array.from(result.issues);

@@ -3,7 +3,7 @@ import type { Clock } from '@quorate/base';
 import type { Bytes } from '../common/bytes.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { Lease } from '../leases/lease.ts';
-import { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from '../locks/with-lock.ts';
+import { type AcquiredLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from '../locks/with-lock.ts';
 import type { Space } from '../space/space.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import { bytesCodec, jsonCodec, textCodec } from './value-codec.ts';
@@ -28,7 +28,7 @@ export abstract class ValueSpace implements Space {
   /** Runs `body` while holding the lock `name`. See the function {@link withLock}. */
   withLock<Result>(
     name: Bytes,
-    body: (lock: HeldLock) => Result | Promise<Result>,
+    body: (lock: AcquiredLock) => Result | Promise<Result>,
     options?: LockOptions,
     ...extra: never[]
   ): Promise<Result> {
@@ -38,7 +38,7 @@ export abstract class ValueSpace implements Space {
   /** Runs `body` only if the lock `name` is free; see the function {@link tryWithLock}. */
   tryWithLock<Result>(
     name: Bytes,
-    body: (lock: HeldLock) => Result | Promise<Result>,
+    body: (lock: AcquiredLock) => Result | Promise<Result>,
     options?: LockOptions,
     ...extra: never[]
   ): Promise<TryLockResult<Result>> {

@@ -3,11 +3,12 @@
  * batches concurrent updates of a key into one write, and a starvation guard shares the key fairly
  * between processes.
  */
+import { AsyncResource } from 'node:async_hooks';
 import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { type Limits, within } from '../common/time-limits.ts';
 import { compare, op, type Transaction } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
@@ -28,6 +29,8 @@ export interface UpdateOptions extends Limits {
 /** An update whose caller is waiting for the result. */
 interface PendingUpdate<Base> {
   readonly change: Change<Base>;
+  /** The caller's async context, in which `change` runs. */
+  readonly context: AsyncResource;
   readonly ttl: number | undefined;
   readonly timeoutMs: number | undefined;
   readonly done: Deferred<Base>;
@@ -96,6 +99,7 @@ export class ValueUpdates<Base> {
     limits.signal?.throwIfAborted();
     const waiting: PendingUpdate<Base> = {
       change,
+      context: new AsyncResource('QuorateUpdate'),
       ttl,
       timeoutMs: limits.timeoutMs,
       done: new Deferred(),
@@ -125,10 +129,11 @@ export class ValueUpdates<Base> {
   async #work(key: Key, queue: PendingUpdate<Base>[]): Promise<void> {
     let current: KeyState | undefined;
     while (queue.length > 0) {
-      const [{ ttl }] = queue as [PendingUpdate<Base>];
+      const [{ ttl, context }] = queue as [PendingUpdate<Base>];
       const batch: Batch<Base> = { key, ttl, queue, changes: [] };
       try {
-        current = await this.#commitBatch(batch, current);
+        // Requests are traced under a caller that waits for them, not the one that began the loop.
+        current = await context.runInAsyncScope(() => this.#commitBatch(batch, current));
       } catch (error) {
         current = undefined;
         for (const { done } of batch.changes) done.reject(error);
@@ -190,11 +195,14 @@ export class ValueUpdates<Base> {
     let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
-    for (const { change } of changes) {
+    for (const { change, context } of changes) {
       try {
         // Decode the value for each change, because a change may mutate its argument.
-        const changed = await change(value === undefined ? undefined : readValue(this.#codec, { key, value }));
-        value = toBuffer(this.#codec.encode(changed), 'value');
+        const decoded = value === undefined ? undefined : readValue(this.#codec, { key, value });
+        const returned = context.runInAsyncScope(change, undefined, decoded);
+        // During an await, the change of another key could overwrite the returned bytes.
+        const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await returned;
+        value = toBuffer(copyBytes(this.#codec.encode(changed)), 'value');
         isChanged = true;
         outcomes.push({ value: changed });
       } catch (error) {

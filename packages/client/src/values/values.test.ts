@@ -474,3 +474,13 @@ async function uncaughtException(body: () => Promise<void>): Promise<unknown> {
     for (const listener of listeners) process.on('uncaughtException', listener);
   }
 }
+
+test('follow reports a parse function that returns a promise, without an unhandled rejection', async () => {
+  const { json } = new MiniCluster().client();
+  await json.put('limit', -1);
+  const errors: unknown[] = [];
+  const parse = () => Promise.reject(new Error('must be positive'));
+  await using map = await json.follow('limit', { parse, onInvalid: (error) => errors.push(error) });
+  expect(map.size).toBe(0);
+  expect(String(errors)).toContain('parse supports only synchronous validation');
+});

@@ -5,8 +5,8 @@
 import { inspect } from 'node:util';
 import type { Compare, KeyValue } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
-import { checkTtl, withTtlLeases } from '../calls/ttl-leases.ts';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { checkTtl, checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
+import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
 import { checkArgumentCount, checkOnly, type OptionTable } from '../common/check-options.ts';
 import { callListener } from '../common/listener.ts';
 import { limitNames } from '../common/time-limits.ts';
@@ -17,7 +17,7 @@ import type { Space } from '../space/space.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
 import { putMany } from './put-many.ts';
 import { type StandardSchema, toParser } from './standard-schema.ts';
-import { readValue, type ValueCodec } from './value-codec.ts';
+import { jsonCodec, readValue, type ValueCodec } from './value-codec.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
 import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
 
@@ -72,12 +72,21 @@ export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
   readonly limit?: number;
 }
 
-/** Performs a write and returns its revision, or undefined if its condition failed. */
-type Write = (lease: { readonly lease?: bigint }, call: CallOptions) => Promise<number | undefined>;
+/** A put, and the comparisons that must hold for it. */
+interface Put extends PutOptions {
+  readonly key: Bytes;
+  readonly value: Bytes;
+  readonly conditions: readonly Compare[];
+}
+
+/** Stands for the value of a write that changes only the TTL. */
+const keepValue = Symbol('keep the value');
 
 /** Like JSON.parse, a JSON update needs no type argument: `(count = 0) => count + 1`. */
 // biome-ignore lint/suspicious/noExplicitAny: a parameter of type unknown would need a cast.
 type Unchecked<Base> = unknown extends Base ? any : Base;
+
+const ttlAttemptsMax = 3;
 
 const ifRevisionNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'number' };
 const putNames: OptionTable<PutValueOptions & IfRevision> = { ...ifRevisionNames, ttl: true };
@@ -155,6 +164,25 @@ export class Values<Base> {
       : { value: this.#read<Value>(kvs[0]), revision: kvs[0].modRevision };
   }
 
+  /**
+   * Returns the remaining time to live of a key in whole seconds, `Infinity` if the key is
+   * permanent, or undefined if it does not exist.
+   */
+  async ttl(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<number | undefined> {
+    checkArgumentCount('ttl(key, options)', extra);
+    if (call !== undefined) checkOnly('ttl', call, callNames);
+    const ownKey = copyBytes(key);
+    // A lease that is gone has either deleted the key, or lost it to a concurrent write.
+    for (let attempt = 0; attempt < ttlAttemptsMax; attempt++) {
+      const [kv] = (await this.#space.kv.get(ownKey, {}, call)).kvs;
+      if (kv === undefined) return undefined;
+      if (kv.lease === 0n) return Number.POSITIVE_INFINITY;
+      const { ttl } = await this.#space.lease.timeToLive(kv.lease, {}, call);
+      if (ttl >= 0) return ttl;
+    }
+    return 0;
+  }
+
   /** Writes a value. With `ifRevision`, it writes conditionally and returns whether it did. */
   put<Value extends Base = Base>(key: Bytes, value: Value, options: PutValueOptions & IfRevision): Promise<boolean>;
   put<Value extends Base = Base>(key: Bytes, value: Value, options?: PutValueOptions): Promise<void>;
@@ -190,15 +218,8 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<number | undefined> {
     checkArgumentCount('save(key, value, options)', extra);
-    const bytes = this.#codec.encode(value);
-    const ifRevision = revisionOf(options);
-    if (ifRevision === undefined) {
-      const put: Write = async (lease, call) => (await this.#space.kv.put(key, bytes, lease, call)).header.revision;
-      return this.#write(options, put);
-    }
-    checkOnly('put', options, putNames);
-    const { ifRevision: _, ...rest } = options;
-    return this.#putIf(compare.modRevision(key, '=', ifRevision), key, bytes, rest);
+    checkRevision(options);
+    return this.#write(key, this.#codec.encode(value), options);
   }
 
   /**
@@ -216,7 +237,11 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<void> {
     checkArgumentCount('putAll(entries, options)', extra);
-    await putMany(entries, ([key, value]) => this.put(key, value, options));
+    // A generator's entries do not exist yet. Each is encoded before the next one is requested.
+    const isComplete = Array.isArray(entries) || entries instanceof Map || entries instanceof Set;
+    const copy = ([key, value]: readonly [Bytes, Value]) =>
+      [copyBytes(key), this.#codec === jsonCodec ? value : (copyBytes(value as Bytes) as Value)] as const;
+    await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value]) => this.put(key, value, options));
   }
 
   /**
@@ -239,7 +264,7 @@ export class Values<Base> {
     checkArgumentCount('update(key, change, options)', extra);
     checkOnly('update', options, updateNames);
     if (typeof change !== 'function') throw new TypeError('update takes a function that returns the new value');
-    if (options.ttl !== undefined) checkTtl(options.ttl);
+    if (options.ttl !== undefined) checkValueTtl(options.ttl);
     const changed = this.#updates.update(key, (value) => change(value as Value | undefined), options);
     return changed as Promise<Value>;
   }
@@ -252,7 +277,7 @@ export class Values<Base> {
   ): Promise<boolean> {
     checkArgumentCount('touch(key, options)', extra);
     checkTtl(options?.ttl);
-    return (await this.#putIf(compare.version(key, '>', 0), key, '', options, { ignoreValue: true })) !== undefined;
+    return (await this.#write(key, keepValue, options, compare.version(key, '>', 0))) !== undefined;
   }
 
   /**
@@ -266,15 +291,15 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<boolean> {
     checkArgumentCount('create(key, value, options)', extra);
-    return (await this.#putIf(compare.version(key, '=', 0), key, this.#codec.encode(value), options)) !== undefined;
+    return (await this.#write(key, this.#codec.encode(value), options, compare.version(key, '=', 0))) !== undefined;
   }
 
   /** Deletes a key, conditionally if `ifRevision` is set. Returns whether it was deleted. */
   async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}, ...extra: never[]): Promise<boolean> {
     checkArgumentCount('delete(key, options)', extra);
     checkOnly('delete', options, ifRevisionNames);
-    const { ifRevision: _, ...call } = options;
-    const ifRevision = revisionOf(options);
+    checkRevision(options);
+    const { ifRevision, ...call } = options;
     if (ifRevision === undefined) return (await this.#space.kv.delete(key, {}, call)).deleted > 0;
     const isSame = [compare.modRevision(key, '=', ifRevision), compare.version(key, '>', 0)];
     return (await this.#space.kv.txn({ compare: isSame, success: [op.delete(key)] }, call)).succeeded;
@@ -296,10 +321,18 @@ export class Values<Base> {
    * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
    * the range can be of any size.
    */
-  async *scan<Value extends Base = Base>(
+  scan<Value extends Base = Base>(
     prefix: Bytes,
     options: ScanOptions = {},
     ...extra: never[]
+  ): AsyncGenerator<[string, Value], void, undefined> {
+    return this.#scan(copyBytes(prefix), copyByteFields(options), extra);
+  }
+
+  async *#scan<Value extends Base>(
+    prefix: Bytes,
+    options: ScanOptions,
+    extra: readonly never[],
   ): AsyncGenerator<[string, Value], void, undefined> {
     checkArgumentCount('scan(prefix, options)', extra);
     checkOnly('scan', options, scanNames);
@@ -335,20 +368,12 @@ export class Values<Base> {
    * }
    * ```
    */
-  async *pages<Value extends Base = Base>(
+  pages<Value extends Base = Base>(
     prefix: Bytes,
     { limit: pageKeys = 1_000, ...options }: PagesOptions = {},
     ...extra: never[]
   ): AsyncGenerator<Map<string, Value>, void, undefined> {
-    checkArgumentCount('pages(prefix, options)', extra);
-    let page = new Map<string, Value>();
-    for await (const [key, value] of this.scan<Value>(prefix, { ...options, pageKeys })) {
-      page.set(key, value);
-      if (page.size < pageKeys) continue;
-      yield page;
-      page = new Map();
-    }
-    if (page.size > 0) yield page;
+    return inPages(this.scan<Value>(prefix, { ...options, pageKeys }, ...extra), pageKeys);
   }
 
   /**
@@ -403,39 +428,38 @@ export class Values<Base> {
     const parse = toParser(given);
     const codec = this.#codec;
     const read = (kv: KeyValue): unknown => readValue(codec, kv, parse);
-    return LiveMap.open(this.#space, { ...rest, prefix, read });
+    return LiveMap.open(this.#space, { ...rest, prefix: copyBytes(prefix), read });
   }
 
-  /** Puts a key if the condition holds. Returns the revision of the write, or undefined. */
-  #putIf(
-    condition: Compare,
+  /** Puts a key if all conditions hold. Returns the revision of the write, or undefined. */
+  async #write(
     key: Bytes,
-    value: Bytes,
-    options: PutValueOptions,
-    putOptions: Pick<PutOptions, 'ignoreValue'> = {},
+    value: Bytes | typeof keepValue,
+    options: PutValueOptions & Partial<IfRevision>,
+    ...conditions: Compare[]
   ): Promise<number | undefined> {
-    return this.#write(options, async (lease, call) => {
-      const put = op.put(key, value, { ...putOptions, ...lease });
-      const { succeeded, header } = await this.#space.kv.txn({ compare: [condition], success: [put] }, call);
-      return succeeded ? header.revision : undefined;
-    });
-  }
-
-  /**
-   * Calls `write` with a lease for the TTL, if any, and revokes the lease if nothing was written.
-   */
-  async #write(options: PutValueOptions, write: Write): Promise<number | undefined> {
     checkOnly('put', options, putNames);
-    const { ttl, ...call } = options;
-    if (ttl === undefined) return write({}, call);
-    checkTtl(ttl);
+    const { ttl, ifRevision, ...call } = options;
+    if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', Number(ifRevision)));
+    const put: Put =
+      value === keepValue ? { key, value: '', conditions, ignoreValue: true } : { key, value, conditions };
+    if (ttl === undefined) return this.#send(put, call);
+    checkValueTtl(ttl);
+    const copy = copyByteFields(put);
     let revision: number | undefined;
     await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
-      revision = await write({ lease: leases.get(ttl)! }, call);
+      revision = await this.#send({ ...copy, lease: leases.get(ttl)! }, call);
       // A retry's condition may have failed on its own first attempt, whose key needs the lease.
       return revision !== undefined || call.retry === 'always';
     });
     return revision;
+  }
+
+  async #send({ key, value, conditions, ...options }: Put, call: CallOptions): Promise<number | undefined> {
+    const { kv } = this.#space;
+    if (conditions.length === 0) return (await kv.put(key, value, options, call)).header.revision;
+    const { succeeded, header } = await kv.txn({ compare: conditions, success: [op.put(key, value, options)] }, call);
+    return succeeded ? header.revision : undefined;
   }
 
   #read<Value extends Base>(kv: KeyValue): Value {
@@ -443,13 +467,27 @@ export class Values<Base> {
   }
 }
 
+async function* inPages<Value>(
+  entries: AsyncIterable<[string, Value]>,
+  pageKeys: number,
+): AsyncGenerator<Map<string, Value>, void, undefined> {
+  let page = new Map<string, Value>();
+  for await (const [key, value] of entries) {
+    page.set(key, value);
+    if (page.size < pageKeys) continue;
+    yield page;
+    page = new Map();
+  }
+  if (page.size > 0) yield page;
+}
+
 /**
- * Returns `ifRevision`, or undefined if the option is absent. An explicit undefined, such as from a
+ * Throws TypeError if `ifRevision` is present and invalid. An explicit undefined, such as from a
  * missing HTTP header, is rejected so that the write does not become unconditional.
  */
-function revisionOf(options: Partial<IfRevision>): number | undefined {
-  if (!Object.hasOwn(options, 'ifRevision')) return undefined;
+function checkRevision(options: Partial<IfRevision>): void {
+  if (!Object.hasOwn(options, 'ifRevision')) return;
   const { ifRevision } = options;
-  if (Number.isSafeInteger(ifRevision) && ifRevision! >= 0) return ifRevision;
+  if (Number.isSafeInteger(ifRevision) && ifRevision! >= 0) return;
   throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
 }

@@ -5,6 +5,7 @@
  * revision is held until the last fragment arrives. It is dropped if the stream breaks first,
  * because it will be sent again.
  */
+import { AsyncResource } from 'node:async_hooks';
 import { Deferred } from '@quorate/base';
 import { type Event, type KeyValue, ResponseHeader, WatchCreateRequest, type WatchResponse } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
@@ -49,11 +50,14 @@ export class WatchState implements Watcher {
   #wantsProgress = false;
   #bufferedBytes = 0;
   #isFull = false;
+  readonly #shouldResume: WatchOptions['shouldResume'];
 
   constructor(key: Bytes, options: WatchOptions, host: WatchHost) {
     this.#options = options;
     this.#host = host;
     this.#request = watchRequest(key, options, host.fragmentByDefault);
+    // The shared stream runs in the async context of its first watch.
+    this.#shouldResume = options.shouldResume && AsyncResource.bind(() => options.shouldResume?.() !== false);
     this.#nextRevision = options.startRevision ?? 0;
     this.#bufferBytesMax = options.bufferBytesMax ?? bufferBytesDefault;
     this.#updates = new Mailbox({ onTake: (update) => this.#taken(update), onLeave: () => this.#left() });
@@ -122,7 +126,7 @@ export class WatchState implements Watcher {
   /** Returns what ends the watch now that its stream broke, or undefined if it may resume. */
   reasonNotToResume(): { readonly error: unknown } | undefined {
     try {
-      const resumes = !this.#wasCreated || this.#options.shouldResume?.() !== false;
+      const resumes = !this.#wasCreated || this.#shouldResume?.() !== false;
       return resumes ? undefined : { error: new ClosedError() };
     } catch (error) {
       return { error };

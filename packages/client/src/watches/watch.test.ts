@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { SeededRandom } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
 import fc from 'fast-check';
@@ -237,6 +238,19 @@ describe('broken streams', () => {
     members.commit('k');
     await clock.run(1_000);
     expect(reader.events).toEqual(['k@3']);
+  });
+
+  test('shouldResume runs in the async context of its own watch', async () => {
+    const { clock, members, client } = setup();
+    const user = new AsyncLocalStorage<string>();
+    const seen: unknown[] = [];
+    const shouldResume = (): boolean => seen.push(user.getStore()) < 0;
+    for (const name of ['ann', 'bob']) user.run(name, () => client.watch('k', { shouldResume }));
+    await clock.run(1);
+    members.cut();
+    await clock.run(1);
+    user.disable();
+    expect(seen).toEqual(['ann', 'bob']);
   });
 
   test('shouldResume ends a watch at a broken stream, after the updates already received', async () => {

@@ -1,7 +1,7 @@
 /** The public types of watches, and the create request built from their options. */
 import { type ResponseHeader, WatchCreateRequest, WatchCreateRequestFilterType } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
 import type { AsyncReader } from '../common/mailbox.ts';
 import { type KeyRange, operationNames, rangeNames, rangeRequest } from '../kv/ranges.ts';
@@ -93,7 +93,11 @@ export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefaul
   checkNames('watch', options, watchNames, operationNames);
   if (typeof (options.shouldResume ?? Boolean) !== 'function') throw new TypeError('shouldResume must be a function');
   const { prefix = false, fromKey = false, end } = options;
-  const range = rangeRequest(key, { prefix, fromKey, ...(end === undefined ? {} : { end: toBuffer(end) }) });
+  const range = rangeRequest(copyBytes(key), {
+    prefix,
+    fromKey,
+    ...(end === undefined ? {} : { end: copyBytes(end) }),
+  });
   const filters: number[] = [];
   if (options.noPut === true) filters.push(WatchCreateRequestFilterType.NOPUT);
   if (options.noDelete === true) filters.push(WatchCreateRequestFilterType.NODELETE);
