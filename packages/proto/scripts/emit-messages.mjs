@@ -76,7 +76,9 @@ function emitInterface(type, fields, context) {
   for (const field of fields) {
     const base = valueType(field, context);
     const suffix = field.repeated ? '[]' : field.oneof !== undefined || field.kind === 'message' ? ' | undefined' : '';
-    lines.push(...doc(field.comment, '  '), `  ${field.property}: ${base}${suffix};`);
+    // Our additions to etcd's messages are optional, so that hand-written messages keep compiling.
+    const mark = field.oneof !== undefined && field.number >= 2000 ? '?' : '';
+    lines.push(...doc(field.comment, '  '), `  ${field.property}${mark}: ${base}${suffix};`);
   }
   lines.push('}');
   return lines.join('\n');

@@ -117,6 +117,12 @@ describe('Quota', () => {
     expect(quota(-1).pressure(2 ** 50)).toBe('none');
   });
 
+  test('reports the live bytes only under pressure, and as 0 during a compaction', () => {
+    const live = (size: number, isCompacting = false) =>
+      quota(1000).liveBytes(size, { historyBytes: 300, isCompacting });
+    expect([live(799), live(800), live(950, true)]).toEqual([undefined, 500, 0]);
+  });
+
   test('logs and exports the limit, and warns when it is disabled or above 8 GiB', () => {
     const lines: string[] = [];
     const logger: Logger = {

@@ -97,6 +97,19 @@ export class Quota {
     if (fraction >= pressureFractions.critical) return 'critical';
     return fraction >= pressureFractions.high ? 'high' : 'none';
   }
+
+  /**
+   * Returns the part of `sizeBytes` that no compaction would free, for clients that apply
+   * backpressure. Without pressure it is undefined, which keeps the status identical to etcd's.
+   */
+  liveBytes(
+    sizeBytes: number,
+    { historyBytes, isCompacting }: { readonly historyBytes: number; readonly isCompacting: boolean },
+  ): number | undefined {
+    if (this.pressure(sizeBytes) === 'none') return undefined;
+    // A compaction reduces the history before it reduces the size.
+    return isCompacting ? 0 : Math.max(sizeBytes - historyBytes, 0);
+  }
 }
 
 function branchCost(ops: readonly RequestOp[]): number {

@@ -230,7 +230,7 @@ export class Member implements MemberServices {
     this.locks = new LockServer(this.#recipes);
     this.elections = new ElectionServer(this.#recipes);
     this.cluster = new ClusterServer(layers);
-    this.maintenance = new MaintenanceServer(layers, quota.limitBytes);
+    this.maintenance = new MaintenanceServer(layers, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);

@@ -20,6 +20,7 @@ import {
   Status,
   StatusResponse,
 } from '@quorate/proto';
+import type { Quota } from '@quorate/quota';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { commonVersion, etcdVersion, storageVersion } from '../common/etcd-versions.ts';
 import type { MemberConfig } from '../config.ts';
@@ -51,18 +52,17 @@ export interface MaintenanceServerOptions {
 
 export class MaintenanceServer {
   readonly #options: MaintenanceServerOptions;
-  /** The effective `--quota-backend-bytes`, or 0 if the quota is disabled. */
-  readonly #quotaBytes: number;
+  readonly #quota: Quota;
   readonly #hash: BackendHash;
   readonly #defragmenter: StoreDefragmenter;
   readonly #hashes = new SharedRuns();
   readonly #unfinished: UnfinishedBackups;
   #backups = 0;
 
-  constructor(options: MaintenanceServerOptions, quotaBytes: number) {
+  constructor(options: MaintenanceServerOptions, quota: Quota) {
     const { clock, logger, meter, checksum } = options.runtime;
     this.#options = options;
-    this.#quotaBytes = quotaBytes;
+    this.#quota = quota;
     this.#hash = new BackendHash({ clock, meter, checksum, pause: options.live.slices.turn });
     this.#defragmenter = new StoreDefragmenter(options);
     this.#unfinished = new UnfinishedBackups({ clock, logger });
@@ -98,7 +98,8 @@ export class MaintenanceServer {
       isLearner,
       // The storage version follows the cluster version through upgrades and downgrades.
       storageVersion: members.clusterVersion ?? storageVersion,
-      dbSizeQuota: this.#quotaBytes,
+      dbSizeQuota: this.#quota.limitBytes,
+      dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), store),
       downgradeInfo: members.downgrade,
     });
   }
