@@ -76,7 +76,7 @@ test('kvctl --data-dir has full access to the running member, also at a long pat
   await db.auth.enable();
 
   const [put, defrag, conflict] = await Promise.all([
-    kvctl('put', 'hello', 'world'),
+    runKvctl(['put', 'hello', 'world'], { env: { KVCTL_DATA_DIR: dataDir } }),
     kvctl('defrag'),
     kvctl('--endpoints', '127.0.0.1:1', 'get', 'hello'),
   ]);

@@ -6,7 +6,12 @@ import { clientOptions, type Globals, globalFlags } from './globals.ts';
 import { type Io, Terminal } from './io.ts';
 
 test('requires discovered hosts to have a certificate for the domain, unless discovery is insecure', () => {
-  const defaults = { ...valuesOf(globalFlags, new Map()), cluster: false, hasCommandTimeout: false };
+  const defaults = {
+    ...valuesOf(globalFlags, new Map()),
+    cluster: false,
+    hasCommandTimeout: false,
+    isDataDirOptional: false,
+  };
   const terminal = new Terminal({ clock: new ManualClock() } as Partial<Io> as Io);
   const tls = (given: Partial<Globals>) =>
     clientOptions({ ...defaults, discoverySrv: 'example.com', ...given }, terminal).tls;

@@ -85,6 +85,8 @@ export interface Globals extends FlagValues<typeof globalFlags> {
   readonly cluster: boolean;
   /** Whether `--command-timeout` was set explicitly. */
   readonly hasCommandTimeout: boolean;
+  /** Whether `dataDir` comes from the environment, where it may be meant for other commands. */
+  readonly isDataDirOptional: boolean;
 }
 
 const prefix = 'KVCTL_';
@@ -101,8 +103,13 @@ const otherVariables: ReadonlySet<string> = new Set(['KVCTL_WATCH_KEY', 'KVCTL_W
 export function readGlobals({ path, given }: CommandLine, terminal: Terminal): Globals {
   const inherited: FlagTable = Object.assign({}, ...path.slice(0, -1).map(({ flags }) => flags));
   const kvctlValues = fromEnvironment(inherited, given, terminal);
+  const connectionField = connectionFields.find(
+    (field) => given.has(globalFlags[field]) || kvctlValues.has(globalFlags[field]),
+  );
+  checkDataDir(given, connectionField);
+  if (connectionField !== undefined && kvctlValues.delete(globalFlags.dataDir))
+    terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because --${flagName(connectionField)} is set\n`);
   const own = new Map([...given, ...kvctlValues]);
-  checkDataDir(own);
   const etcdctlValues = fromEtcdctl(inherited, own, terminal);
   const all = new Map([...given, ...kvctlValues, ...etcdctlValues.values]);
   for (const name of ['cert', 'key', 'cacert'] as const) {
@@ -122,16 +129,16 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
     ...valuesOf(globalFlags, all),
     cluster: values['cluster'] === true,
     hasCommandTimeout: all.has(globalFlags.commandTimeout),
+    isDataDirOptional: kvctlValues.has(globalFlags.dataDir),
   };
 }
 
 /** The flags that select a member or a user, both of which `--data-dir` implies. */
 const connectionFields = ['endpoints', 'discoverySrv', 'user', 'authJwtToken', 'cert', 'key', 'cacert'] as const;
 
-function checkDataDir(given: ReadonlyMap<Flag, unknown>): void {
+function checkDataDir(given: ReadonlyMap<Flag, unknown>, other: string | undefined): void {
   if (!given.has(globalFlags.dataDir)) return;
   if (given.get(globalFlags.dataDir) === '') throw new ExitError(Exit.badArgs, '--data-dir must name a directory');
-  const other = connectionFields.find((field) => given.has(globalFlags[field]));
   if (other === undefined) return;
   const reason = 'a local socket that always has full access';
   throw new ExitError(Exit.badArgs, `--${flagName(other)} cannot be combined with --data-dir, which uses ${reason}`);

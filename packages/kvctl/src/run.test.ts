@@ -175,6 +175,15 @@ describe('the environment', () => {
     expect(requests.map(({ path }) => path)).toEqual(['/etcdserverpb.Cluster/MemberList']);
   });
 
+  test.each([
+    [{}, 'no process has opened missing-directory with shared: true'],
+    [{ KVCTL_ENDPOINTS: '127.0.0.1:2379' }, '--endpoints is set'],
+  ])('uses endpoints if KVCTL_DATA_DIR does not select a member: %o', async (others, reason) => {
+    const env = { ...others, KVCTL_DATA_DIR: 'missing-directory' };
+    const { code, stderr, requests } = await cluster().run('get k', { env });
+    expect([code, stderr, requests.length]).toEqual([0, `Warning: ignoring KVCTL_DATA_DIR, because ${reason}\n`, 1]);
+  });
+
   test('rejects a variable whose flag is also set', async () => {
     expect(await cluster().run('get k --hex', { env: { KVCTL_HEX: 'true' } })).toMatchObject({
       code: 1,

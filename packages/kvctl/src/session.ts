@@ -2,7 +2,7 @@
  * Connects a command to the cluster using the global flags, selects the output format, and reports
  * errors.
  */
-import type { LogFields, Logger } from '@quorate/base';
+import { type LogFields, type Logger, StorageError } from '@quorate/base';
 import { type CallOptions, Client, RpcError, type TlsOptions } from '@quorate/client';
 import { errorText } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
@@ -47,7 +47,7 @@ interface SessionOptions {
  */
 export async function withSession(options: SessionOptions, body: (session: Session) => Promise<void>): Promise<void> {
   const globals = readGlobals(options.line, options.terminal);
-  const { dataDir = globals.dataDir } = options;
+  const dataDir = options.dataDir ?? (await selectedDataDir(globals, options.terminal));
   if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), options, body);
   const { SocketPath } = await import('@quorate/runtime');
   const socket = new SocketPath(toText(dataDir));
@@ -60,6 +60,25 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
   } finally {
     socket.close();
   }
+}
+
+/** Checks whether a process has opened the directory with `shared: true`. */
+export async function isShared(dataDir: ByteString): Promise<boolean> {
+  const { SocketPath } = await import('@quorate/runtime');
+  try {
+    const socket = new SocketPath(toText(dataDir));
+    return await socket.exists().finally(() => socket.close());
+  } catch (error) {
+    if (error instanceof StorageError) return false;
+    throw error;
+  }
+}
+
+/** Returns an empty string if the command uses endpoints. */
+async function selectedDataDir({ dataDir, isDataDirOptional }: Globals, terminal: Terminal): Promise<ByteString> {
+  if (!isDataDirOptional || (await isShared(dataDir))) return dataDir;
+  terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because no process has opened ${dataDir} with shared: true\n`);
+  return '';
 }
 
 async function runSession(

@@ -7,7 +7,7 @@ import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
-import { explain, type Session, withSession } from '../session.ts';
+import { explain, isShared, type Session, withSession } from '../session.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import { endpointsOf } from './endpoint.ts';
@@ -38,12 +38,6 @@ member must be stopped, or run in an application that opened the directory with 
     }
   },
 });
-
-async function isShared(dataDir: ByteString): Promise<boolean> {
-  const { SocketPath } = await import('@quorate/runtime');
-  const socket = new SocketPath(toText(dataDir));
-  return socket.exists().finally(() => socket.close());
-}
 
 async function defragmentFiles(terminal: Terminal, dataDir: ByteString): Promise<void> {
   const { clock } = terminal.io;
