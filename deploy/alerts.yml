@@ -113,6 +113,26 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} watches or leases: a client may be leaking them"
           runbook: docs/troubleshooting.md#a-client-overloads-a-member
 
+  # These rules use the metrics that an application exports with `quorate/metrics`.
+  - name: recipes
+    rules:
+      - alert: QueueBacklogGrowing
+        expr: >-
+          max by (job, queue) (quorate_queue_oldest_waiting_seconds) > 300
+          and sum by (job, queue) (max by (job, queue, state) (quorate_queue_jobs{state=~"ready|delayed"}))
+          > sum by (job, queue) (max by (job, queue, state) (quorate_queue_jobs{state=~"ready|delayed"} offset 15m))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "the backlog of queue {{ $labels.queue }} is growing, and its oldest job has waited {{ $value | humanizeDuration }}"
+          runbook: docs/monitoring.md#queue-and-schedule-metrics
+      - alert: ScheduleFailing
+        expr: max by (job, schedule) (quorate_schedule_failed_runs) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "schedule {{ $labels.schedule }} is failing; consecutive failed runs: {{ $value }}"
+          runbook: docs/monitoring.md#queue-and-schedule-metrics
+
   # These rules use the metrics of `kvctl standby run --listen-metrics`.
   - name: standby
     rules:

@@ -24,8 +24,10 @@ const alertsFile = join(root, 'deploy', 'alerts.yml');
 const { groups } = parse(readFileSync(alertsFile, 'utf8')) as { readonly groups: readonly { rules: Rule[] }[] };
 const rules = groups.flatMap((group) => group.rules);
 
-test('alerts use only metrics that the reference documents', () => {
-  expect(unknownMetrics(rules.map(({ expr }) => expr))).toEqual([]);
+test('alerts use only metrics that the reference or the monitoring page documents', () => {
+  const page = readFileSync(join(root, 'docs', 'monitoring.md'), 'utf8');
+  const others = unknownMetrics(rules.map(({ expr }) => expr));
+  expect(others.filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([]);
 });
 
 test('standby alerts use only metrics that the standby page documents', () => {
@@ -69,6 +71,13 @@ const healthy: Readonly<Record<string, string>> = {
   'quorate_event_loop_delay_seconds_bucket{le="+Inf"}': '0+100x60',
   etcd_debugging_mvcc_watcher_total: '500x60',
   quorate_leases: '500x60',
+  // One queue grows without delaying its jobs, and the other works off an old backlog.
+  'quorate_queue_jobs{queue="mails",state="ready"}': '0+10x60',
+  'quorate_queue_jobs{queue="mails",state="delayed"}': '5x60',
+  'quorate_queue_oldest_waiting_seconds{queue="mails"}': '20x60',
+  'quorate_queue_jobs{queue="imports",state="ready"}': '9000-100x60',
+  'quorate_queue_oldest_waiting_seconds{queue="imports"}': '600+60x60',
+  'quorate_schedule_failed_runs{schedule="report"}': '0x60',
   'standby_free_roles{group="web"}': '0x60',
   'standby_active{group="web"}': '1x60',
   'standby_members{group="web",condition="standby"}': '1x60',
@@ -94,6 +103,8 @@ const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdMemoryNearlyFull: { nodejs_heap_size_used_bytes: '900x60' },
   KvdOverloaded: { 'quorate_event_loop_delay_seconds_bucket{le="0.064"}': '0+90x60' },
   KvdManyWatchesOrLeases: { quorate_leases: '5001x60' },
+  QueueBacklogGrowing: { 'quorate_queue_oldest_waiting_seconds{queue="mails"}': '0+30x60' },
+  ScheduleFailing: { 'quorate_schedule_failed_runs{schedule="report"}': '1x60' },
   StandbyRoleFree: { 'standby_free_roles{group="web"}': '1x60' },
   StandbyMemberFails: { 'standby_members{group="web",condition="unavailable"}': '1x60' },
   StandbyNoSpare: { 'standby_members{group="alone",condition="standby"}': '0x60' },

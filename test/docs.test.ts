@@ -216,12 +216,13 @@ describe('tables that repeat the code', () => {
     expect(missing).toEqual([]);
   });
 
-  test('the reference lists all metrics', () => {
+  test('the reference and the monitoring page list all metrics', () => {
     const made = sources
       .filter(({ path }) => /^packages\/[a-z]+\/src\//.test(path) && !/\.test\.ts$|\/testing\//.test(path))
       .flatMap(({ text }) => [...text.matchAll(/'((?:etcd|grpc|os|quorate)_[a-z_]+)'|^ +(etcd_[a-z_]+):/gm)])
       .map((match) => match[1] ?? match[2]!);
     const documented = [...documentOf('docs/reference.md').text.matchAll(/`((?:etcd|grpc|os|quorate)_[a-z_]+)`/g)];
+    documented.push(...documentOf('docs/monitoring.md').text.matchAll(/`(quorate_(?:queue|schedule)_[a-z_]+)`/g));
     expect(sortedSet(documented.map((match) => match[1]!))).toEqual(sortedSet(made));
   });
 

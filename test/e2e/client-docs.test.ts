@@ -33,7 +33,8 @@ const [connecting, ...others] = examplesOf('client.md');
 const [locksSetup, ...locks] = examplesOf('locks.md');
 const [choosing, ...recipes] = examplesOf('recipes.md');
 const [queueSetup, ...queue] = examplesOf('queue.md');
-const parts = [...recipes, ...queue];
+const monitoring = examplesOf('monitoring.md');
+const parts = [...recipes, ...queue, ...monitoring];
 const [opening, ...embedded] = examplesOf('embedding.md');
 
 /** Returns the expected output: comments after print statements, and comments on their own line. */
@@ -77,6 +78,8 @@ describe('with a cluster', () => {
   });
 
   test.each(recipes)('docs/recipes.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
+
+  test.each(monitoring)('docs/monitoring.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 
   test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });

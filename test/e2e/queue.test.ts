@@ -139,6 +139,34 @@ describe('a queue processes every job', () => {
     await db.close();
   });
 
+  test('with a low limit on the operations of a transaction', async () => {
+    const db = await open({ inMemory: true, tuning: { maxTxnOps: 8 } });
+    const queue = new Queue<number>(db, 'tasks');
+    const numbers = [...Array(60).keys()];
+    await queue.addAll(numbers, { keepResultMs: 60_000, optionsFor: (n) => ({ id: `${n}` }) });
+    await queue.addAll(numbers, { delayMs: 60_000 });
+    const listed: number[] = [];
+    for await (const { data } of queue.list('ready')) listed.push(data);
+    const worker = queue.work(({ data }) => data, { concurrency: 30 });
+    const results = await Promise.all(numbers.map((n) => queue.result(`${n}`)));
+    await worker.close();
+    expect([listed, results, await queue.clear()]).toEqual([numbers, numbers, 60]);
+    await db.close();
+  });
+
+  test('that nearly fills a request, with a warning', async () => {
+    const db = await open({ inMemory: true, tuning: { maxRequestBytes: 50_000 } });
+    const queue = new Queue<string>(db, 'tasks');
+    const warning = once(process, 'warning');
+    const id = await queue.add('x'.repeat(49_000), { keepResultMs: 60_000 });
+    expect(await warning).toMatchObject([{ message: expect.stringContaining('nearly fills a request') }]);
+    await expect(queue.add('x'.repeat(50_000))).rejects.toMatchObject({ code: 'requestTooLarge' });
+    const worker = queue.work(({ data }) => data.length);
+    expect(await queue.result(id)).toBe(49_000);
+    await worker.close();
+    await db.close();
+  });
+
   test('when more are due than fit in one page', async () => {
     const db = await open({ inMemory: true });
     const queue = new Queue<Task>(db, 'tasks');
@@ -217,6 +245,20 @@ describe('a backlog', () => {
     expect((await db.maintenance.alarmList()).alarms).toEqual([]);
     await expectDrained(queue);
     await queue.add({ n: 0 });
+    await db.close();
+  });
+
+  test.each([
+    ['tiny', 1],
+    ['large', 50_000],
+  ])('of %s jobs does not block add while history fills the store', async (_, length) => {
+    const options = small();
+    const autoCompaction = { mode: 'periodic', periodMs: 86_400_000 } as const;
+    const db = await open({ ...options, tuning: { ...options.tuning, autoCompaction } });
+    const queue = new Queue<string>(db, 'tasks');
+    await queue.addAll(Array(25).fill('x'.repeat(length)));
+    for (let i = 0; i < 100; i++) await queue.remove(await queue.add('x'.repeat(50_000)));
+    expect((await queue.counts()).ready).toBe(25);
     await db.close();
   });
 

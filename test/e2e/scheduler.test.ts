@@ -120,6 +120,34 @@ test('retries a run that exceeds attemptTimeoutMs', async () => {
   expect(runs.slice(0, 2).map(({ attempt }) => attempt)).toEqual([1, 2]);
 });
 
+test('keeps the last outcome and the last error for every process', async () => {
+  const runs: Run[] = [];
+  const options = { attempts: 2, backoffMs: 20_000, onFailed() {} };
+  const report = begin(runs, options, () => runs.length < 5 && Promise.reject(new Error(`failure ${runs.length}`)));
+  const outcomes = [await report.lastOutcome()];
+  for (let count = 1; count <= 5; count++) {
+    while (runs.length < count) await clock.advance(1_000);
+    await expect.poll(() => report.lastOutcome(), { timeout: 30_000 }).toMatchObject({ token: runs[count - 1]!.token });
+    outcomes.push(await report.lastOutcome());
+  }
+  await report.close();
+  expect(outcomes.map((one) => one && [one.status, one.failedRuns, one.lastError?.message])).toEqual([
+    undefined,
+    ['retrying', 0, 'failure 1'],
+    ['failed', 1, 'failure 2'],
+    ['retrying', 1, 'failure 3'],
+    ['failed', 2, 'failure 4'],
+    ['completed', 0, 'failure 4'],
+  ]);
+  expect(await report.lastOutcome()).toMatchObject({ dueMs: runs[4]!.dueAt.getTime() });
+});
+
+test('warns of an expression that never fires', async () => {
+  const warning = once(process, 'warning');
+  await begin([], { cron: '0 0 30 2 *' }).close();
+  expect(await warning).toMatchObject([{ message: expect.stringContaining('schedule report will never run') }]);
+});
+
 test('rejects invalid options', () => {
   const make = (options: object) => () => schedule(db, 'a', options as ScheduleOptions, () => {});
   expect(make({ cron: '0 3 * *' })).toThrow('exactly five, six, or seven');

@@ -21,6 +21,7 @@ import {
 import type { Found } from './cache/entry.ts';
 import { LocalCopies } from './cache/local-copies.ts';
 import { StoredEntries } from './cache/stored-entries.ts';
+import { callLimits } from './shared/call-limits.ts';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
 
@@ -169,14 +170,13 @@ export class Cache<Value = unknown> {
 
   /** Invalidates an entry, including one that is being loaded. Returns whether it existed. */
   delete(key: CacheKey, limits?: Limits): Promise<boolean>;
-  /** Accepts the arguments of an array callback: `keys.map(cache.delete, cache)`. */
-  delete(key: CacheKey, index: number, keys: readonly CacheKey[]): Promise<boolean>;
-  async delete(cacheKey: CacheKey, given: Limits | number = {}, ...extra: unknown[]): Promise<boolean> {
-    checkArgumentCount('delete(key, limits)', extra);
-    const limits = Array.isArray(extra[0]) ? {} : given;
-    checkOnly('delete', limits, limitNames);
+  /** Accepts the arguments of a collection's callback: `keys.forEach(cache.delete, cache)`. */
+  delete(key: CacheKey, index: unknown, keys: Iterable<unknown>): Promise<boolean>;
+  delete(key: CacheKey): Promise<boolean>;
+  async delete(cacheKey: CacheKey, given: unknown = {}, ...extra: unknown[]): Promise<boolean> {
+    const limits = callLimits('delete(key, limits)', given, extra);
     const key = keyText(cacheKey);
-    const { revision, isDeleted } = await this.#stored.delete(key, limits as Limits);
+    const { revision, isDeleted } = await this.#stored.delete(key, limits);
     this.#invalidate(key, revision);
     return isDeleted;
   }

@@ -7,6 +7,7 @@
 import type { Limits, ValueSpace } from '@quorate/client';
 import { type Callback, callBack } from './sessions/callbacks.ts';
 import { SessionRecords, type SessionStoreOptions, type WithCookie } from './sessions/session-records.ts';
+import { isCollectionCallback } from './shared/call-limits.ts';
 
 export type { SessionStoreOptions };
 
@@ -48,7 +49,10 @@ export class SessionStore {
    * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`,
    * and returns their number. A request in flight cannot restore such a session.
    */
-  endSessionsOf(user: string | number, limits?: Limits): Promise<number> {
-    return this.#sessions.endSessionsOf(user, limits);
+  endSessionsOf(user: string | number, limits?: Limits): Promise<number>;
+  /** Accepts the arguments of a collection's callback: `users.map(store.endSessionsOf, store)`. */
+  endSessionsOf(user: string | number): Promise<number>;
+  endSessionsOf(user: string | number, limits: Limits = {}, ...extra: unknown[]): Promise<number> {
+    return this.#sessions.endSessionsOf(user, isCollectionCallback(extra) ? {} : limits);
   }
 }

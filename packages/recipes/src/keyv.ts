@@ -6,7 +6,7 @@
 
 import { EventEmitter } from 'node:events';
 import { inspect } from 'node:util';
-import { op, type ValueSpace } from '@quorate/client';
+import { compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { warn } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
 
@@ -38,6 +38,7 @@ export class KeyvStore extends EventEmitter {
   readonly #db: ValueSpace;
   /** Namespaces of the Keyv 5 instances that attached before the last one. */
   readonly #earlierNamespaces = new Set<string>();
+  #hasWarnedOfLegacyWrite = false;
 
   constructor(db: ValueSpace) {
     super();
@@ -55,8 +56,11 @@ export class KeyvStore extends EventEmitter {
     if (scope === undefined) return this.#db.text.get(prefix + key);
     const success = [scope.values + key, scope.cleared, prefix + key].map((one) => op.get(one));
     const { responses } = await this.#db.kv.txn({ success });
-    const [value, cleared, legacy] = responses.map(({ responseRange }) => responseRange?.kvs[0]?.value.toString());
-    return value ?? (cleared === undefined ? legacy : undefined);
+    const [own, cleared, legacy] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
+    if (legacy === undefined || legacy.modRevision < Math.max(own?.modRevision ?? 0, cleared?.modRevision ?? 0))
+      return own?.value.toString();
+    if (own !== undefined) await this.#dropSuperseded(own);
+    return legacy.value.toString();
   }
 
   /** Reads several values. */
@@ -120,6 +124,16 @@ export class KeyvStore extends EventEmitter {
     for await (const [key, value] of this.#db.text.scan(values)) yield [key.slice(values.length), value];
   }
 
+  /** Deletes a value that a process of 0.9.0 has replaced, so that it cannot reappear. */
+  async #dropSuperseded({ key, modRevision }: KeyValue): Promise<void> {
+    if (!this.#hasWarnedOfLegacyWrite)
+      warn('a process of 0.9.0 shares a Keyv with useKeyPrefix: false; expect stale values until it is upgraded');
+    this.#hasWarnedOfLegacyWrite = true;
+    const request = { compare: [compare.modRevision(key, '=', modRevision)], success: [op.delete(key)] };
+    // The read has succeeded, and its user may lack the permission to write.
+    await this.#db.kv.txn(request).catch(() => undefined);
+  }
+
   #isShared(): boolean {
     return [...this.#earlierNamespaces].some((earlier) => earlier !== this.namespace);
   }
@@ -134,11 +148,11 @@ export class KeyvStore extends EventEmitter {
 
 /**
  * The keys of a namespace whose Keyv has `useKeyPrefix: false`. Releases before 0.10.0 stored such
- * values without a namespace. These legacy values stay readable until the namespace is cleared.
+ * values without a namespace. A legacy value is readable until the key is set or cleared.
  */
 interface UnprefixedScope {
   readonly values: string;
-  /** Marker key that hides the legacy values. */
+  /** Marker key that hides the legacy values that are older than it. */
   readonly cleared: string;
 }
 

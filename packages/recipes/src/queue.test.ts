@@ -2,8 +2,17 @@ import { getEventListeners } from 'node:events';
 import { KvError, op, StatusCode } from '@quorate/client';
 import type { Fault } from '@quorate/client/testing';
 import { describe, expect, test } from 'vitest';
-import { collect, QueueCluster } from './queue/testing/queue-cluster.ts';
-import { DuplicateJobError, type Job, JobFailedError, type JobState, NoResultError, Queue } from './queue.ts';
+import { captureWarnings, collect, QueueCluster } from './queue/testing/queue-cluster.ts';
+import {
+  DuplicateJobError,
+  type Job,
+  JobFailedError,
+  type JobState,
+  NoResultError,
+  Queue,
+  UnrecoverableError,
+  Worker,
+} from './queue.ts';
 
 const empty = { ready: 0, delayed: 0, active: 0, dead: 0 };
 const never = (): Promise<never> => new Promise(() => {});
@@ -110,15 +119,50 @@ describe('add', () => {
   test('leaves a reserve for workers, unless the backlog is small', async () => {
     const { cluster, queue } = setUp();
     const data = 'x'.repeat(10_000);
-    cluster.usage = { dbSizeInUse: 920_000, dbSizeQuota: 1_000_000 };
+    cluster.usage = { dbSizeInUse: 920_000, dbSizeLive: 920_000, dbSizeQuota: 1_000_000 };
     await cluster.settle(queue.add(data));
     const adding = (async () => {
       for (let i = 0; i < 10; i++) await queue.add(data);
     })();
     await expect(cluster.settle(adding)).rejects.toMatchObject({ code: 'noSpace' });
     expect((await queue.counts()).ready).toBe(3);
-    cluster.usage.dbSizeInUse = 800_000;
+    cluster.usage.dbSizeLive = 800_000;
     await cluster.settle(queue.add(data));
+  });
+
+  test.each([
+    ['history', 10_000, { dbSizeLive: 300_000 }],
+    ['history that the server does not report', 10_000, {}],
+    ['other data, if the backlog has only tiny jobs', 1, { dbSizeLive: 940_000 }],
+  ])('accepts a job in a store that is nearly full of %s', async (_, backlogLength, live) => {
+    const { cluster, queue } = setUp();
+    await queue.addAll(Array(20).fill('x'.repeat(backlogLength)));
+    cluster.usage = { dbSizeInUse: 940_000, dbSizeQuota: 1_000_000, ...live };
+    await cluster.clock.run(5_000);
+    await cluster.settle(queue.add('x'.repeat(10_000)));
+    expect((await queue.counts()).ready).toBe(21);
+  });
+
+  test('rejects a job once a server that reports no live size has reached its quota', async () => {
+    const { cluster, queue } = setUp();
+    cluster.usage = { dbSizeInUse: 1_000_000, dbSizeQuota: 1_000_000 };
+    await expect(cluster.settle(queue.add('a'))).rejects.toMatchObject({ code: 'noSpace' });
+  });
+
+  test("explains BullMQ's call forms", async () => {
+    const { db, queue } = setUp();
+    const warnings = captureWarnings();
+    const add = queue.add.bind(queue) as (...args: unknown[]) => Promise<string>;
+    await expect(add('welcome', { to: 'ada' })).rejects.toThrow('unlike BullMQ takes no job name');
+    await expect(add('welcome', {}, { delay: 5 })).rejects.toThrow('unlike BullMQ takes no job name');
+    expect([await add('welcome', { id: 7 }), await add('welcome', { id: 8 })]).toEqual(['7', '8']);
+    expect(warnings).toEqual([expect.stringContaining('unlike BullMQ takes no job name')]);
+    expect(() => Reflect.construct(Queue, ['mails', {}])).toThrow('new Queue(db, name)');
+    for (const args of [
+      [db, 'mails', fail],
+      ['mails', fail],
+    ])
+      expect(() => Reflect.construct(Worker, args)).toThrow('new Queue(db, name).work(handler, options)');
   });
 
   test('rejects invalid arguments by name', async () => {
@@ -129,12 +173,11 @@ describe('add', () => {
     await expect(queue.add('a', { id: {} } as object)).rejects.toThrow('id must be a string');
     await expect(queue.add('a', { attemptTimeoutMs: 0 })).rejects.toThrow('attemptTimeoutMs must be');
     await expect(untyped['add']!('mail', {}, { delay: 5 })).rejects.toThrow('unexpected extra argument: { delay: 5 }');
-    await expect(untyped['remove']!()).rejects.toThrow('id must be a string');
+    await expect(untyped['get']!()).rejects.toThrow('id must be a string');
     await expect(untyped['clear']!({ states: 'dead' })).rejects.toThrow('it is called state');
     await expect(collect(queue.list('waiting' as JobState))).rejects.toThrow('state must be one of ready');
     expect(() => queue.work(fail, { onFailed: true } as object)).toThrow('onFailed must be a function');
     expect(() => new Queue(db, 'a/b')).toThrow('the name of a queue');
-    expect(await Promise.all(['a'].map(queue.remove.bind(queue) as (id: string) => unknown))).toEqual([false]);
   });
 });
 
@@ -233,13 +276,41 @@ describe('failures', () => {
     const { cluster, clock, queue } = setUp();
     await queue.add('own', { attempts: 1, attemptTimeoutMs: 100 });
     await queue.add('default', { attempts: 1 });
-    cluster.work(never, { attemptTimeoutMs: 500 });
+    cluster.work(never, { attemptTimeoutMs: 500, concurrency: 2 });
     await clock.run(600);
     expect(cluster.failures.map(({ job }) => job.signal.reason)).toMatchObject([
       { name: 'TimeoutError', message: 'the attempt timed out after 100 ms' },
       { name: 'TimeoutError', message: 'the attempt timed out after 500 ms' },
     ]);
     expect(await queue.counts()).toEqual({ ...empty, dead: 2 });
+  });
+
+  test('keeps the slot of a handler that timed out, and reports one that stays stuck', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.addAll(['a', 'b'], { attempts: 1 });
+    const startsMs: number[] = [];
+    cluster.work(() => startsMs.push(clock.nowMs()) && cluster.sleep(15_000), { attemptTimeoutMs: 100 });
+    await clock.run(14_000);
+    expect(await queue.counts()).toEqual({ ...empty, ready: 1, dead: 1 });
+    await clock.run(2_000);
+    expect(startsMs).toEqual([0, 15_000]);
+    expect(cluster.problems).toMatchObject([{ message: expect.stringContaining('still holds its slot') }, undefined]);
+  });
+
+  test.each([false, true])('does not retry after an UnrecoverableError; store full: %s', async (isFull) => {
+    const { cluster, clock, queue, done } = setUp();
+    await queue.add('a', { id: 'a', backoffMs: 10 });
+    cluster.isFull = isFull;
+    cluster.work(({ data }) => {
+      done.push(data);
+      throw new UnrecoverableError('no such user', { cause: new Error('404') });
+    });
+    await clock.run(5_000);
+    cluster.isFull = false;
+    await clock.run(5_000);
+    expect([done, cluster.failures]).toMatchObject([['a'], [{ isDead: true }]]);
+    const error = { message: 'no such user', cause: { message: '404' } };
+    expect(await queue.get('a')).toMatchObject({ state: 'dead', attempts: 1, maxAttempts: 5, error });
   });
 
   test('gives each attempt its own signal, and aborts it when the lease is lost', async () => {
@@ -284,7 +355,54 @@ describe('failures', () => {
   });
 });
 
+describe('onCompleted', () => {
+  test('is called once per job with its result, however the job completes', async () => {
+    const { cluster, clock, db, queue, failNextWrite } = setUp();
+    await queue.addAll(['returns', 'commits', 'loses the response', 'fails', 'snoozes'], { attempts: 1 });
+    const completions: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<string> => {
+      if (job.data === 'commits') await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps('committed') });
+      // Waits for the writes of earlier jobs, so that the fault hits this one.
+      if (job.data === 'loses the response') await cluster.sleep(100).then(() => failNextWrite('after'));
+      if (job.data === 'snoozes') job.snooze(60_000);
+      return job.data === 'fails' ? fail() : 'returned';
+    };
+    cluster.work(handler, { onCompleted: ({ job, result }) => completions.push([job.data, result]) });
+    await clock.run(5_000);
+    expect(completions).toEqual([
+      ['returns', 'returned'],
+      ['commits', 'committed'],
+      ['loses the response', 'returned'],
+    ]);
+  });
+
+  test('is not called by a worker that has lost its claim', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { backoffMs: 1 });
+    const attempts: number[] = [];
+    const onCompleted = ({ job }: { job: Job<string> }): unknown => attempts.push(job.attempt);
+    cluster.work(({ attempt }) => attempt === 1 && cluster.sleep(20_000), { onCompleted, concurrency: 2 });
+    await clock.run(100);
+    for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    await clock.run(30_000);
+    expect(attempts).toEqual([2]);
+  });
+});
+
 describe('close', () => {
+  test.each([
+    [undefined, 5_000],
+    [1_000, 1_100],
+  ])('with timeoutMs %s, waits until %i ms for a handler that times out', async (timeoutMs, expectedMs) => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a');
+    const { worker } = cluster.work(() => cluster.sleep(5_000), { attemptTimeoutMs: 500 });
+    await clock.run(100);
+    const error = await cluster.settle(worker.close({ timeoutMs }).catch((error: unknown) => error));
+    expect([clock.nowMs(), error instanceof Error]).toEqual([expectedMs, timeoutMs !== undefined]);
+    expect(await queue.get((await queue.list('delayed').next()).value!.id)).toMatchObject({ attempts: 1 });
+  });
+
   test('waits for running jobs', async () => {
     const { cluster, clock, queue } = setUp();
     await queue.addAll(['a', 'b']);
@@ -429,6 +547,16 @@ describe('administration', () => {
     expect(await queue.counts()).toEqual({ ...empty, active: 1 });
   });
 
+  test('retry and remove return false and warn once for a missing id', async () => {
+    const { queue } = setUp();
+    const warnings = captureWarnings();
+    const missing = undefined as never;
+    expect(await Promise.all([queue.retry(missing), queue.remove(missing), queue.remove(missing)])).not.toContain(true);
+    expect(warnings).toEqual(
+      ['retry', 'remove'].map((method) => `queue tasks: ${method} returned false, because its id is not a string`),
+    );
+  });
+
   test('pauses and resumes all workers', async () => {
     const { cluster, clock, queue, done, record } = setUp();
     cluster.work(record);
@@ -462,6 +590,65 @@ describe('result', () => {
     const id = await queue.add('a', { keepResultMs: 1_000 });
     cluster.work((job) => db.kv.txn({ compare: [job.isOwner()], success: [op.put('k', ''), ...job.finishOps(7)] }));
     expect(await cluster.settle(queue.result(id))).toBe(7);
+  });
+
+  describe('of an id that is reused', () => {
+    const options = { id: 'export', keepResultMs: 600_000, attempts: 1 };
+    async function afterJanuary() {
+      const all = setUp();
+      const { cluster, queue } = all;
+      const handler = ({ data }: Job<string>): string => (data === 'fails' ? fail() : data);
+      const runAll = async (): Promise<void> => {
+        const { worker } = cluster.work(handler);
+        await cluster.clock.run(100);
+        await cluster.settle(worker.close());
+      };
+      await queue.add('January', options);
+      await runAll();
+      const result = (): Promise<unknown> => queue.result('export').catch((error: Error) => error.name);
+      return { ...all, runAll, result };
+    }
+
+    test.each(['remove', 'clear', 'die', 'keep nothing'])('is gone once the next job does this: %s', async (how) => {
+      const { queue, runAll, result } = await afterJanuary();
+      expect(await result()).toBe('January');
+      await queue.add(how === 'die' ? 'fails' : 'February', { id: 'export', attempts: 1 });
+      if (how === 'die' || how === 'keep nothing') await runAll();
+      await (how === 'remove' ? queue.remove('export') : queue.clear());
+      expect(await result()).toBe('NoResultError');
+    });
+
+    test('is not an earlier one that a producer of 0.10.0 left', async () => {
+      const { cluster, clock, queue, result } = await afterJanuary();
+      await queue.add('February', options);
+      cluster.put('queue/tasks/result/export', '{"value":"January"}');
+      const waiting = result();
+      await clock.run(100);
+      await queue.remove('export');
+      expect(await cluster.settle(waiting)).toBe('NoResultError');
+    });
+
+    test.each([
+      ['completed', false, 'February'],
+      ['removed', false, 'NoResultError'],
+      ['removed', true, 'NoResultError'],
+    ])('is not that of a later job, if the awaited one is %s; compacted: %s', async (how, isCompacted, expected) => {
+      const { cluster, clock, db, queue, runAll, result } = await afterJanuary();
+      await queue.add('February', options);
+      // The waiter sees nothing until the next job has completed too.
+      const watch = db.watch.bind(db);
+      db.watch = async function* (...args: Parameters<typeof watch>) {
+        await cluster.sleep(5_000);
+        yield* watch(...args);
+      } as never;
+      const waiting = result();
+      await clock.run(100);
+      await (how === 'removed' ? queue.remove('export') : runAll());
+      await queue.add('March', options);
+      await runAll();
+      if (isCompacted) cluster.compact();
+      expect([await cluster.settle(waiting), await result()]).toEqual([expected, 'March']);
+    });
   });
 
   test('rejects for a dead job, a job that keeps no result, and a timeout', async () => {

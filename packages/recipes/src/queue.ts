@@ -17,23 +17,27 @@ import {
   system,
   trace,
   traceSync,
+  warn,
   within,
 } from '@quorate/client/internal';
 import { DuplicateJobError } from './queue/errors.ts';
-import type { JobHandler, WorkOptions } from './queue/job.ts';
+import type { ActiveJob, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
+import { JobResults } from './queue/job-results.ts';
 import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
-import { checkFunction, checkJobOptions, checkState, jobNames, toJobId } from './queue/options.ts';
+import { checkFunction, checkJobOptions, checkState, isJobId, jobNames, toJobId } from './queue/options.ts';
 import { type NewJob, Producer } from './queue/producer.ts';
-import { countKeys } from './queue/scans.ts';
+import { countKeys, longestWaitMs } from './queue/scans.ts';
 import type { JobError, JobOptions } from './queue/stored-job.ts';
 import { addChannel, copyTraceContext, type JobTraceEvent } from './queue/tracing.ts';
 import { Worker } from './queue/worker.ts';
+import type { AttemptCounts } from './queue/worker-session.ts';
+import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 
-export { DuplicateJobError, JobFailedError, NoResultError } from './queue/errors.ts';
-export type { Job, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
+export { DuplicateJobError, JobFailedError, NoResultError, UnrecoverableError } from './queue/errors.ts';
+export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
 export type { JobState } from './queue/keys.ts';
 export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
@@ -100,6 +104,8 @@ const addNames: OptionTable<AddCallOptions> = { ...jobNames, ...limitNames, ifEx
 const addAllNames: OptionTable<AddAllOptions<unknown>> = { ...jobNames, ...limitNames, optionsFor: true };
 const listNames: OptionTable<ListOptions> = { ...limitNames, limit: 'number' };
 const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
+/** Describes `add` to callers who may have passed a job name first. */
+const namelessAdd = 'add(data, options), which unlike BullMQ takes no job name,';
 
 /**
  * A job queue shared by any number of producers and workers. A job is retried when its handler
@@ -115,14 +121,18 @@ const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
  */
 // biome-ignore lint/suspicious/noExplicitAny: data of type unknown would need a cast.
 export class Queue<Data = any> {
+  /** @internal Covers the workers that this object has started. */
+  readonly attemptCounts: AttemptCounts = { completed: 0, failed: 0 };
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
+  readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
   constructor(db: ValueSpace, name: string);
   constructor(db: ValueSpace, name: string, ...extra: unknown[]) {
+    if (typeof db === 'string') throw new TypeError('a queue takes the store before its name: new Queue(db, name)');
     checkSpace('a queue', db);
     checkArgumentCount('new Queue(db, name)', extra);
     this.#db = db;
@@ -138,9 +148,10 @@ export class Queue<Data = any> {
    */
   add(data: Data, options?: AddCallOptions): Promise<string>;
   async add(data: Data, options: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
-    checkArgumentCount('add(data, options)', extra);
-    checkOnly('add', options, addNames);
-    const id = newJobId(options);
+    const signature = typeof data === 'string' ? namelessAdd : 'add(data, options)';
+    checkArgumentCount(signature, extra);
+    checkOnly(signature, options, addNames);
+    const id = this.#newJobId(options);
     const isAdded = await this.#add(id, data, options, options);
     if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, id);
     return id;
@@ -160,7 +171,7 @@ export class Queue<Data = any> {
   prepare(data: Data, options: AddOptions = {}, ...extra: unknown[]): PreparedJob {
     checkArgumentCount('prepare(data, options)', extra);
     checkOnly('prepare', options, jobNames);
-    const id = newJobId(options);
+    const id = this.#newJobId(options);
     const event = this.#traceEvent(id);
     const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
     return { id, ops: [this.#producer.toOp(event === undefined ? build() : traceSync(addChannel, event, build))] };
@@ -184,7 +195,7 @@ export class Queue<Data = any> {
       const own = optionsFor?.(data) ?? {};
       checkOnly('optionsFor', own, jobNames);
       const merged = { ...shared, ...own };
-      return this.#add(newJobId(merged), data, merged, limits);
+      return this.#add(this.#newJobId(merged), data, merged, limits);
     };
     // Limits cost a signal per job.
     if (timeoutMs === undefined && callerSignal === undefined) return putMany(jobs, (data) => add(data, {}));
@@ -205,27 +216,28 @@ export class Queue<Data = any> {
    * process.once('SIGTERM', () => worker.close());
    * ```
    */
-  work(handler: JobHandler<Data>, options?: WorkOptions<Data>): Worker<Data>;
-  work(handler: JobHandler<Data>, options: WorkOptions<Data> = {}, ...extra: unknown[]): Worker<Data> {
+  work(handler: (job: ActiveJob<Data>) => unknown, options?: WorkOptions<Data>): Worker<Data>;
+  work(handler: (job: ActiveJob<Data>) => unknown, options: WorkOptions<Data> = {}, ...extra: unknown[]): Worker<Data> {
     checkArgumentCount('work(handler, options)', extra);
-    return new Worker(this.#db, this.#keys, handler, options);
+    return new Worker({ db: this.#db, keys: this.#keys, attemptCounts: this.attemptCounts }, handler, options);
   }
 
   /**
    * Waits for a job that was added with `keepResultMs`, and resolves with its handler's return
    * value. Rejects with {@link JobFailedError} if the job is dead, and with {@link NoResultError}
-   * if there is no result to wait for. There is no default timeout.
+   * if there is no result to wait for. It refers to the latest job with this id at the time of the
+   * call. There is no default timeout.
    */
   result<Result = unknown>(id: string, limits?: Limits): Promise<Result>;
   async result(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<unknown> {
-    const own = checkCall('result(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => this.#admin.result(toJobId(id), call));
+    const own = callLimits('result(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => new JobResults(this.#db, this.#keys).wait(toJobId(id), call));
   }
 
   /** Returns a waiting, active or dead job. Completed jobs are deleted. */
   get(id: string, limits?: Limits): Promise<JobInfo<Data> | undefined>;
   async get(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<JobInfo<Data> | undefined> {
-    const own = checkCall('get(id, options)', limits, extra);
+    const own = callLimits('get(id, options)', limits, extra);
     return this.#withLimits(own, (call) => this.#admin.get(toJobId(id), call));
   }
 
@@ -239,13 +251,13 @@ export class Queue<Data = any> {
     options: ListOptions = {},
     ...extra: unknown[]
   ): AsyncGenerator<JobInfo<Data>, void, undefined> {
-    checkCall('list(state, options)', options, extra, listNames);
+    callLimits('list(state, options)', options, extra, listNames);
     checkState(state);
     const { limit = Number.POSITIVE_INFINITY, ...call } = options;
     if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
       throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
     let count = 0;
-    for await (const job of this.#admin.list(state, call)) {
+    for await (const job of this.#admin.list(state, limit, call)) {
       yield job;
       if (++count === limit) return;
     }
@@ -264,23 +276,27 @@ export class Queue<Data = any> {
    */
   dead(options?: ListOptions): AsyncGenerator<DeadJob<Data>, void, undefined>;
   async *dead(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<DeadJob<Data>, void, undefined> {
-    checkCall('dead(options)', options, extra, listNames);
+    callLimits('dead(options)', options, extra, listNames);
     for await (const { id, data, attempts, error } of this.list('dead', options))
       yield { id, data, attempts, error: error! };
   }
 
   /** Requeues a dead job and resets its attempts. Returns false if there is no such dead job. */
   retry(id: string, limits?: Limits): Promise<boolean>;
+  /** Accepts the arguments of a collection's callback: `ids.map(queue.retry, queue)`. */
+  retry(id: string): Promise<boolean>;
   async retry(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
-    const own = checkCall('retry(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => this.#admin.retry(toJobId(id), call));
+    const own = callLimits('retry(id, options)', limits, extra);
+    return this.#isId('retry', id) && this.#withLimits(own, (call) => this.#admin.retry(toJobId(id), call));
   }
 
   /** Deletes a waiting or dead job. Returns false if the job is active or does not exist. */
   remove(id: string, limits?: Limits): Promise<boolean>;
+  /** Accepts the arguments of a collection's callback: `ids.map(queue.remove, queue)`. */
+  remove(id: string): Promise<boolean>;
   async remove(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
-    const own = checkCall('remove(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
+    const own = callLimits('remove(id, options)', limits, extra);
+    return this.#isId('remove', id) && this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
   }
 
   /**
@@ -289,7 +305,7 @@ export class Queue<Data = any> {
    */
   clear(options?: ClearOptions): Promise<number>;
   async clear(options: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
-    checkCall('clear(options)', options, extra, clearNames);
+    callLimits('clear(options)', options, extra, clearNames);
     // Delayed jobs go first, because workers may promote them.
     const states = options.state === undefined ? (['delayed', 'ready', 'dead'] as const) : [options.state];
     for (const state of states) checkState(state);
@@ -303,30 +319,59 @@ export class Queue<Data = any> {
   /** Stops all workers from claiming jobs. Running jobs finish, and jobs can still be added. */
   pause(limits?: Limits): Promise<void>;
   async pause(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
-    checkCall('pause(options)', limits, extra);
+    callLimits('pause(options)', limits, extra);
     await this.#db.kv.put(this.#keys.paused, '', {}, limits);
   }
 
   /** Lets workers claim jobs again after {@link pause}. */
   resume(limits?: Limits): Promise<void>;
   async resume(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
-    checkCall('resume(options)', limits, extra);
+    callLimits('resume(options)', limits, extra);
     await this.#db.kv.delete(this.#keys.paused, {}, limits);
   }
 
   /** Returns true between {@link pause} and {@link resume}. */
   isPaused(limits?: Limits): Promise<boolean>;
   async isPaused(limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
-    checkCall('isPaused(options)', limits, extra);
+    callLimits('isPaused(options)', limits, extra);
     return (await this.#db.kv.get(this.#keys.paused, {}, limits)).count > 0;
   }
 
   /** Counts the jobs in each state, at one revision. */
   counts(limits?: Limits): Promise<JobCounts>;
   async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
-    checkCall('counts(options)', limits, extra);
+    callLimits('counts(options)', limits, extra);
     const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, limits);
     return { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
+  }
+
+  /** @internal */
+  async readMetrics(limits: Limits): Promise<{ name: string; counts: JobCounts; waitMs: number }> {
+    const [counts, waitMs] = await Promise.all([this.counts(limits), longestWaitMs(this.#db, this.#keys, limits)]);
+    return { name: this.#keys.name, counts, waitMs };
+  }
+
+  /** Validates the options of a new job, and returns its id. */
+  #newJobId(options: AddOptions): string {
+    checkJobOptions(options);
+    const given = options.id ?? system().randomUuid();
+    const id = toJobId(given);
+    if (id !== given)
+      this.#warnOnce(
+        `an id that is not a string is converted to one; note that ${namelessAdd} stores its first argument`,
+      );
+    return id;
+  }
+
+  /** Warns about a value that cannot be the id of any job. */
+  #isId(method: string, id: unknown): boolean {
+    if (!isJobId(id)) this.#warnOnce(`${method} returned false, because its id is not a string`);
+    return isJobId(id);
+  }
+
+  #warnOnce(text: string): void {
+    if (!this.#warnings.has(text)) warn(`queue ${this.#keys.name}: ${text}`);
+    this.#warnings.add(text);
   }
 
   #add(id: string, data: Data, options: JobOptions, limits: Limits): Promise<boolean> {
@@ -351,18 +396,4 @@ export class Queue<Data = any> {
       return body({ timeoutMs, signal: limit });
     });
   }
-}
-
-/** Returns the options, or none when `map` or `forEach` passed an index in their place. */
-function checkCall(signature: string, options: Limits, extra: readonly unknown[], names: object = limitNames): Limits {
-  checkArgumentCount(signature, extra);
-  if (typeof options === 'number' && Array.isArray(extra[0])) return {};
-  checkOnly(signature, options, { ...names });
-  return options;
-}
-
-/** Validates the options of a new job, and returns its id. */
-function newJobId(options: AddOptions): string {
-  checkJobOptions(options);
-  return toJobId(options.id ?? system().randomUuid());
 }

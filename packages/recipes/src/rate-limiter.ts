@@ -14,6 +14,7 @@ import {
   type OptionTable,
   ValueUpdates,
 } from '@quorate/client/internal';
+import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 
@@ -133,13 +134,10 @@ export class RateLimiter {
 
   /** Refills a key's bucket. Other processes may keep rejecting the key for up to a second. */
   reset(key: string, options?: Limits): Promise<void>;
-  /** Accepts the arguments of an array callback: `keys.map(limiter.reset, limiter)`. */
+  /** Accepts the arguments of a collection's callback: `keys.forEach(limiter.reset, limiter)`. */
   reset(key: string): Promise<void>;
   async reset(key: string, options: Limits = {}, ...extra: unknown[]): Promise<void> {
-    checkArgumentCount('reset(key, options)', extra);
-    // `map` and `forEach` pass an index and the array.
-    const limits = Array.isArray(extra[0]) ? {} : options;
-    checkOnly('reset', limits, limitNames);
+    const limits = callLimits('reset(key, options)', options, extra);
     const stored = this.#storedKey(key);
     this.#refused.delete(stored);
     await this.#db.json.delete(stored, limits);

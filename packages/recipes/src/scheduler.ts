@@ -4,6 +4,7 @@
  * @module scheduler
  */
 
+import { unlessAborted } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
 import {
   callListener,
@@ -13,20 +14,27 @@ import {
   pause,
   retryDelayMs,
   warn,
+  within,
 } from '@quorate/client/internal';
-import type { Job, JobFailure, WorkOptions } from './queue/job.ts';
+import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
 import { ProblemReports } from './queue/problem-reports.ts';
 import type { JobOptions } from './queue/stored-job.ts';
 import type { Worker } from './queue/worker.ts';
+import type { AttemptCounts } from './queue/worker-session.ts';
 import { Queue } from './queue.ts';
 import { DueTimes, type Missed } from './scheduler/due-times.ts';
+import type { RunOutcome } from './scheduler/last-outcome.ts';
 import { type LastRun, lastRunKey, scheduleQueuePrefix } from './scheduler/last-run.ts';
+import { OutcomeStore } from './scheduler/outcome-store.ts';
 import { Planner } from './scheduler/planner.ts';
+import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
+import { storedError } from './shared/stored-error.ts';
 
 export type { Missed } from './scheduler/due-times.ts';
+export type { RunOutcome } from './scheduler/last-outcome.ts';
 
 /** Options of a schedule. */
 export interface ScheduleOptions
@@ -42,11 +50,17 @@ export interface ScheduleOptions
   readonly onFailed?: (failure: RunFailure) => void;
 }
 
-/** One attempt of a scheduled run. */
-export interface Run extends Pick<Job<unknown>, 'attempt' | 'token' | 'signal' | 'isOwner' | 'finishOps'> {
+/** One attempt of a scheduled run. A test can pass a hand-written one to a handler. */
+export interface Run extends Pick<Job<unknown>, 'attempt' | 'token' | 'signal' | 'isOwner'> {
   /** The scheduled time of this run. */
   readonly dueAt: Date;
+  /** See {@link ActiveRun}. Schedules always provide it, and a hand-written run may omit it. */
+  // biome-ignore lint/suspicious/noExplicitAny: no other type is both optional and callable.
+  finishOps?: any;
 }
+
+/** A run as a schedule passes it to its handler. */
+export interface ActiveRun extends Omit<Run, 'finishOps'>, Pick<ActiveJob<unknown>, 'finishOps'> {}
 
 /** A failed attempt of a run. */
 export interface RunFailure extends Pick<JobFailure<unknown>, 'error' | 'isDead'> {
@@ -74,6 +88,8 @@ const optionNames: OptionTable<ScheduleOptions> = {
 const sleepMsMax = 60_000;
 /** Interval of checks whether the previous run has finished. */
 const pollMs = 1_000;
+/** How long `close` waits for the last outcome to be stored. */
+const recordTimeoutMs = 1_000;
 
 /**
  * Calls `run` at each scheduled time, in one of the processes that have a schedule with this name.
@@ -85,12 +101,17 @@ const pollMs = 1_000;
  * const report = schedule(db, 'report', nightly, ({ dueAt }) => writeReport(dueAt));
  * ```
  */
-export function schedule(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: Run) => unknown): Schedule;
 export function schedule(
   db: ValueSpace,
   name: string,
   options: ScheduleOptions,
-  run: (run: Run) => unknown,
+  run: (run: ActiveRun) => unknown,
+): Schedule;
+export function schedule(
+  db: ValueSpace,
+  name: string,
+  options: ScheduleOptions,
+  run: (run: ActiveRun) => unknown,
   ...extra: unknown[]
 ): Schedule {
   checkArgumentCount('schedule(db, name, options, run)', extra);
@@ -100,6 +121,7 @@ export function schedule(
 /** This process's participation in a schedule, as returned by {@link schedule}. */
 export class Schedule {
   readonly #db: ValueSpace;
+  readonly #name: string;
   readonly #options: ScheduleOptions;
   readonly #times: DueTimes;
   readonly #keys: QueueKeys;
@@ -109,34 +131,51 @@ export class Schedule {
   readonly #stop = new AbortController();
   readonly #ended: Promise<void>;
   readonly #planner: Planner;
+  readonly #outcomes: OutcomeStore;
+  /** Resolves when the attempts that have ended in this process are recorded. */
+  #recorded: Promise<void> = Promise.resolve();
 
   /** @internal */
-  constructor(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: Run) => unknown) {
+  constructor(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: ActiveRun) => unknown) {
     checkSpace('a schedule', db);
     checkOnly('schedule', options, optionNames);
     if (typeof run !== 'function') throw new TypeError('schedule takes a function after its options');
     const { cron, timeZone = 'UTC', missed = 'once', ttl, onProblem } = options;
     this.#times = new DueTimes(cron, timeZone, missed);
     this.#db = db;
+    this.#name = name;
     this.#options = options;
     this.#planner = new Planner(this.#times, db.clock.wallMs());
     const queueName = scheduleQueuePrefix + checkName('a schedule', name);
     this.#keys = new QueueKeys(queueName);
     this.#queue = new Queue(db, queueName);
+    this.#outcomes = new OutcomeStore(db, this.#keys);
     this.#problems = new ProblemReports(`schedule ${name}`, onProblem);
     this.#worker = this.#queue.work((job) => run(runOf(job)), {
       ttl,
       attemptTimeoutMs: options.attemptTimeoutMs,
-      onFailed: (failure) => this.#reportFailure(name, failure),
+      onCompleted: ({ job }) => this.#record(job, 'completed'),
+      onFailed: (failure) => this.#reportFailure(failure),
       onProblem,
     });
     this.#ended = this.#dispatchLoop();
+    if (this.next === undefined)
+      warn(`schedule ${name} will never run: no future time matches the expression '${cron}'`);
   }
 
   /** The next scheduled time, or undefined if there is none. */
   get next(): Date | undefined {
     const next = this.#times.next(this.#db.clock.wallMs());
     return next === undefined ? undefined : new Date(next);
+  }
+
+  /**
+   * Reads how the latest attempt ended, in any process. Resolves with undefined before the first
+   * one. The outcome is stored just after the attempt, so a crash or a full store can lose it.
+   */
+  lastOutcome(limits?: Limits): Promise<RunOutcome | undefined>;
+  async lastOutcome(limits: Limits = {}, ...extra: unknown[]): Promise<RunOutcome | undefined> {
+    return this.#outcomes.read(callLimits('lastOutcome(options)', limits, extra));
   }
 
   /**
@@ -147,11 +186,23 @@ export class Schedule {
     this.#stop.abort();
     await this.#ended;
     await this.#worker.close(limits);
+    const waiting = within(this.#db, { timeoutMs: recordTimeoutMs }, (signal) => unlessAborted(this.#recorded, signal));
+    await waiting.catch(() => undefined);
   }
 
   /** As {@link close}, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** @internal */
+  async readMetrics(limits: Limits): Promise<{ name: string; outcome: RunOutcome | undefined }> {
+    return { name: this.#name, outcome: await this.#outcomes.read(limits) };
+  }
+
+  /** @internal */
+  get attemptCounts(): AttemptCounts {
+    return this.#queue.attemptCounts;
   }
 
   async #dispatchLoop(): Promise<void> {
@@ -206,12 +257,25 @@ export class Schedule {
     return 0;
   }
 
-  #reportFailure(name: string, { job, error, isDead }: JobFailure<DueTime>): void {
+  #reportFailure({ job, error, isDead }: JobFailure<DueTime>): void {
     const { onFailed } = this.#options;
+    this.#record(job, isDead ? 'failed' : 'retrying', error);
     if (onFailed !== undefined) callListener(onFailed, { run: runOf(job), error, isDead });
-    else if (isDead) warn(`a run of schedule ${name} failed its last attempt: ${error}`);
+    else if (isDead) warn(`a run of schedule ${this.#name} failed its last attempt: ${error}`);
     // The next run supersedes it, and dead runs would accumulate without bound.
     if (isDead) void this.#queue.remove(job.id).catch(() => undefined);
+  }
+
+  #record({ data, attempt, token }: Job<DueTime>, status: RunOutcome['status'], error?: unknown): void {
+    const atMs = this.#db.clock.wallMs();
+    const lastError = status === 'completed' ? undefined : { ...storedError(error), atMs };
+    // The data of an invalid job record is its text.
+    const end = { status, dueMs: data?.dueMs ?? atMs, atMs, attempt, token, lastError };
+    this.#recorded = this.#recorded
+      .then(() => this.#outcomes.record(end))
+      .catch((cause: unknown) => {
+        if (!(cause instanceof ClosedError)) this.#problems.report(cause);
+      });
   }
 }
 
@@ -220,6 +284,6 @@ function clockError(lastRunMs: number): Error {
   return new Error(`ignored the last run, which is dated in the future (${time}); check the clocks of all hosts`);
 }
 
-function runOf({ data, attempt, token, signal, isOwner, finishOps }: Job<DueTime>): Run {
+function runOf({ data, attempt, token, signal, isOwner, finishOps }: Job<DueTime>): ActiveRun {
   return { dueAt: new Date(data.dueMs), attempt, token, signal, isOwner, finishOps };
 }

@@ -62,10 +62,11 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   };
 }
 
+/** Copies the bytes, because the caller may reuse them while a lease is granted. */
 function bytesOf(value: unknown): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
-  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  if (value instanceof ArrayBuffer) return new Uint8Array(value.slice(0));
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
   throw new TypeError(`a raw item must be bytes or text, not ${inspect(value)}`);
 }
 

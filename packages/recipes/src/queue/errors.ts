@@ -1,6 +1,14 @@
 /** The errors of queues. */
 import type { JobError } from './stored-job.ts';
 
+/** Thrown by a handler to move its job to the dead-letter queue without further attempts. */
+export class UnrecoverableError extends Error {
+  constructor(message?: string, options?: { readonly cause?: unknown }) {
+    super(message, options);
+    this.name = 'UnrecoverableError';
+  }
+}
+
 /** Rejects `Queue.add` with `ifExists: 'reject'` when a job with that id exists. */
 export class DuplicateJobError extends Error {
   readonly id: string;

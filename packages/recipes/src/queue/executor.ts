@@ -4,16 +4,18 @@ import { ClosedError } from '@quorate/client';
 import { callListener, errorText, isNoSpace, isTooLarge, randomFraction, trace, warn } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
-import type { Job, JobHandler, WorkOptions } from './job.ts';
+import { UnrecoverableError } from './errors.ts';
+import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { Claim, ClaimResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
-import { invalidRecordMessage } from './stored-job.ts';
+import { ProblemReports } from './problem-reports.ts';
+import { invalidRecordMessage, type StoredJob } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
 import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
 type Outcome =
-  | { readonly kind: 'completed'; readonly value: unknown }
+  | { readonly kind: 'completed'; readonly value: unknown; readonly finish: Requests['finish'] }
   | { readonly kind: 'failed'; readonly error: unknown }
   /** Requeues the job without using up an attempt. */
   | { readonly kind: 'released'; readonly delayMs?: number };
@@ -23,31 +25,44 @@ interface Attempt<Data> {
   readonly session: WorkerSession<Data>;
   readonly controller: AbortController;
   readonly outcome: Deferred<Outcome>;
+  /** Set when the attempt times out, and resolved when its handler no longer needs a slot. */
+  overrun?: Deferred<void>;
+}
+
+/** What a handler has asked for through its job. */
+interface Requests {
+  snoozeMs?: number;
+  /** The argument of the last call of `finishOps`. */
+  finish?: { readonly value: unknown };
 }
 
 /** A worker stops claiming jobs while this many outcomes are waiting to be recorded. */
 const unrecordedMax = 1_000;
+/** A handler that is still running this long after its timeout is reported as a problem. */
+const overrunGraceMs = 10_000;
 
 export class Executor<Data> {
   /** Notified when `freeSlots` may have increased. */
   readonly wakeup: Wakeup;
   readonly #context: WorkerContext<Data>;
-  readonly #handler: JobHandler<Data>;
+  readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #options: WorkOptions<Data>;
   readonly #concurrency: number;
   readonly #closing: AbortSignal;
   readonly #attempts = new Set<Attempt<Data>>();
-  /** One task per job, from its claim until its outcome is recorded. */
+  /** One task per job until its outcome is recorded, and one per handler that has timed out. */
   readonly #tasks = new Set<Promise<void>>();
   /** Slots used by claims in flight and running handlers. */
   #usedSlots = 0;
   /** Local retries that are waiting for a slot. They take precedence over new claims. */
   #waitingRetries = 0;
   #isInterrupted = false;
+  readonly #stuckReports: ProblemReports;
+  #stuckCount = 0;
 
   constructor(
     context: WorkerContext<Data>,
-    handler: JobHandler<Data>,
+    handler: (job: ActiveJob<Data>) => unknown,
     options: WorkOptions<Data>,
     closing: AbortSignal,
   ) {
@@ -57,6 +72,7 @@ export class Executor<Data> {
     this.#options = options;
     this.#concurrency = Math.floor(options.concurrency ?? 1);
     this.#closing = closing;
+    this.#stuckReports = new ProblemReports(`a worker of queue ${context.keys.name} is impaired`, options.onProblem);
   }
 
   get freeSlots(): number {
@@ -67,16 +83,12 @@ export class Executor<Data> {
   /** Reserves a slot, and runs the job if the claim succeeds. The caller handles a rejection. */
   start(session: WorkerSession<Data>, claiming: Promise<ClaimResult<Data>>): void {
     this.#usedSlots++;
-    const task = this.#process(session, claiming).finally(() => {
-      this.#tasks.delete(task);
-      this.wakeup.notify();
-    });
-    this.#tasks.add(task);
+    this.#track(this.#process(session, claiming));
   }
 
-  /** Resolves when the jobs started so far have finished. */
+  /** Resolves when all handlers have returned and their outcomes are recorded. */
   async idle(): Promise<void> {
-    await Promise.all(this.#tasks);
+    while (this.#tasks.size > 0) await Promise.all(this.#tasks);
   }
 
   /** Aborts the signals of a session's attempts. Handlers keep their slots until they return. */
@@ -88,16 +100,25 @@ export class Executor<Data> {
   /** Stops waiting for handlers, aborts their signals, and requeues their jobs. */
   interrupt(reason: unknown): void {
     this.#isInterrupted = true;
-    for (const { outcome, controller } of this.#attempts) {
+    for (const { outcome, overrun, controller } of this.#attempts) {
       outcome.resolve({ kind: 'released' });
+      overrun?.resolve();
       controller.abort(reason);
     }
   }
 
   /** Reports a failed attempt that this worker recorded without running the handler. */
   reportRecovered(claim: Claim<Data>, error: Error, isDead: boolean): void {
-    const job = this.#toJob(claim, AbortSignal.abort(error), () => undefined);
+    const job = this.#toJob(claim, AbortSignal.abort(error), {});
     this.#report(job, error, isDead);
+  }
+
+  #track(work: Promise<void>): void {
+    const task = work.finally(() => {
+      this.#tasks.delete(task);
+      this.wakeup.notify();
+    });
+    this.#tasks.add(task);
   }
 
   async #process(session: WorkerSession<Data>, claiming: Promise<ClaimResult<Data>>): Promise<void> {
@@ -123,7 +144,7 @@ export class Executor<Data> {
     this.#usedSlots--;
     this.wakeup.notify();
     if (outcome.kind === 'completed') {
-      await this.#complete(claim, outcome.value);
+      await this.#complete(claim, job, outcome);
       return undefined;
     }
     const endedMs = this.#context.db.clock.wallMs();
@@ -143,7 +164,7 @@ export class Executor<Data> {
       }
       // The outcome needs space. Retrying the job here, when it is due, may free that space.
       const stored = current.kind === 'failed' ? { ...claim.stored, failed: claim.stored.failed + 1 } : claim.stored;
-      const delayMs = current.kind === 'failed' ? backoffMsOf(stored, randomFraction()) : current.delayMs;
+      const delayMs = current.kind === 'failed' ? retryDelayOf(stored, current.error) : current.delayMs;
       if (await session.waitForSpace(this.#closing, delayMs)) continue;
       if (current.kind === 'failed') this.#report(job, current.error, false);
       if (await this.#acquireSlot(session)) return { ...claim, stored };
@@ -153,30 +174,35 @@ export class Executor<Data> {
   }
 
   async #attempt(session: WorkerSession<Data>, claim: Claim<Data>): Promise<{ job: Job<Data>; outcome: Outcome }> {
-    const attempt = { session, controller: new AbortController(), outcome: new Deferred<Outcome>() };
+    const attempt: Attempt<Data> = { session, controller: new AbortController(), outcome: new Deferred() };
     const { controller, outcome } = attempt;
-    let snoozeMs: number | undefined;
-    const job = this.#toJob(claim, controller.signal, (delayMs) => {
-      snoozeMs = delayMs;
-    });
+    const requests: Requests = {};
+    const job = this.#toJob(claim, controller.signal, requests);
     if (!claim.isValid) return { job, outcome: { kind: 'failed', error: new Error(invalidRecordMessage) } };
     if (this.#isInterrupted || session.done.aborted) return { job, outcome: { kind: 'released' } };
 
     const timeoutMs = claim.stored.attemptTimeoutMs ?? this.#options.attemptTimeoutMs ?? Number.POSITIVE_INFINITY;
     const timeOut = (): void => {
       const error = new DOMException(`the attempt timed out after ${timeoutMs} ms`, 'TimeoutError');
+      attempt.overrun = new Deferred();
+      this.#track(this.#holdSlot(attempt, attempt.overrun.promise));
       outcome.resolve({ kind: 'failed', error });
       controller.abort(error);
     };
     const timer = timeoutMs < Number.MAX_SAFE_INTEGER ? this.#context.db.clock.after(timeoutMs, timeOut) : undefined;
     this.#attempts.add(attempt);
+    const settle = (result: Outcome): void => {
+      timer?.cancel();
+      outcome.resolve(result);
+      attempt.overrun?.resolve();
+    };
     const run = (): Promise<Outcome> => {
       new Promise((resolve) => resolve(this.#handler(job))).then(
-        (value) =>
-          outcome.resolve(
-            snoozeMs === undefined ? { kind: 'completed', value } : { kind: 'released', delayMs: snoozeMs },
-          ),
-        (error: unknown) => outcome.resolve({ kind: 'failed', error }),
+        (value) => {
+          const { snoozeMs: delayMs, finish } = requests;
+          settle(delayMs === undefined ? { kind: 'completed', value, finish } : { kind: 'released', delayMs });
+        },
+        (error: unknown) => settle({ kind: 'failed', error }),
       );
       return outcome.promise;
     };
@@ -184,8 +210,24 @@ export class Executor<Data> {
       return { job, outcome: await (attemptChannel.hasSubscribers ? this.#traced(claim, job, run) : run()) };
     } finally {
       timer?.cancel();
-      this.#attempts.delete(attempt);
+      if (attempt.overrun === undefined) this.#attempts.delete(attempt);
     }
+  }
+
+  /** Keeps a slot for a handler that has timed out, so that a slow dependency gets no more load. */
+  async #holdSlot(attempt: Attempt<Data>, released: Promise<void>): Promise<void> {
+    this.#usedSlots++;
+    let isStuck = false;
+    const timer = this.#context.db.clock.after(overrunGraceMs, () => {
+      isStuck = true;
+      this.#stuckCount++;
+      this.#stuckReports.report(new Error('a handler that timed out still holds its slot; make it observe job.signal'));
+    });
+    await released;
+    timer.cancel();
+    this.#attempts.delete(attempt);
+    this.#usedSlots--;
+    if (isStuck && --this.#stuckCount === 0) this.#stuckReports.report();
   }
 
   #traced({ stored }: Claim<Data>, { id, attempt }: Job<Data>, run: () => Promise<Outcome>): Promise<Outcome> {
@@ -197,7 +239,7 @@ export class Executor<Data> {
     });
   }
 
-  #toJob(claim: Claim<Data>, signal: AbortSignal, onSnooze: (delayMs: number) => void): Job<Data> {
+  #toJob(claim: Claim<Data>, signal: AbortSignal, requests: Requests): ActiveJob<Data> {
     const { id, stored, token, guard } = claim;
     return {
       id,
@@ -206,31 +248,51 @@ export class Executor<Data> {
       token,
       signal,
       isOwner: () => guard,
-      finishOps: (value) => this.#context.store.finishOps(claim, { value }),
+      finishOps: (value) => {
+        requests.finish = { value };
+        return this.#context.store.finishOps(claim, requests.finish);
+      },
       snooze: (delayMs) => {
         checkDuration('delayMs', delayMs);
-        onSnooze(delayMs);
+        requests.snoozeMs = delayMs;
       },
     };
   }
 
+  async #complete(
+    claim: Claim<Data>,
+    job: Job<Data>,
+    { value, finish }: Outcome & { kind: 'completed' },
+  ): Promise<void> {
+    const { store, attemptCounts } = this.#context;
+    const { onCompleted } = this.#options;
+    const isFinished = await this.#finish(claim, value);
+    attemptCounts.completed++;
+    if (!onCompleted) return;
+    if (isFinished) return callListener(onCompleted, { job, result: value });
+    // The claim is also gone if the handler completed the job, or if a response was lost.
+    if ((finish || !job.signal.aborted) && (await store.isGone(claim)))
+      callListener(onCompleted, { job, result: finish ? finish.value : value });
+  }
+
   /** A job whose result cannot be stored still completes, because its effects have happened. */
-  async #complete(claim: Claim<Data>, value: unknown): Promise<void> {
+  async #finish(claim: Claim<Data>, value: unknown): Promise<boolean> {
     const { keys, store } = this.#context;
     let isSerializable = false;
     try {
       const ops = store.finishOps(claim, { value });
       isSerializable = true;
-      await store.finish(claim, ops);
+      return await store.finish(claim, ops);
     } catch (error) {
       if (isSerializable && !isNoSpace(error) && !isTooLarge(error)) throw error;
       warn(`the result of job ${claim.id} in queue ${keys.name} was not stored: ${errorText(error)}`);
-      await store.finish(claim, store.finishOps(claim, undefined));
+      return store.finish(claim, store.finishOps(claim, undefined));
     }
   }
 
   async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown, atMs: number): Promise<void> {
-    const result = await this.#context.store.fail(claim, { ...storedError(error), atMs });
+    const isFinal = error instanceof UnrecoverableError;
+    const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
     this.#report(job, error, result === 'dead');
   }
 
@@ -248,8 +310,14 @@ export class Executor<Data> {
 
   #report(job: Job<Data>, error: unknown, isDead: boolean): void {
     const { onFailed } = this.#options;
+    this.#context.attemptCounts.failed++;
     if (onFailed) callListener(onFailed, { job, error, isDead });
     else if (isDead)
       warn(`job ${job.id} in queue ${this.#context.keys.name} failed its last attempt: ${storedError(error).message}`);
   }
+}
+
+/** Returns undefined if the job gets no further attempt. */
+function retryDelayOf(stored: StoredJob<unknown>, error: unknown): number | undefined {
+  return error instanceof UnrecoverableError ? undefined : backoffMsOf(stored, randomFraction());
 }

@@ -1,8 +1,7 @@
-/** Inspects, retries and removes the jobs of a queue, and waits for their results. */
-import { type CallOptions, ClosedError, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { isCompacted, isTransient, pause, TxnBatcher, within } from '@quorate/client/internal';
+/** Inspects, retries and removes the jobs of a queue. */
+import { type CallOptions, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
+import { TxnBatcher } from '@quorate/client/internal';
 import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
-import { JobFailedError, NoResultError } from './errors.ts';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
@@ -34,9 +33,6 @@ interface Located<Data> {
 const recordPageSize = 50;
 /** How often a read or a removal is retried when a worker changes the job concurrently. */
 const conflictRetriesMax = 20;
-/** A wait for a result reads the job again at this interval, which also detects an outage. */
-const resultPollMs = 10_000;
-const watchRetryMs = 100;
 
 export class JobAdmin<Data> {
   readonly #db: ValueSpace;
@@ -52,18 +48,25 @@ export class JobAdmin<Data> {
     return job && this.#describe(id, job.state, job.stored);
   }
 
-  async *list(state: JobState, call: CallOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
+  /** `expectedCount` keeps a caller that wants few jobs from reading a whole page of records. */
+  async *list(
+    state: JobState,
+    expectedCount: number,
+    call: CallOptions,
+  ): AsyncGenerator<JobInfo<Data>, void, undefined> {
+    const pageSize = Math.min(expectedCount, recordPageSize);
     if (state === 'dead') {
       const prefix = this.#keys.list('dead');
-      for await (const kvs of scan(this.#db, { prefix, pageSize: recordPageSize }, call))
+      for await (const kvs of scan(this.#db, { prefix, pageSize }, call))
         for (const kv of kvs) yield this.#describe(kv.key.toString().slice(prefix.length), state, recordOf(kv));
       return;
     }
+    const batcher = new TxnBatcher(this.#db, call.signal ? { signal: call.signal } : {});
     for await (const entries of this.#entries(state, call)) {
-      for (let start = 0; start < entries.length; start += recordPageSize) {
-        const page = entries.slice(start, start + recordPageSize);
+      for (let start = 0; start < entries.length; start += pageSize) {
+        const page = entries.slice(start, start + pageSize);
         const keys = page.flatMap(({ id, key }) => [this.#keys.job(id), key]);
-        const { kvs } = await this.#read(keys, call);
+        const kvs = await Promise.all(keys.map(async (key) => (await batcher.get(Buffer.from(key), call)).kvs[0]));
         for (const [i, { id }] of page.entries()) {
           const [record, entry] = [kvs[2 * i], kvs[2 * i + 1]];
           if (record !== undefined && entry !== undefined) yield this.#describe(id, state, recordOf(record));
@@ -105,36 +108,6 @@ export class JobAdmin<Data> {
     return removed;
   }
 
-  async result(id: string, call: CallOptions & { readonly signal: AbortSignal }): Promise<unknown> {
-    const keys = this.#keys;
-    for (;;) {
-      const { kvs, revision } = await this.#read([keys.job(id), keys.dead(id), keys.result(id)], call);
-      const [job, dead, result] = kvs;
-      if (job !== undefined) {
-        if (recordOf(job).keepResultMs === undefined)
-          throw new NoResultError(keys.name, id, 'it was added without keepResultMs');
-        await this.#waitForDeletion(keys.job(id), revision, call.signal);
-      } else if (dead !== undefined) throw new JobFailedError(keys.name, id, recordOf(dead).error);
-      else if (result !== undefined) return JSON.parse(result.value.toString()).value;
-      else throw new NoResultError(keys.name, id, 'the job does not exist, or its result expired or was not stored');
-    }
-  }
-
-  /** Also resolves when the watch is interrupted, so that the caller reads the key again. */
-  async #waitForDeletion(key: string, revision: number, limit: AbortSignal): Promise<void> {
-    try {
-      await within(this.#db, { timeoutMs: resultPollMs, signal: limit }, async (signal) => {
-        const options = { startRevision: revision + 1, noPut: true, requireLeader: true, signal };
-        for await (const { kind } of this.#db.watch(key, options)) if (kind === 'events') return;
-        throw new ClosedError();
-      });
-    } catch (error) {
-      limit.throwIfAborted();
-      if (!isTransient(error) && !isCompacted(error)) throw error;
-      await pause(this.#db.clock, watchRetryMs, limit);
-    }
-  }
-
   async *#entries(state: Exclude<JobState, 'dead'>, call: CallOptions): AsyncGenerator<readonly JobEntry[]> {
     yield* scanEntries(this.#db, this.#keys, state, call);
     if (state === 'active') yield await findUntracked(this.#db, this.#keys, call);
@@ -145,7 +118,7 @@ export class JobAdmin<Data> {
     // The record names its index keys, so a consistent view takes a second read.
     let indexKeys: string[] = [];
     for (let i = 0; ; i++) {
-      const [record, dead, ...entries] = (await this.#read([keys.job(id), keys.dead(id), ...indexKeys], call)).kvs;
+      const [record, dead, ...entries] = await this.#read([keys.job(id), keys.dead(id), ...indexKeys], call);
       if (record === undefined) return dead && { state: 'dead', stored: recordOf(dead) };
       const stored = recordOf<Data>(record);
       const current = keys.indexKeys(stored.place);
@@ -161,9 +134,9 @@ export class JobAdmin<Data> {
   }
 
   /** Reads the keys at one revision. */
-  async #read(keys: string[], call: CallOptions): Promise<{ kvs: (KeyValue | undefined)[]; revision: number }> {
-    const { header, responses } = await this.#db.kv.txn({ success: keys.map((key) => op.get(key)) }, call);
-    return { kvs: responses.map(({ responseRange }) => responseRange!.kvs[0]), revision: header.revision };
+  async #read(keys: string[], call: CallOptions): Promise<(KeyValue | undefined)[]> {
+    const { responses } = await this.#db.kv.txn({ success: keys.map((key) => op.get(key)) }, call);
+    return responses.map(({ responseRange }) => responseRange!.kvs[0]);
   }
 
   #describe(id: string, state: JobState, stored: StoredJob<Data>): JobInfo<Data> {

@@ -19,7 +19,7 @@ import {
 import { backoffMsOf } from './backoff.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { QueueKeys } from './keys.ts';
-import { type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
+import { type DecodedJob, decodeJob, type JobError, type StoredJob, type StoredResult } from './stored-job.ts';
 
 /** A transaction that writes the keys of one job. */
 export interface JobTxn {
@@ -31,6 +31,8 @@ export interface JobTxn {
 /** The exclusive right to run a job and record its outcome. */
 export interface Claim<Data> extends DecodedJob<Data> {
   readonly id: string;
+  /** The revision that added the job, which tells it from other jobs with the same id. */
+  readonly createRevision: number;
   /** The revision of the claim. */
   readonly token: number;
   /** Holds for as long as the claim is valid. */
@@ -41,6 +43,15 @@ export interface Claim<Data> extends DecodedJob<Data> {
 
 /** `taken`: the job is no longer waiting. `blocked`: the queue is paused or the worker expired. */
 export type ClaimResult<Data> = Claim<Data> | 'taken' | 'blocked';
+
+/** A failed attempt to record. */
+export interface Failure {
+  readonly error: JobError;
+  /** Moves the job to the dead-letter queue even if it has attempts left. */
+  readonly isFinal?: boolean;
+  /** Must hold in addition to the claim. */
+  readonly conditions?: readonly Compare[];
+}
 
 /** `stale`: the claim was no longer valid. */
 export type FailureResult = 'requeued' | 'dead' | 'stale';
@@ -111,8 +122,9 @@ export class JobStore<Data> {
 
   untrackedClaim(record: KeyValue, token: number): Claim<Data> {
     const id = record.key.toString().slice(this.#keys.list('job').length);
-    const guard = compare.modRevision(record.key, '=', record.modRevision);
-    return { ...decodeJob<Data>(record.value.toString()), id, key: this.#keys.held(id), token, guard };
+    const { createRevision, modRevision } = record;
+    const guard = compare.modRevision(record.key, '=', modRevision);
+    return { ...decodeJob<Data>(record.value.toString()), id, createRevision, key: this.#keys.held(id), token, guard };
   }
 
   /** Protects an untracked claim from recovery for as long as the lease lives. */
@@ -121,22 +133,34 @@ export class JobStore<Data> {
   }
 
   /** Returns the operations that complete a job, and store its result if the job asks for that. */
-  finishOps({ id, key, stored }: Claim<Data>, result: { readonly value: unknown } | undefined): RequestOp[] {
+  finishOps(
+    { id, key, stored, createRevision }: Claim<Data>,
+    result: { readonly value: unknown } | undefined,
+  ): RequestOp[] {
     const keys = this.#keys;
     const ops = [op.delete(key), op.delete(keys.job(id))];
     if (stored.keepResultMs === undefined) return ops;
-    // An earlier job with the same id may have left a result.
+    // A producer of 0.10.0 does not delete the result of an earlier job with the same id.
     if (result === undefined) return [...ops, op.delete(keys.result(id))];
+    const record: StoredResult = { value: result.value, createRevision };
     const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);
-    return [...ops, op.put(keys.result(id), JSON.stringify(result)), op.put(expiry, `${resultTag}${id}`)];
+    return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
   }
 
-  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<void> {
-    await this.#write(claim.id, { compare: [claim.guard], success: ops });
+  /** Resolves with false if the claim was no longer valid, for example after an earlier write. */
+  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<boolean> {
+    return (await this.#write(claim.id, { compare: [claim.guard], success: ops })).succeeded;
+  }
+
+  /** Resolves with true if the job is neither waiting, active nor dead. */
+  async isGone({ id, createRevision }: Claim<Data>): Promise<boolean> {
+    const [job, dead] = [this.#keys.job(id), this.#keys.dead(id)];
+    const conditions = [compare.createRevision(job, '!=', createRevision), compare.version(dead, '=', 0)];
+    return (await this.#write(id, { compare: conditions, success: [] })).succeeded;
   }
 
   /** Records a failed attempt: schedules a retry, or moves the job to the dead-letter queue. */
-  async fail(claim: Claim<Data>, error: JobError, conditions: readonly Compare[] = []): Promise<FailureResult> {
+  async fail(claim: Claim<Data>, { error, isFinal = false, conditions = [] }: Failure): Promise<FailureResult> {
     const failed = { ...claim.stored, failed: claim.stored.failed + 1 };
     const { atMs } = error;
     const message = error.message.slice(0, shortMessageLength);
@@ -149,12 +173,12 @@ export class JobStore<Data> {
     ];
     for (const variant of variants.slice(0, -1)) {
       try {
-        return await this.#storeFailure(claim, variant, conditions);
+        return await this.#storeFailure(claim, variant, { isFinal, conditions });
       } catch (cause) {
         if (!isTooLarge(cause)) throw cause;
       }
     }
-    return this.#storeFailure(claim, variants.at(-1)!, conditions);
+    return this.#storeFailure(claim, variants.at(-1)!, { isFinal, conditions });
   }
 
   /** Requeues a job without using up an attempt: after a delay, or else at its former position. */
@@ -201,7 +225,8 @@ export class JobStore<Data> {
 
   #trackedClaim(id: string, key: string, token: number, record: KeyValue): Claim<Data> {
     const { stored, isValid } = decodeJob<Data>(record.value.toString());
-    return { stored, isValid, id, key, token, guard: compare.createRevision(key, '=', token) };
+    const guard = compare.createRevision(key, '=', token);
+    return { stored, isValid, id, createRevision: record.createRevision, key, token, guard };
   }
 
   #isClaimable(indexKey: string): Compare[] {
@@ -211,12 +236,12 @@ export class JobStore<Data> {
   async #storeFailure(
     claim: Claim<Data>,
     failed: StoredJob<unknown>,
-    conditions: readonly Compare[],
+    { isFinal, conditions }: Required<Omit<Failure, 'error'>>,
   ): Promise<FailureResult> {
     const keys = this.#keys;
     const { id } = claim;
     const guards = [claim.guard, ...conditions];
-    const backoffMs = backoffMsOf(failed, randomFraction());
+    const backoffMs = isFinal ? undefined : backoffMsOf(failed, randomFraction());
     const atMicros = (this.#db.clock.wallMs() + (backoffMs ?? 0)) * 1_000;
     const place = keys.index({ state: 'delayed', priority: failed.priority, atMicros, id });
     const isDead = backoffMs === undefined;

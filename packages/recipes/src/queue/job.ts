@@ -1,7 +1,7 @@
 /** The public types of workers and their handlers. */
 import type { Compare, RequestOp } from '@quorate/client';
 
-/** One attempt of a job, as passed to a handler. */
+/** One attempt of a job. A test can pass a hand-written one to a handler. */
 export interface Job<Data> {
   readonly id: string;
   readonly data: Data;
@@ -28,6 +28,13 @@ export interface Job<Data> {
    * `txn({ compare: [job.isOwner()], success: [op.put(…), ...job.finishOps()] })`.
    */
   finishOps(result?: unknown): readonly RequestOp[];
+  /** See {@link ActiveJob.snooze}. Workers always provide it; a hand-written job may omit it. */
+  // biome-ignore lint/suspicious/noExplicitAny: no other type is both optional and callable.
+  snooze?: any;
+}
+
+/** A job as a worker passes it to a handler. */
+export interface ActiveJob<Data> extends Job<Data> {
   /**
    * Runs the job again `delayMs` after the handler returns, instead of completing it. This does not
    * use up an attempt, and has no effect if the handler throws.
@@ -37,6 +44,13 @@ export interface Job<Data> {
 
 /** Processes a job. The attempt fails if it throws or rejects. */
 export type JobHandler<Data> = (job: Job<Data>) => unknown;
+
+/** A completed job. */
+export interface JobCompletion<Data> {
+  readonly job: Job<Data>;
+  /** The handler's return value, or the value that it committed with `finishOps`. */
+  readonly result: unknown;
+}
 
 /** A failed attempt. */
 export interface JobFailure<Data> {
@@ -48,12 +62,14 @@ export interface JobFailure<Data> {
 
 /** Options of a worker. */
 export interface WorkOptions<Data> {
-  /** Maximum number of jobs that run concurrently; default 1. */
+  /** Maximum number of running handlers, including those that have timed out; default 1. */
   readonly concurrency?: number | undefined;
   /** Seconds after this process dies until other workers recover its jobs; default 10. */
   readonly ttl?: number | undefined;
   /** Timeout in milliseconds for the attempts of jobs that do not set their own. Default: none. */
   readonly attemptTimeoutMs?: number | undefined;
+  /** Called after this worker has completed a job. */
+  readonly onCompleted?: ((completion: JobCompletion<Data>) => void) | undefined;
   /**
    * Called after each failed attempt, including those of crashed workers whose jobs this worker
    * recovers. Default: a process warning for each dead job.

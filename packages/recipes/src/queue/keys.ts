@@ -8,7 +8,7 @@
  * - `dead/ID`: the record of a job that has used up its attempts, in place of `job/ID`.
  * - `worker/WORKER`: a live worker, attached to its lease.
  * - `held/ID`: marks a job that a live worker claimed while the store was full.
- * - `result/ID`: the stored result of a completed job.
+ * - `result/ID`: the stored result of a completed job, until the id is used again.
  * - `expiry/TIME-NAME`: deleted after TIME, along with the result of the job that its value names.
  * - `paused`: exists while the queue is paused.
  */

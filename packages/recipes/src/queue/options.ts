@@ -19,6 +19,7 @@ const workNames: OptionTable<WorkOptions<unknown>> = {
   concurrency: 'number',
   ttl: 'number',
   attemptTimeoutMs: 'number',
+  onCompleted: true,
   onFailed: true,
   onProblem: true,
 };
@@ -41,9 +42,10 @@ export function checkJobOptions(options: JobOptions): void {
 /** Throws TypeError or RangeError for an unknown or invalid option. */
 export function checkWorkOptions<Data>(options: WorkOptions<Data>): void {
   checkOnly('work', options, workNames);
-  const { concurrency = 1, onFailed, onProblem } = options;
+  const { concurrency = 1, onCompleted, onFailed, onProblem } = options;
   if (!(concurrency >= 1)) throw new RangeError(`concurrency must be 1 or more, not ${inspect(concurrency)}`);
   checkAttemptTimeout(options);
+  checkFunction('onCompleted', onCompleted);
   checkFunction('onFailed', onFailed);
   checkFunction('onProblem', onProblem);
 }
@@ -64,14 +66,15 @@ export function checkState(state: JobState): void {
   throw new TypeError(`state must be one of ${jobStates.join(', ')}, not ${inspect(state)}`);
 }
 
-/** Returns the id as a string. Numbers and objects with their own `toString` are converted. */
+/** Accepts strings, numbers, and objects with their own `toString`. */
+export function isJobId(id: unknown): boolean {
+  if (typeof id === 'string' || typeof id === 'bigint' || Number.isFinite(id)) return true;
+  return typeof id === 'object' && id?.toString !== undefined && id.toString !== Object.prototype.toString;
+}
+
+/** Returns the id as a string. */
 export function toJobId(id: unknown): string {
-  if (typeof id === 'string') return id;
-  const isConvertible =
-    typeof id === 'bigint' ||
-    Number.isFinite(id) ||
-    (typeof id === 'object' && id?.toString !== undefined && id.toString !== Object.prototype.toString);
-  if (isConvertible) return String(id);
+  if (isJobId(id)) return String(id);
   throw new TypeError(`id must be a string, not ${inspect(id, { depth: 0 })}`);
 }
 

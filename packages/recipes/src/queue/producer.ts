@@ -8,7 +8,7 @@
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isTimeout, isTransient, pause, system, TxnBatcher, within } from '@quorate/client/internal';
+import { isTimeout, isTooLarge, isTransient, pause, system, TxnBatcher, warn, within } from '@quorate/client/internal';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { SpaceGuard } from './space-guard.ts';
@@ -20,11 +20,14 @@ export interface NewJob {
   /** Its index key, which is unique to this call. */
   readonly place: string;
   readonly txn: JobTxn;
+  readonly recordLength: number;
 }
 
 /** The state of one call. */
 interface AddCall {
   readonly job: NewJob;
+  /** Set when the job only fits into a request without padding. */
+  isUnpadded?: boolean;
   /** The write whose outcome is unknown, if any. */
   unresolved?: { readonly fence: Fence; readonly error: unknown } | undefined;
 }
@@ -40,7 +43,7 @@ const retryPauseMs = 100;
 /** Short, because a write that was forwarded to a failed leader gets no response. */
 const fenceWriteTimeoutMs = 2_500;
 const historyTimeoutMs = 10_000;
-/** Requests for large jobs are padded, so that a job that fits can also store a short error. */
+/** Requests for large jobs are padded, to detect a job that leaves no space for a short error. */
 const paddedLengthMin = 16_000;
 const paddingLength = 1_000;
 
@@ -59,7 +62,12 @@ export class Producer {
   }
 
   /** Builds the transaction that stores a job unless its id is in use. */
-  build(id: string, data: unknown, options: JobOptions, traceContext?: Record<string, string>): NewJob {
+  build(
+    id: string,
+    data: unknown,
+    options: JobOptions & { readonly id?: unknown },
+    traceContext?: Record<string, string>,
+  ): NewJob {
     const keys = this.#keys;
     const { priority = 0, delayMs = 0, attempts = 5, backoffMs = 1_000, keepResultMs } = options;
     // JSON has no Infinity.
@@ -80,10 +88,11 @@ export class Producer {
       place,
     };
     const record = JSON.stringify(stored);
-    const absent = [keys.job(id), keys.dead(id)];
-    if (record.length >= paddedLengthMin) absent.push(keys.prefix + ' '.repeat(paddingLength));
-    const conditions = absent.map((key) => compare.version(key, '=', 0));
-    return { id, place, txn: { compare: conditions, success: [op.put(keys.job(id), record), op.put(place, '')] } };
+    const conditions = [keys.job(id), keys.dead(id)].map((key) => compare.version(key, '=', 0));
+    const success = [op.put(keys.job(id), record), op.put(place, '')];
+    // An earlier job may have left a result, unless the id was just generated.
+    if (options.id !== undefined && options.id !== null) success.push(op.delete(keys.result(id)));
+    return { id, place, txn: { compare: conditions, success }, recordLength: record.length };
   }
 
   /**
@@ -92,7 +101,9 @@ export class Producer {
    */
   toOp({ txn }: NewJob): RequestOp {
     const receipt = newExpiringKey(this.#db, this.#keys);
-    return op.txn({ compare: [compare.version(receipt, '=', 0)], success: [op.put(receipt, ''), op.txn(txn)] });
+    const putReceipt = op.put(receipt, '');
+    const conditions = [compare.version(receipt, '=', 0), ...txn.compare];
+    return op.txn({ compare: conditions, success: [putReceipt, ...txn.success], failure: [putReceipt] });
   }
 
   /** Resolves with false if the id is in use. After a transient error, the outcome is unknown. */
@@ -134,7 +145,8 @@ export class Producer {
   }
 
   async #write(call: AddCall, signal: AbortSignal | undefined): Promise<boolean> {
-    const { id, place, txn } = call.job;
+    const { id, place, txn, recordLength } = call.job;
+    const isPadded = recordLength >= paddedLengthMin && call.isUnpadded !== true;
     if (call.unresolved !== undefined) {
       if (await call.unresolved.fence.wasWritten(place)) return true;
       call.unresolved = undefined;
@@ -144,16 +156,20 @@ export class Producer {
     fence.inFlight.add(place);
     try {
       const guarded = { compare: [compare.version(fence.key, '=', 0), ...txn.compare], success: txn.success };
+      if (isPadded) guarded.compare.push(compare.version(this.#keys.prefix + ' '.repeat(paddingLength), '=', 0));
       const { succeeded } = await this.#batcher.run(id, guarded, { signal });
       fence.inFlight.delete(place);
+      if (succeeded && call.isUnpadded)
+        warn(`job ${id} in queue ${this.#keys.name} nearly fills a request, so a failed attempt may lose its data`);
       if (succeeded || !fence.isClosed) return succeeded;
     } catch (error) {
       const isUnsent = error instanceof RpcError && !error.sent;
       if (isTransient(error) && !isUnsent) call.unresolved = { fence, error };
       else fence.inFlight.delete(place);
-      throw error;
+      if (!isPadded || !isTooLarge(error)) throw error;
+      call.isUnpadded = true;
     }
-    // Another call closed the fence first, so the failed comparison says nothing about the id.
+    // The padding did not fit, or another call closed the fence first and so failed the comparison.
     return this.#write(call, signal);
   }
 

@@ -142,7 +142,7 @@ export class Recovery<Data> {
 
   async #fail(claim: Claim<Data>, message: string, conditions: readonly Compare[]): Promise<void> {
     const { db, store } = this.#context;
-    const result = await store.fail(claim, { message, atMs: db.clock.wallMs() }, conditions);
+    const result = await store.fail(claim, { error: { message, atMs: db.clock.wallMs() }, conditions });
     if (result !== 'stale') this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
   }
 

@@ -1,8 +1,9 @@
-/** Reads that span a whole queue: counts, key ranges in pages, and untracked jobs. */
+/** Reads that span a whole queue: counts, key ranges in pages, the oldest and untracked jobs. */
 import { type CallOptions, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { endOfPrefix } from '@quorate/client/internal';
 import type { KeyVersion } from './admin-txns.ts';
 import { type JobState, jobStates, type QueueKeys } from './keys.ts';
+import { findOldest } from './oldest-job.ts';
 
 /** A job and the key that puts it in its state. */
 export interface JobEntry extends KeyVersion {
@@ -26,6 +27,16 @@ export async function countKeys(db: ValueSpace, keys: QueueKeys, call: CallOptio
   const success = groups.map((group) => op.get(keys.list(group), { prefix: true, countOnly: true }));
   const { responses } = await db.kv.txn({ success }, call);
   return Object.fromEntries(groups.map((group, i) => [group, responses[i]!.responseRange!.count])) as KeyCounts;
+}
+
+/** Returns how long the oldest job has been ready to run, or 0 if none is. */
+export async function longestWaitMs(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<number> {
+  const nowMs = db.clock.wallMs();
+  const oldest = await findOldest(keys, nowMs, async (state, from) => {
+    const { kvs, more } = await db.kv.get(from, { end: endOfPrefix(keys.list(state)), limit: 1, keysOnly: true }, call);
+    return { key: kvs[0]?.key.toString(), more };
+  });
+  return Math.max(0, nowMs - (oldest?.readyAtMs ?? nowMs));
 }
 
 /** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */

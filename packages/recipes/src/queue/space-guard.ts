@@ -2,8 +2,9 @@
  * Rejects new jobs while the store is nearly full, so that workers keep the space they need to
  * record their progress.
  *
- * The reserve is 10% of the quota, or the size of the backlog if that is smaller. Without that cap,
- * uncompacted history could block an empty queue, and no write would trigger a compaction.
+ * The reserve is 10% of the quota, or the size of the backlog if that is smaller. History counts as
+ * free space: a member compacts only when writes reach it, so a guard that counted history would
+ * block the queue forever. A server that does not report its live data gets no reserve.
  */
 import { ClosedError, KvError, type ValueSpace } from '@quorate/client';
 import { isTransient, KeyServices, pause } from '@quorate/client/internal';
@@ -13,8 +14,10 @@ import type { QueueKeys } from './keys.ts';
 interface Usage {
   readonly freeBytes: number;
   readonly reserveBytes: number;
+  /** True if `freeBytes` includes the space that history takes. */
+  readonly isLive: boolean;
   /** Read on first use, which happens only near the quota. */
-  jobCount?: Promise<number>;
+  backlogBytes?: Promise<number>;
 }
 
 const reserveFraction = 0.1;
@@ -24,7 +27,9 @@ const reportingLagMs = 250;
 /** Pessimistic estimates of what the store adds to the bytes of a job. */
 const amplification = 2;
 const jobOverheadBytes = 512;
-const unlimited: Usage = { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: 0 };
+/** The number of records from which the average size of a job is estimated. */
+const sampleSize = 8;
+const unlimited: Usage = { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: 0, isLive: false };
 
 export class SpaceGuard {
   readonly #db: ValueSpace;
@@ -42,16 +47,16 @@ export class SpaceGuard {
 
   /** Rejects with KvError `noSpace` if these jobs would use the workers' reserve. */
   async admit(jobCount: number, putBytes: number): Promise<void> {
-    const costBytes = putBytes * amplification + jobCount * jobOverheadBytes;
+    const costBytes = costOf(jobCount, putBytes);
     const ageMs = this.#db.clock.nowMs() - this.#measuredMs;
     if (this.#usage === undefined || ageMs > usageAgeMaxMs) this.#measure(ageMs < 2 * usageAgeMaxMs);
     const unreportedBytes = this.#admittedBytes + this.#earlierBytes;
     this.#admittedBytes += costBytes;
-    if (await this.#fits(costBytes, jobCount, unreportedBytes)) return;
+    if (await this.#fits(costBytes, unreportedBytes)) return;
     // Only a fresh measurement justifies a rejection.
     if (unreportedBytes > 0) await pause(this.#db.clock, reportingLagMs, undefined);
     this.#measure(false);
-    if (await this.#fits(costBytes, jobCount, 0)) {
+    if (await this.#fits(costBytes, 0)) {
       this.#admittedBytes += costBytes;
       return;
     }
@@ -59,13 +64,15 @@ export class SpaceGuard {
     throw new KvError('noSpace', { cause });
   }
 
-  async #fits(costBytes: number, jobCount: number, unreportedBytes: number): Promise<boolean> {
+  async #fits(costBytes: number, unreportedBytes: number): Promise<boolean> {
     try {
       const usage = await this.#usage!;
       const leftBytes = usage.freeBytes - unreportedBytes - costBytes;
       if (leftBytes >= usage.reserveBytes) return true;
-      usage.jobCount ??= this.#countJobs();
-      const backlogBytes = ((await usage.jobCount) * costBytes) / jobCount + unreportedBytes;
+      // Without the size of the live data, only an outdated measurement is a reason to wait.
+      if (!usage.isLive && unreportedBytes === 0) return usage.freeBytes > 0;
+      usage.backlogBytes ??= this.#estimateBacklog();
+      const backlogBytes = (await usage.backlogBytes) + unreportedBytes;
       return backlogBytes === 0 || leftBytes >= backlogBytes;
     } catch (error) {
       this.#measuredMs = Number.NEGATIVE_INFINITY;
@@ -83,12 +90,14 @@ export class SpaceGuard {
   async #readUsage(): Promise<Usage> {
     if (!(this.#db instanceof KeyServices)) return unlimited;
     try {
-      const { dbSizeInUse, dbSizeQuota, errors } = await this.#db.memberStatus();
-      // etcd does not apply its NOSPACE alarm to the nested transactions that add jobs.
-      if (errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0 };
+      const { dbSizeInUse, dbSizeLive, dbSizeQuota, errors } = await this.#db.memberStatus();
+      const isLive = dbSizeLive !== undefined;
+      // etcd applies neither its quota nor its alarm to the nested transactions that add jobs.
+      if (!isLive && errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0, isLive };
       // etcd reports its quota since version 3.6.
       if (dbSizeQuota <= 0) return unlimited;
-      return { freeBytes: dbSizeQuota - dbSizeInUse, reserveBytes: dbSizeQuota * reserveFraction };
+      const freeBytes = dbSizeQuota - (dbSizeLive ?? dbSizeInUse);
+      return { freeBytes, reserveBytes: dbSizeQuota * reserveFraction, isLive };
     } catch (error) {
       if (isTransient(error) || error instanceof ClosedError) throw error;
       // Some versions of etcd report their status only to root.
@@ -96,8 +105,14 @@ export class SpaceGuard {
     }
   }
 
-  async #countJobs(): Promise<number> {
-    const range = { prefix: true, countOnly: true, serializable: true };
-    return (await this.#db.kv.get(this.#keys.list('job'), range)).count;
+  async #estimateBacklog(): Promise<number> {
+    const range = { prefix: true, limit: sampleSize, serializable: true };
+    const { count, kvs } = await this.#db.kv.get(this.#keys.list('job'), range);
+    const sampleBytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+    return count === 0 ? 0 : costOf(count, (count * sampleBytes) / kvs.length);
   }
+}
+
+function costOf(jobCount: number, putBytes: number): number {
+  return putBytes * amplification + jobCount * jobOverheadBytes;
 }

@@ -11,7 +11,10 @@ export interface JobOptions {
   readonly attempts?: number | undefined;
   /** Milliseconds before the first retry; default 1,000. Doubles for each retry, up to an hour. */
   readonly backoffMs?: number | undefined;
-  /** Milliseconds after which an attempt fails and its signal is aborted. Default: the worker's. */
+  /**
+   * Milliseconds after which an attempt fails and its signal is aborted. The handler keeps its
+   * concurrency slot until it returns. Default: the worker's.
+   */
   readonly attemptTimeoutMs?: number | undefined;
   /** Keeps the handler's return value for `Queue.result` for at least this many milliseconds. */
   readonly keepResultMs?: number | undefined;
@@ -46,6 +49,13 @@ export interface StoredJob<Data> extends Pick<JobOptions, 'attemptTimeoutMs' | '
   readonly traceContext?: Readonly<Record<string, string>> | undefined;
   /** The index key under which the job was last enqueued. */
   readonly place: string;
+}
+
+/** The JSON value of `result/ID`. */
+export interface StoredResult {
+  readonly value: unknown;
+  /** The revision that added the job. Workers of 0.10.0 omit it. */
+  readonly createRevision?: number;
 }
 
 /** A decoded record. An invalid one is represented as a job whose data is the stored text. */

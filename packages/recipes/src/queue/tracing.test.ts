@@ -37,7 +37,7 @@ test('reports the outcome of each attempt, without the data or the result', asyn
   let calls = 0;
   const worker = queue.work((job) => {
     calls++;
-    if (calls === 1) return new Promise(() => {});
+    if (calls === 1) return new Promise((resolve) => clock.after(200, () => resolve('late')));
     if (calls === 2) job.snooze(1);
     return 'secret';
   });

@@ -11,12 +11,19 @@ import type { QueueKeys } from './keys.ts';
 import type { ProblemReports } from './problem-reports.ts';
 import { Wakeup } from './wakeup.ts';
 
+/** The number of attempts that have ended in this process, by outcome. */
+export interface AttemptCounts {
+  completed: number;
+  failed: number;
+}
+
 /** What all parts of a worker share. */
 export interface WorkerContext<Data> {
   readonly db: ValueSpace;
   readonly keys: QueueKeys;
   readonly store: JobStore<Data>;
   readonly problems: ProblemReports;
+  readonly attemptCounts: AttemptCounts;
 }
 
 const probeIntervalMs = 1_000;

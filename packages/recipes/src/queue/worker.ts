@@ -1,7 +1,7 @@
 /** The lifecycle of a worker: opens sessions, restarts after errors, and shuts down gracefully. */
 import { setMaxListeners } from 'node:events';
 import { unlessAborted } from '@quorate/base';
-import { ClosedError, KvError, type Limits, type ValueSpace } from '@quorate/client';
+import { ClosedError, KvError, type Limits } from '@quorate/client';
 import {
   checkArgumentCount,
   checkNames,
@@ -13,9 +13,9 @@ import {
 } from '@quorate/client/internal';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
-import type { JobHandler, WorkOptions } from './job.ts';
+import type { ActiveJob, WorkOptions } from './job.ts';
 import { JobStore } from './job-store.ts';
-import type { QueueKeys } from './keys.ts';
+import { QueueKeys } from './keys.ts';
 import { checkWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
@@ -37,22 +37,29 @@ export class Worker<Data> {
   readonly #finished: Promise<void>;
 
   /** @internal */
-  constructor(db: ValueSpace, keys: QueueKeys, handler: JobHandler<Data>, options: WorkOptions<Data>) {
+  constructor(
+    queue: Pick<WorkerContext<Data>, 'db' | 'keys' | 'attemptCounts'>,
+    handler: (job: ActiveJob<Data>) => unknown,
+    options: WorkOptions<Data>,
+  ) {
+    if (!(queue?.keys instanceof QueueKeys))
+      throw new TypeError('a Worker cannot be constructed directly; use new Queue(db, name).work(handler, options)');
+    const { db, keys } = queue;
     if (typeof handler !== 'function') throw new TypeError('work requires a handler function');
     checkWorkOptions(options);
     for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
     const store = new JobStore<Data>(db, keys, this.#halted.signal);
     const problems = new ProblemReports(`a worker of queue ${keys.name} is impaired`, options.onProblem);
-    this.#context = { db, keys, store, problems };
+    this.#context = { ...queue, store, problems };
     this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
   }
 
   /**
-   * Stops claiming jobs, and resolves when the running jobs have finished. On timeout or abort, it
-   * aborts their signals, requeues them without using up an attempt, and rejects. That cleanup
-   * takes at most one more second.
+   * Stops claiming jobs, and resolves when all handlers have returned, including those that have
+   * timed out. On timeout or abort, it aborts their signals, requeues their jobs without using up
+   * an attempt, and rejects. That cleanup takes at most one more second.
    */
   close(limits?: Limits): Promise<void>;
   async close(limits: Limits = {}, ...extra: unknown[]): Promise<void> {

@@ -101,10 +101,12 @@ export class SessionRecords {
     if (ttl <= 0) return this.delete(id);
     const key = prefix + id;
     const userKey = this.#userKeyOf(id, session);
+    // The request may keep changing its session while the lease is granted.
+    const text = JSON.stringify(session);
     // Comparing the value of a missing key is false, so the write goes into the failure branch.
     const isDestroyed = [compare.value(key, '=', tombstone)];
     await this.#txn(ttl * (1 + touchSlack), false, (lease) => {
-      const put = op.put(key, JSON.stringify(session), { lease });
+      const put = op.put(key, text, { lease });
       if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
       const isEnded = [compare.value(userKey, '=', ended)];
       const puts = [put, op.put(userKey, '', { lease })];

@@ -3,8 +3,8 @@ import { storedError } from './stored-error.ts';
 
 test('truncates a long message and keeps the stack frames', () => {
   const { message, stack } = storedError(new Error('x'.repeat(900_000)));
-  expect(message).toBe(`${'x'.repeat(1_000)}... (899000 more characters)`);
-  expect(stack).toContain(`Error: ${message}\n    at `);
+  expect(message).toBe(`${'x'.repeat(16_000)}... (884000 more characters)`);
+  expect(stack).toContain(`Error: ${'x'.repeat(1_000)}... (899000 more characters)\n    at `);
 });
 
 test('keeps three levels of a circular chain of causes', () => {
@@ -17,7 +17,7 @@ test('keeps three levels of a circular chain of causes', () => {
 });
 
 test('does not split a surrogate pair', () => {
-  expect(storedError(`${'x'.repeat(999)}😀`).message).toBe(`${'x'.repeat(999)}... (2 more characters)`);
+  expect(storedError(`${'x'.repeat(15_999)}😀`).message).toBe(`${'x'.repeat(15_999)}... (2 more characters)`);
 });
 
 test('describes values that are not errors, and errors whose getters throw', () => {

@@ -9,17 +9,20 @@ export interface StoredError {
   readonly cause?: StoredError | undefined;
 }
 
-const messageLengthMax = 1_000;
+/** Long enough for a message that holds a response body, which applications may parse. */
+const messageLengthMax = 16_000;
+/** Applies to causes, and to the copy of the message in the stack. */
+const summaryLengthMax = 1_000;
 const stackLengthMax = 4_000;
 const causeDepthMax = 3;
 
-/** Never throws. The result holds at most about 8,000 characters. */
+/** Never throws. The result holds at most about 23,000 characters. */
 export function storedError(error: unknown): StoredError {
   try {
     const record = withCauses(error, causeDepthMax);
     if (!(error instanceof Error) || typeof error.stack !== 'string') return record;
     // The stack starts with the whole message, which would push the frames past the limit.
-    const stack = error.stack.replace(error.message, () => record.message);
+    const stack = error.stack.replace(error.message, () => truncate(String(error.message), summaryLengthMax));
     return { ...record, stack: truncate(stack, stackLengthMax) };
   } catch {
     return { message: 'the thrown value could not be converted to text' };
@@ -28,7 +31,8 @@ export function storedError(error: unknown): StoredError {
 
 function withCauses(error: unknown, depth: number): StoredError {
   const value = error instanceof Error ? error.message : error;
-  const message = truncate(typeof value === 'string' ? value : inspect(value), messageLengthMax);
+  const lengthMax = depth === causeDepthMax ? messageLengthMax : summaryLengthMax;
+  const message = truncate(typeof value === 'string' ? value : inspect(value), lengthMax);
   if (!(error instanceof Error) || error.cause === undefined || depth === 0) return { message };
   return { message, cause: withCauses(error.cause, depth - 1) };
 }

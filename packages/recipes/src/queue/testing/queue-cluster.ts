@@ -1,9 +1,13 @@
 /** A simulated cluster on virtual time, with a quota, a request size limit and late writes. */
 import { type Client, KvError, type RequestOp, RpcError, StatusCode } from '@quorate/client';
+import { replaceSystem, system } from '@quorate/client/internal';
 import { MiniCluster } from '@quorate/client/testing';
+import { onTestFinished } from 'vitest';
 import { Queue } from '../../queue.ts';
-import type { JobFailure, JobHandler, WorkOptions } from '../job.ts';
+import type { ActiveJob, JobFailure, WorkOptions } from '../job.ts';
 import type { Worker } from '../worker.ts';
+
+type Handler<Data> = (job: ActiveJob<Data>) => unknown;
 
 /** A worker with its own client, like a separate process. */
 export interface WorkerProcess<Data> {
@@ -16,7 +20,7 @@ export class QueueCluster<Data> extends MiniCluster {
   /** While true, requests that need space are rejected. */
   isFull = false;
   requestBytesMax = 50_000;
-  usage = { dbSizeInUse: 0, dbSizeQuota: 0 };
+  usage: { dbSizeInUse: number; dbSizeLive?: number; dbSizeQuota: number } = { dbSizeInUse: 0, dbSizeQuota: 0 };
   /** Returns a delay if the next transaction fails for its sender but commits that much later. */
   lateByMs: () => number | undefined = () => undefined;
   readonly failures: JobFailure<Data>[] = [];
@@ -54,7 +58,7 @@ export class QueueCluster<Data> extends MiniCluster {
     return client;
   }
 
-  startWorker(handler: (db: Client) => JobHandler<Data>, options: WorkOptions<Data> = {}): WorkerProcess<Data> {
+  startWorker(handler: (db: Client) => Handler<Data>, options: WorkOptions<Data> = {}): WorkerProcess<Data> {
     const leases: bigint[] = [];
     const db = this.connect(leases);
     const worker = new Queue<Data>(db, 'tasks').work(handler(db), {
@@ -71,7 +75,7 @@ export class QueueCluster<Data> extends MiniCluster {
     return { worker, kill };
   }
 
-  work(handler: JobHandler<Data>, options: WorkOptions<Data> = {}): WorkerProcess<Data> {
+  work(handler: Handler<Data>, options: WorkOptions<Data> = {}): WorkerProcess<Data> {
     return this.startWorker(() => handler, options);
   }
 
@@ -99,6 +103,13 @@ export class QueueCluster<Data> extends MiniCluster {
     if (putBytes > this.requestBytesMax) throw new KvError('requestTooLarge');
     if (putBytes > 0 && this.isFull) throw new KvError('noSpace');
   }
+}
+
+/** Collects process warnings until the test ends. */
+export function captureWarnings(): string[] {
+  const warnings: string[] = [];
+  onTestFinished(replaceSystem({ ...system(), warn: (text) => warnings.push(text) }));
+  return warnings;
 }
 
 export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {

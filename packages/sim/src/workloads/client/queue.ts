@@ -3,7 +3,7 @@
  * worker at a time, guarded effects happen exactly once, and attempts, delays and backoff are kept.
  */
 import { op } from '@quorate/client';
-import { type Job, JobFailedError, Queue } from '@quorate/recipes/queue';
+import { type Job, type JobCompletion, JobFailedError, Queue, UnrecoverableError } from '@quorate/recipes/queue';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, timerSlackMs } from './client-workload.ts';
@@ -30,6 +30,7 @@ interface Run {
   /** `finishing` from the moment that the handler may complete the job. */
   state: 'running' | 'finishing' | 'snoozed' | 'failed';
   failedMs?: number;
+  isUnrecoverable?: boolean;
 }
 
 const recordPrefix = 'queue/q/job/';
@@ -111,7 +112,7 @@ class Jobs extends ClientWorkload {
       let isClosed = false;
       const handler = async (job: Job<string>): Promise<string> => {
         running.add(job);
-        const active = [...running].filter(({ signal }) => !signal.aborted).length;
+        const active = running.size;
         this.expect(
           active <= concurrency,
           () => `${actor.id} runs ${active} jobs with a concurrency of ${concurrency}`,
@@ -119,14 +120,22 @@ class Jobs extends ClientWorkload {
         this.expect(!isClosed, () => `${actor.id} runs job ${job.data} after its worker was closed`);
         return this.#handle(actor, job).finally(() => running.delete(job));
       };
-      const worker = queue.work(handler, { concurrency, ttl: 2, onFailed: () => {}, onProblem: () => {} });
+      const onCompleted = ({ job: { data }, result }: JobCompletion<string>): void => {
+        const isRight = result === data && this.#jobs.get(data)!.end === 'completed';
+        this.expect(isRight, () => `${actor.id} reports that job ${data} completed with ${result}`);
+      };
+      const worker = queue.work(handler, { concurrency, ttl: 2, onCompleted, onFailed: () => {}, onProblem: () => {} });
       do await this.rest(actor, 8_000);
       while (this.phase === 'faults' && chance(this.random, 85));
       if (this.phase !== 'faults') return;
       this.log(actor, 'closes its worker');
-      await worker.close(this.limits(actor)).catch((error: unknown) => this.tolerate(error));
+      let isInterrupted = false;
+      await worker.close(this.limits(actor)).catch((error: unknown) => {
+        isInterrupted = true;
+        this.tolerate(error);
+      });
       isClosed = true;
-      const left = [...running].find(({ signal }) => !signal.aborted);
+      const left = [...running].find(({ signal }) => !(isInterrupted && signal.aborted));
       this.expect(left === undefined, () => `the worker of ${actor.id} closed while job ${left?.data} was running`);
     }
   }
@@ -143,7 +152,8 @@ class Jobs extends ClientWorkload {
     if (dice < 2) {
       run.state = 'failed';
       if (!job.signal.aborted) run.failedMs = this.nowMs;
-      throw new Error('the handler failed');
+      run.isUnrecoverable = chance(this.random, 15);
+      throw new (run.isUnrecoverable ? UnrecoverableError : Error)('the handler failed');
     }
     run.state = dice === 2 ? 'snoozed' : 'finishing';
     if (run.state === 'snoozed') job.snooze(this.random.below(300));
@@ -197,7 +207,11 @@ class Jobs extends ClientWorkload {
     this.context.tally(`${job.end} jobs`);
     if (dead !== undefined) {
       const { failed } = JSON.parse(dead.value!) as { failed: number };
-      this.expect(failed === job.attempts, () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`);
+      const isFinal = job.runs.some((run) => run.isUnrecoverable === true && run.job.attempt === failed);
+      this.expect(
+        isFinal || failed === job.attempts,
+        () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`,
+      );
       return;
     }
     const latest = job.runs.toSorted((a, b) => a.job.token - b.job.token).at(-1);

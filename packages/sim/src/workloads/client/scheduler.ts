@@ -3,10 +3,12 @@
  * order and without overlap. With `missed: 'all'`, none is left out.
  */
 import { op } from '@quorate/client';
-import { type Missed, type Run, schedule } from '@quorate/recipes/scheduler';
+import { type Missed, type Run, type RunOutcome, schedule } from '@quorate/recipes/scheduler';
 import { chance, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+
+const outcomeKey = 'queue/schedule:tick/last-outcome';
 
 class Schedules extends ClientWorkload {
   readonly #missed: Missed;
@@ -22,6 +24,7 @@ class Schedules extends ClientWorkload {
     this.history.onRevision((changes) => {
       for (const { key, value, previous } of changes) {
         if (key === 'completed' && previous !== undefined) this.#checkOrder(Number(previous.value), Number(value));
+        if (key === outcomeKey) this.#checkOutcome(JSON.parse(value!), previous && JSON.parse(previous.value!));
       }
     });
     this.spawn('cron', 2 + this.random.below(2), (actor) => this.#participate(actor));
@@ -77,6 +80,12 @@ class Schedules extends ClientWorkload {
   #isOwner(run: Run): boolean {
     const actor = this.#running.get(run);
     return actor !== undefined && !run.signal.aborted && this.hasRunSince(actor, this.nowMs);
+  }
+
+  #checkOutcome({ status, dueMs, token }: RunOutcome, previous: RunOutcome | undefined): void {
+    const isDone = dueMs <= Number(this.history.live.get('completed')?.value);
+    this.expect(status !== 'completed' || isDone, () => `the run for ${dueMs} is recorded as completed, but is not`);
+    this.expect(token >= (previous?.token ?? 0), () => `the outcome for ${dueMs} replaced a later one`);
   }
 
   #checkOrder(previousMs: number, dueMs: number): void {

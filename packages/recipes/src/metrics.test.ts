@@ -1,0 +1,56 @@
+import { expect, test } from 'vitest';
+import { exportMetrics } from './metrics.ts';
+import { QueueCluster } from './queue/testing/queue-cluster.ts';
+import { Queue } from './queue.ts';
+import { schedule } from './scheduler.ts';
+
+const samplesOf = (text: string): string[] => text.split('\n').filter((line) => /^\w/.test(line));
+
+test('exports the depth, the longest wait and the attempts of a queue', async () => {
+  const cluster = new QueueCluster<string>();
+  const { clock, queue } = cluster;
+  await queue.addAll(['good', 'bad', 'bad'], { attempts: 1 });
+  const worker = queue.work(({ data }) => data === 'bad' && Promise.reject(new Error('failed')), { onFailed() {} });
+  await clock.run(100);
+  await cluster.settle(worker.close());
+  await queue.add('old', { priority: -1, delayMs: 1_000 });
+  await clock.run(31_000);
+  await queue.add('new');
+  expect(samplesOf(await exportMetrics([queue, queue]))).toEqual([
+    'quorate_queue_jobs{queue="tasks",state="ready"} 1',
+    'quorate_queue_jobs{queue="tasks",state="delayed"} 1',
+    'quorate_queue_jobs{queue="tasks",state="active"} 0',
+    'quorate_queue_jobs{queue="tasks",state="dead"} 2',
+    'quorate_queue_oldest_waiting_seconds{queue="tasks"} 30',
+    'quorate_queue_attempts_total{queue="tasks",outcome="completed"} 1',
+    'quorate_queue_attempts_total{queue="tasks",outcome="failed"} 2',
+  ]);
+});
+
+test('exports the outcomes of a schedule, with each family once and names escaped', async () => {
+  const { clock, db } = new QueueCluster();
+  const options = { cron: '*/10 * * * * *', attempts: 1, onFailed() {} };
+  const failing = schedule(db, 'a"\\\n', options, () => Promise.reject(new Error('failed')));
+  const healthy = schedule(db, 'b', options, () => {});
+  const secondRunMs = healthy.next!.getTime() + 10_000;
+  await clock.run(secondRunMs - clock.wallMs() + 500);
+  const text = await exportMetrics([failing, healthy]);
+  expect(samplesOf(text)).toEqual([
+    String.raw`quorate_schedule_failed_runs{schedule="a\"\\\n"} 2`,
+    'quorate_schedule_failed_runs{schedule="b"} 0',
+    String.raw`quorate_schedule_last_success_timestamp_seconds{schedule="a\"\\\n"} 0`,
+    `quorate_schedule_last_success_timestamp_seconds{schedule="b"} ${secondRunMs / 1_000}`,
+    String.raw`quorate_schedule_attempts_total{schedule="a\"\\\n",outcome="completed"} 0`,
+    String.raw`quorate_schedule_attempts_total{schedule="a\"\\\n",outcome="failed"} 2`,
+    'quorate_schedule_attempts_total{schedule="b",outcome="completed"} 2',
+    'quorate_schedule_attempts_total{schedule="b",outcome="failed"} 0',
+  ]);
+  expect(text.match(/(?<=^# TYPE \w+ ).*/gm)).toEqual(['gauge', 'gauge', 'counter']);
+});
+
+test('rejects two sources with one name, and anything but a list of sources', async () => {
+  const { db, queue } = new QueueCluster();
+  await expect(exportMetrics([queue, new Queue(db.namespace('other/'), 'tasks')])).rejects.toThrow('queue="tasks"');
+  for (const sources of [queue, ['tasks']])
+    await expect(exportMetrics(sources as never)).rejects.toThrow('takes a list of queues and schedules');
+});

@@ -1,0 +1,79 @@
+/**
+ * Waits for the result of a job. An id can be reused, so a waiter follows the job that had the id
+ * when the wait began, and reads the outcome at the revision at which that job ended.
+ */
+import { type CallOptions, ClosedError, type KeyValue, op, type ValueSpace } from '@quorate/client';
+import { isCompacted, isTransient, pause, within } from '@quorate/client/internal';
+import { JobFailedError, NoResultError } from './errors.ts';
+import type { QueueKeys } from './keys.ts';
+import { decodeJob, type StoredResult } from './stored-job.ts';
+
+/** The keys of one id at one revision. */
+interface Snapshot extends Readonly<Record<'job' | 'dead' | 'result', KeyValue | undefined>> {
+  readonly revision: number;
+}
+
+/** A wait reads the job again at this interval, which also detects an outage. */
+const pollMs = 10_000;
+const watchRetryMs = 100;
+
+export class JobResults {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+  }
+
+  async wait(id: string, call: CallOptions & { readonly signal: AbortSignal }): Promise<unknown> {
+    const { name } = this.#keys;
+    let snapshot = await this.#read(id, call);
+    const { job } = snapshot;
+    if (job !== undefined && decodeJob(job.value.toString()).stored.keepResultMs === undefined)
+      throw new NoResultError(name, id, 'it was added without keepResultMs');
+    let pendingAt = 0;
+    while (job !== undefined && snapshot.job?.createRevision === job.createRevision) {
+      pendingAt = snapshot.revision;
+      snapshot = await this.#read(id, call, await this.#waitForDeletion(id, pendingAt, call.signal));
+    }
+    const { dead, result } = snapshot;
+    if (dead !== undefined) throw new JobFailedError(name, id, decodeJob(dead.value.toString()).stored.error);
+    if (result !== undefined && result.modRevision > pendingAt) {
+      const { value, createRevision = job?.createRevision }: StoredResult = JSON.parse(result.value.toString());
+      if (job === undefined || createRevision === job.createRevision) return value;
+    }
+    throw new NoResultError(name, id, 'the job does not exist, or its result expired or was not stored');
+  }
+
+  /** Resolves with the revision of the deletion, or with undefined if the watch is interrupted. */
+  async #waitForDeletion(id: string, afterRevision: number, limit: AbortSignal): Promise<number | undefined> {
+    try {
+      return await within(this.#db, { timeoutMs: pollMs, signal: limit }, async (signal) => {
+        const options = { startRevision: afterRevision + 1, noPut: true, requireLeader: true, signal };
+        for await (const update of this.#db.watch(this.#keys.job(id), options))
+          if (update.kind === 'events') return update.events[0]?.kv.modRevision;
+        throw new ClosedError();
+      });
+    } catch (error) {
+      limit.throwIfAborted();
+      if (!isTransient(error) && !isCompacted(error)) throw error;
+      await pause(this.#db.clock, watchRetryMs, limit);
+      return undefined;
+    }
+  }
+
+  /** Reads at the latest revision if `revision` is missing or compacted. */
+  async #read(id: string, call: CallOptions, revision = 0): Promise<Snapshot> {
+    const keys = this.#keys;
+    const success = [keys.job(id), keys.dead(id), keys.result(id)].map((key) => op.get(key, { revision }));
+    try {
+      const { header, responses } = await this.#db.kv.txn({ success }, call);
+      const [job, dead, result] = responses.map(({ responseRange }) => responseRange!.kvs[0]);
+      return { job, dead, result, revision: header.revision };
+    } catch (error) {
+      if (revision === 0 || !isCompacted(error)) throw error;
+      return this.#read(id, call);
+    }
+  }
+}

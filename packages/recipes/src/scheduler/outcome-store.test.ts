@@ -1,0 +1,25 @@
+import { MiniCluster } from '@quorate/client/testing';
+import { expect, test } from 'vitest';
+import { QueueKeys } from '../queue/keys.ts';
+import { OutcomeStore } from './outcome-store.ts';
+
+const end = { status: 'completed', dueMs: 0, atMs: 0, attempt: 1, token: 0 } as const;
+
+test('ignores the late report of an earlier attempt', async () => {
+  const cluster = new MiniCluster();
+  const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
+  await store.record({ ...end, token: cluster.revision });
+  await store.record({ ...end, status: 'failed' });
+  expect(await store.read({})).toMatchObject({ status: 'completed', failedRuns: 0 });
+});
+
+test.each(['not JSON', 'null', JSON.stringify({ ...end, failedRuns: 0, token: 1e9 })])(
+  'replaces an invalid record, or one from another cluster: %s',
+  async (text) => {
+    const cluster = new MiniCluster();
+    cluster.put('queue/q/last-outcome', text);
+    const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
+    await store.record({ ...end, status: 'failed' });
+    expect(await store.read({})).toMatchObject({ status: 'failed', failedRuns: 1 });
+  },
+);

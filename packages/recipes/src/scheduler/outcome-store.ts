@@ -1,0 +1,41 @@
+/** Records the outcomes of a schedule's attempts, which may arrive late and from any process. */
+import type { Limits, ValueSpace } from '@quorate/client';
+import type { QueueKeys } from '../queue/keys.ts';
+import { decodeOutcome, lastOutcomeKey, type RunOutcome } from './last-outcome.ts';
+
+/** The part of an outcome that one attempt determines. */
+export type AttemptEnd = Omit<RunOutcome, 'failedRuns' | 'lastSuccessMs'>;
+
+/** Only the end of another attempt can cause a conflict. */
+const conflictRetriesMax = 5;
+
+export class OutcomeStore {
+  readonly #db: ValueSpace;
+  readonly #key: string;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#key = keys.prefix + lastOutcomeKey;
+  }
+
+  async read(limits: Limits): Promise<RunOutcome | undefined> {
+    return decodeOutcome(await this.#db.text.get(this.#key, limits));
+  }
+
+  async record(end: AttemptEnd): Promise<void> {
+    for (let i = 0; i <= conflictRetriesMax; i++) {
+      const { value, revision } = await this.#db.text.entry(this.#key);
+      const previous = decodeOutcome(value);
+      // A token above the record's own revision was copied from another cluster.
+      if (previous !== undefined && previous.token > end.token && previous.token <= revision) return;
+      if (await this.#db.text.put(this.#key, JSON.stringify(merge(previous, end)), { ifRevision: revision })) return;
+    }
+  }
+}
+
+function merge(previous: RunOutcome | undefined, end: AttemptEnd): RunOutcome {
+  if (end.status === 'completed')
+    return { ...end, failedRuns: 0, lastSuccessMs: end.atMs, lastError: previous?.lastError };
+  const failedRuns = (previous?.failedRuns ?? 0) + (end.status === 'failed' ? 1 : 0);
+  return { ...end, failedRuns, lastSuccessMs: previous?.lastSuccessMs };
+}
