@@ -21,6 +21,8 @@ const views: Readonly<Record<string, string>> = {
   locks: 'locks',
   queues: 'queues',
   queue: 'queues?queue=emails',
+  'queue-backing-off': 'queues?queue=payments',
+  'schedule-failing': 'queues?queue=schedule:backup',
   'queue-markup': 'queues?queue=webhooks',
   'queues-empty': 'queues?namespace=tenant/7/',
   standby: 'standby',

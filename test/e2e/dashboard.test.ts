@@ -4,6 +4,7 @@
  */
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
+import { Deferred } from '@quorate/base';
 import { needs } from '@quorate/base/testing';
 import { Queue } from '@quorate/recipes/queue';
 import type { Browser, Locator, Page } from 'playwright-core';
@@ -209,10 +210,22 @@ test('shows queues and schedules using bounded reads, and renders job data as te
   ]);
   expect(await cells(page, 'thumbnails')).toEqual(['thumbnails', 'idle', '0', '0', '0', '0', '1', '–']);
   expect((await cells(page, 'nightly-report')).at(-1)).toContain(nextTime);
+  expect((await cells(page, 'payments')).slice(1, 4)).toEqual(['! retrying', '0', '25']);
+  expect(await cells(page, 'backup')).toEqual(
+    expect.arrayContaining(['✕ failing', '✕ failed upload failed: access denied']),
+  );
 
-  await page.getByRole('link', { name: 'emails' }).click();
+  await dashboard.go('queues?queue=schedule:backup');
+  await page.getByRole('article', { name: 'Last outcome' }).getByText('1 failed run in a row').waitFor();
+  await dashboard.go('queues?queue=payments');
+  const retries = page.getByRole('article').filter({ hasText: /Next attempt at.*503 Service Unavailable/ });
+  await expect.poll(() => retries.count(), pollOptions).toBe(10);
+
+  await dashboard.go('queues?queue=emails');
   await page.getByRole('article', { name: 'digest-77' }).getByText('Ready since').waitFor();
   await page.getByRole('article', { name: 'welcome-1041' }).getByText('Caused by: 550 mailbox unavailable').waitFor();
+  await page.getByRole('button', { name: 'Ready (121)' }).click();
+  await expect.poll(() => page.getByRole('article').getByText('Ready since').count(), pollOptions).toBe(11);
 
   await dashboard.go('queues?queue=webhooks');
   const job = page.getByRole('article', { name: markup });
@@ -232,7 +245,7 @@ test('shows queues and schedules using bounded reads, and renders job data as te
   await dashboard.close();
 });
 
-test('pages through, retries and removes the dead jobs of a queue in a namespace', needsChromium, async () => {
+test('pauses a queue in a namespace, and retries and removes its dead jobs', needsChromium, async () => {
   const queue = new Queue(client.namespace('tenant/7/'), 'größen');
   const jobs = Object.fromEntries(Array.from({ length: 13 }, (_, i) => [`job-${10 + i}`, { text: `grün ${i}` }]));
   await addDeadJobs(queue, jobs, new Error('out of stock'));
@@ -255,12 +268,25 @@ test('pages through, retries and removes the dead jobs of a queue in a namespace
   await client.kv.put('tenant/7/queue/größen/job/job-22', 'live');
   await confirm(job('job-22'), 'Retry');
   await page.getByRole('dialog').getByText('another job with this ID is in the queue').waitFor();
+  await page.getByRole('button', { name: 'Cancel' }).click();
+
+  const main = page.getByRole('main');
+  await confirm(main, 'Pause');
+  await confirm(main, 'Retry all');
+  await page.getByText('Retried 10 jobs. Skipped 1 invalid or changed record.').waitFor();
   await client.kv.delete('tenant/7/queue/größen/job/job-22');
+  expect([await queue.isPaused(), await queue.counts()]).toEqual([true, { ready: 11, delayed: 0, active: 0, dead: 1 }]);
+  await confirm(main, 'Remove all');
+  await confirm(main, 'Resume');
 
   const processed: unknown[] = [];
-  const worker = queue.work(({ data }) => processed.push(data));
-  await expect.poll(() => queue.counts(), pollOptions).toEqual({ ready: 0, delayed: 0, active: 0, dead: 11 });
-  expect(processed).toEqual([{ text: 'grün 11' }]);
+  const released = new Deferred<void>();
+  const worker = queue.work(({ data }) => processed.push(data) && released.promise);
+  await page.getByRole('button', { name: 'Active (1)' }).click();
+  await page.getByRole('article', { name: 'job-21' }).getByText(`Running on ${hostname()}-${pid}-`).waitFor();
+  released.resolve();
+  await expect.poll(() => queue.counts(), pollOptions).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+  expect([processed.length, processed[0]]).toEqual([11, { text: 'grün 11' }]);
   await worker.close();
   expect(dashboard.errors).toEqual([]);
   await dashboard.close();

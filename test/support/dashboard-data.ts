@@ -92,12 +92,29 @@ async function fillQueues(client: Client): Promise<{ close: (limits: { timeoutMs
   await client.kv.put('queue/webhooks/dead/invalid', markup);
   // Some tests kill members, which the workers would report as process warnings.
   const quiet = { onProblem: (): void => {} };
+  const payments = new Queue(client, 'payments');
+  const charges = Array.from({ length: 25 }, (_, i) => ({ customer: 4_100 + i, cents: 1_999 }));
+  await payments.addAll(charges, {
+    backoffMs: 3_600_000,
+    optionsFor: ({ customer }) => ({ id: `charge-${customer}` }),
+  });
+  const declined = new Error('could not reach the payment provider', { cause: new Error('503 Service Unavailable') });
+  const failsOnce = { attempts: 1, onFailed: (): void => {}, ...quiet };
+  // A recorded run in the past makes the schedule run now.
+  await client.json.put('queue/schedule:backup/last-run', { dueMs: Date.now() - 2 * 86_400_000 });
+  const backup = schedule(client, 'backup', { cron: '30 2 * * *', ...failsOnce }, () => {
+    throw new Error('upload failed: access denied');
+  });
   const running = [
+    backup,
+    payments.work(() => Promise.reject(declined), quiet),
     new Queue(client, 'thumbnails').work(() => {}, quiet),
     schedule(client, 'nightly-report', { cron: '0 3 * * *', timeZone: 'Europe/Berlin', ...quiet }, () => {}),
     schedule(client, 'cleanup', { cron: '*/15 * * * *', ...quiet }, () => {}),
   ];
   for (const prefix of ['queue/thumbnails/worker/', 'queue/schedule:nightly-report/last-run'])
     await vi.waitUntil(async () => (await client.kv.get(prefix, { prefix: true })).count > 0, 30_000);
+  await vi.waitUntil(async () => (await payments.counts()).delayed === charges.length, 30_000);
+  await vi.waitUntil(() => backup.lastOutcome(), 30_000);
   return running;
 }

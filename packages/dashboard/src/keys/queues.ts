@@ -1,26 +1,27 @@
 /**
- * Reads job queues and schedules, and retries or removes dead jobs. The key layout, the records and
- * the transactions come from the recipes. Every read has a limit or is only a count.
+ * Reads job queues and schedules. The key layout and the records come from the recipes. Every read
+ * has a limit or is only a count.
  */
 import {
   activeCount,
   decodeJob,
-  type IndexEntry,
+  decodeOutcome,
+  findOldest,
   type JobState,
   type LastRun,
+  lastOutcomeKey,
   lastRunKey,
-  type PlainTxn,
+  type OldestJob,
   QueueKeys,
   queuesPrefix,
-  removeDeadTxn,
-  retryDeadTxn,
+  type RunOutcome,
   type StoredJob,
   scheduleQueuePrefix,
 } from '@quorate/recipes/browser';
 import { call, rangeReader } from '../api/gateway.ts';
-import { type KeyValue, numberOf, type TxnResponse } from '../api/messages.ts';
+import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
 import { type ByteString, fromBase64, fromText, prefixRange, toBase64, toLossyText, toText } from '../text/bytes.ts';
-import { childrenOf, type RangeReader } from './children.ts';
+import { childrenOf } from './children.ts';
 
 /** The keys of one queue, under the prefix of the namespace in which it was created. */
 export class QueueLocation {
@@ -63,16 +64,11 @@ export interface QueueSummary {
   readonly workers: number;
   readonly isPaused: boolean;
   readonly oldest: OldestJob | undefined;
+  /** True if the next delayed job is waiting for a retry. */
+  readonly isBackingOff: boolean;
   /** The record of a schedule. Fields that are missing or invalid are undefined. */
   readonly lastRun: Partial<LastRun>;
-}
-
-/** The job that has been ready to run for the longest time. */
-export interface OldestJob {
-  readonly id: string;
-  readonly readyAtMs: number;
-  /** False if the queue has too many priorities to check them all, so an older job may exist. */
-  readonly isExact: boolean;
+  readonly lastOutcome: RunOutcome | undefined;
 }
 
 export interface JobRecord {
@@ -85,6 +81,13 @@ export interface JobRecord {
   readonly isValid: boolean;
 }
 
+export interface ListedJob extends JobRecord {
+  /** When a waiting job became or becomes ready. */
+  readonly readyAtMs?: number;
+  /** The worker of an active job. */
+  readonly worker?: string;
+}
+
 export interface Page<Item> {
   readonly items: readonly Item[];
   /** Start key of the next page; undefined on the last page. */
@@ -93,9 +96,7 @@ export interface Page<Item> {
 
 const queuePageSize = 50;
 /** A record can be larger than a megabyte. */
-const deadPageSize = 10;
-/** Maximum number of priorities that are searched for the oldest job, at one request each. */
-const prioritiesMax = 10;
+export const jobPageSize = 10;
 
 /** Reads one page of the queues and schedules in a namespace, sorted by key. */
 export async function readQueues(
@@ -120,11 +121,14 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
   const ranges = [
     { key: queue.encode(keys.paused), count_only: true },
     { key: queue.encode(keys.prefix + lastRunKey) },
-    ...counted.map((group) => ({ ...queue.range(group), count_only: true })),
+    { key: queue.encode(keys.prefix + lastOutcomeKey) },
+    { ...queue.range('delayed'), limit: 1 },
   ];
-  const success = ranges.map((range) => ({ request_range: { ...range, serializable: true } }));
-  const { responses = [] } = await call<TxnResponse>('kv/txn', { success }, { signal });
-  const [paused, lastRun, ...groups] = responses.map(({ response_range }) => response_range);
+  const countRanges = counted.map((group) => ({ ...queue.range(group), count_only: true }));
+  const [[paused, lastRun, lastOutcome, nextDelayed], groups] = await Promise.all([
+    readRanges(ranges, signal),
+    readRanges(countRanges, signal),
+  ]);
   const [job = 0, ready = 0, delayed = 0, active = 0, dead = 0, workers = 0] = groups.map((group) =>
     numberOf(group?.count),
   );
@@ -133,44 +137,11 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
     counts: { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead },
     workers,
     isPaused: numberOf(paused?.count) > 0,
-    oldest: ready + delayed > 0 ? await findOldest(queue, Date.now(), rangeReader(signal)) : undefined,
+    oldest: ready + delayed > 0 ? await readOldest(queue, signal) : undefined,
+    isBackingOff: await isRetry(queue, nextDelayed?.kvs?.[0], signal),
     lastRun: parseLastRun(lastRun?.kvs?.[0]),
+    lastOutcome: decodeOutcome(toLossyText(fromBase64(lastOutcome?.kvs?.[0]?.value))),
   };
-}
-
-/**
- * Finds the job that has waited longest. The ready index sorts by priority and then by time, so the
- * candidates are the first job of each priority. The first delayed job is another one if it is due,
- * because it stays in the delayed index until a worker promotes it.
- */
-export async function findOldest(
-  queue: QueueLocation,
-  nowMs: number,
-  readRange: RangeReader,
-): Promise<OldestJob | undefined> {
-  const first = async (range: object): Promise<{ entry: IndexEntry | undefined; more: boolean }> => {
-    const { kvs: [kv] = [], more = false } = await readRange({
-      ...range,
-      limit: 1,
-      keys_only: true,
-      serializable: true,
-    });
-    return { entry: kv && queue.keys.parseIndex(queue.relative(kv)), more };
-  };
-  const { entry: delayed } = await first(queue.range('delayed'));
-  const candidates = delayed !== undefined && delayed.atMicros <= nowMs * 1_000 ? [delayed] : [];
-  let range = queue.range('ready');
-  let isExact = false;
-  for (let i = 0; i < prioritiesMax && !isExact; i++) {
-    const { entry, more } = await first(range);
-    isExact = !more;
-    if (entry === undefined) break;
-    candidates.push(entry);
-    const nextPriority = queue.keys.index({ state: 'ready', priority: entry.priority - 1, atMicros: 0, id: '' });
-    range = { ...range, key: queue.encode(nextPriority) };
-  }
-  const [oldest] = candidates.toSorted((a, b) => a.atMicros - b.atMicros);
-  return oldest && { id: oldest.id, readyAtMs: oldest.atMicros / 1_000, isExact };
 }
 
 /** Reads a waiting or active job. Returns undefined if it has finished. */
@@ -179,46 +150,48 @@ export async function readJob(queue: QueueLocation, id: string, signal: AbortSig
   return kv && recordOf(id, kv);
 }
 
-/** Reads one page of dead jobs, sorted by ID. */
-export async function readDeadJobs(
+/** Reads one page of jobs, in the order of their keys: for waiting jobs, the processing order. */
+export async function readJobs(
   queue: QueueLocation,
-  from: ByteString | undefined,
+  { state, from }: { readonly state: JobState; readonly from: ByteString | undefined },
   signal: AbortSignal,
-): Promise<Page<JobRecord>> {
-  const range = { ...queue.range('dead'), ...(from !== undefined && { key: toBase64(from) }) };
-  const { kvs = [], more } = await rangeReader(signal)({ ...range, limit: deadPageSize, serializable: true });
-  const items = kvs.map((kv) => recordOf(queue.relative(kv).slice(queue.keys.list('dead').length), kv));
-  return { items, next: more ? `${items.at(-1)!.key}\0` : undefined };
-}
-
-/** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
-export async function retryDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
-  if (await commit(queue, retryDeadTxn(queue.keys, job, Date.now()))) return;
-  throw new Error('the job was already retried or removed, or another job with this ID is in the queue');
-}
-
-/** Deletes a dead job. Rejects if it has changed. */
-export async function removeDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
-  if (await commit(queue, removeDeadTxn(queue.keys, job))) return;
-  throw new Error('the job was already retried or removed');
-}
-
-async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
-  const { succeeded = false } = await call<TxnResponse>('kv/txn', {
-    compare: unchanged.map(({ key, modRevision }) => ({
-      key: queue.encode(key),
-      target: 'MOD',
-      mod_revision: modRevision,
-    })),
-    success: [
-      ...deletes.map((key) => ({ request_delete_range: { key: queue.encode(key) } })),
-      ...puts.map(({ key, value }) => ({ request_put: { key: queue.encode(key), value: toBase64(fromText(value)) } })),
-    ],
+): Promise<Page<ListedJob>> {
+  const { keys } = queue;
+  const range = { ...queue.range(state), ...(from !== undefined && { key: toBase64(from) }) };
+  const { kvs = [], more } = await rangeReader(signal)({ ...range, limit: jobPageSize, serializable: true });
+  const jobs = kvs.map(async (kv): Promise<ListedJob | undefined> => {
+    const key = queue.relative(kv);
+    if (state === 'dead') return recordOf(key.slice(keys.list('dead').length), kv);
+    const entry = state === 'active' ? keys.parseActive(key) : keys.parseIndex(key);
+    const job = entry && (await readJob(queue, entry.id, signal));
+    if (entry === undefined || job === undefined) return undefined;
+    return 'worker' in entry ? { ...job, worker: entry.worker } : { ...job, readyAtMs: entry.atMicros / 1_000 };
   });
-  return succeeded;
+  const items = (await Promise.all(jobs)).filter((job) => job !== undefined);
+  return { items, next: more ? `${fromBase64(kvs.at(-1)!.key)}\0` : undefined };
 }
 
-function recordOf(id: string, { key, value, mod_revision }: KeyValue): JobRecord {
+async function readRanges(ranges: readonly object[], signal: AbortSignal): Promise<(RangeResponse | undefined)[]> {
+  const success = ranges.map((range) => ({ request_range: { ...range, serializable: true } }));
+  const { responses = [] } = await call<TxnResponse>('kv/txn', { success }, { signal });
+  return responses.map(({ response_range }) => response_range);
+}
+
+function readOldest(queue: QueueLocation, signal: AbortSignal): Promise<OldestJob | undefined> {
+  return findOldest(queue.keys, Date.now(), async (state, from) => {
+    const range = { ...queue.range(state), key: queue.encode(from), limit: 1, keys_only: true, serializable: true };
+    const { kvs: [kv] = [], more = false } = await rangeReader(signal)(range);
+    return { key: kv && queue.relative(kv), more };
+  });
+}
+
+/** Checks whether the job of a delayed index key has failed before. */
+async function isRetry(queue: QueueLocation, delayed: KeyValue | undefined, signal: AbortSignal): Promise<boolean> {
+  const entry = delayed && queue.keys.parseIndex(queue.relative(delayed));
+  return entry !== undefined && ((await readJob(queue, entry.id, signal))?.stored.failed ?? 0) > 0;
+}
+
+export function recordOf(id: string, { key, value, mod_revision }: KeyValue): JobRecord {
   return {
     id,
     key: fromBase64(key),

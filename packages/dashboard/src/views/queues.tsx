@@ -10,7 +10,7 @@ import { QueueLocation, type QueueSummary, readQueues } from '../keys/queues.ts'
 import { type Query, urlOf } from '../route.ts';
 import { type ByteString, fromText, toLossyText } from '../text/bytes.ts';
 import { clock, count, span, timeZone } from '../text/format.ts';
-import { QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
+import { OutcomeTag, QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
 
 /** A run that has not started this long after its scheduled time is flagged as overdue. */
 const overdueMs = 10_000;
@@ -156,8 +156,24 @@ const scheduleColumns: readonly Column<QueueSummary>[] = [
     cell: ({ lastRun: { job, dueMs } }) =>
       job === undefined || dueMs === undefined ? 'never' : clock(new Date(dueMs)),
   },
+  { title: 'Last outcome', cell: outcomeCell },
   { title: 'Next run', cell: nextRun },
 ];
+
+function outcomeCell({ lastOutcome: outcome }: QueueSummary): ComponentChildren {
+  if (outcome === undefined) return '–';
+  const message = outcome.status === 'completed' ? undefined : outcome.lastError?.message;
+  return (
+    <>
+      <OutcomeTag outcome={outcome} />{' '}
+      {typeof message === 'string' && (
+        <span class="error-text">
+          <Text text={message} max={60} />
+        </span>
+      )}
+    </>
+  );
+}
 
 function nextRun({ lastRun: { cron, nextMs } }: QueueSummary): ComponentChildren {
   // Releases before 0.10.0 store neither the expression nor the next run.

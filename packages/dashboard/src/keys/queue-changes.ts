@@ -1,0 +1,69 @@
+/** Pauses queues, and retries or removes dead jobs, with the same transactions as the recipes. */
+import { type PlainTxn, removeDeadTxn, retryDeadTxn } from '@quorate/recipes/browser';
+import { call, rangeReader } from '../api/gateway.ts';
+import { numberOf, type TxnResponse } from '../api/messages.ts';
+import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
+import { type JobRecord, jobPageSize, type QueueLocation, recordOf } from './queues.ts';
+
+export async function setPaused(queue: QueueLocation, isPaused: boolean): Promise<void> {
+  await call(isPaused ? 'kv/put' : 'kv/deleterange', { key: queue.encode(queue.keys.paused) });
+}
+
+/** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
+export async function retryDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
+  if (await commit(queue, retryDeadTxn(queue.keys, job, Date.now()))) return;
+  throw new Error('the job was already retried or removed, or another job with this ID is in the queue');
+}
+
+/** Deletes a dead job. Rejects if it has changed. */
+export async function removeDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
+  if (await commit(queue, removeDeadTxn(queue.keys, job))) return;
+  throw new Error('the job was already retried or removed');
+}
+
+/**
+ * Retries the jobs that are dead now, each in its own transaction, so that no server limit applies.
+ * It skips invalid records and jobs that change concurrently.
+ */
+export async function retryDeadJobs(
+  queue: QueueLocation,
+  onProgress: (retried: number) => void,
+): Promise<{ readonly retried: number; readonly skipped: number }> {
+  const totals = { retried: 0, skipped: 0 };
+  let startRevision: number | undefined;
+  for (let range = queue.range('dead'); ; ) {
+    const { header, kvs = [], more } = await rangeReader()({ ...range, limit: jobPageSize });
+    startRevision ??= numberOf(header?.revision);
+    const retries = kvs.map(async (kv) => {
+      const job = recordOf(queue.relative(kv).slice(queue.keys.list('dead').length), kv);
+      // Jobs that keep dying would otherwise keep this loop running.
+      if (job.modRevision > startRevision!) return;
+      const isRetried = job.isValid && (await commit(queue, retryDeadTxn(queue.keys, job, Date.now())));
+      totals[isRetried ? 'retried' : 'skipped']++;
+    });
+    await Promise.all(retries);
+    if (!more) return totals;
+    onProgress(totals.retried);
+    range = { ...range, key: toBase64(`${fromBase64(kvs.at(-1)!.key)}\0`) };
+  }
+}
+
+/** Deletes all dead jobs, and returns their number. */
+export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
+  return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', queue.range('dead'))).deleted);
+}
+
+async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
+  const { succeeded = false } = await call<TxnResponse>('kv/txn', {
+    compare: unchanged.map(({ key, modRevision }) => ({
+      key: queue.encode(key),
+      target: 'MOD',
+      mod_revision: modRevision,
+    })),
+    success: [
+      ...deletes.map((key) => ({ request_delete_range: { key: queue.encode(key) } })),
+      ...puts.map(({ key, value }) => ({ request_put: { key: queue.encode(key), value: toBase64(fromText(value)) } })),
+    ],
+  });
+  return succeeded;
+}

@@ -1,0 +1,94 @@
+/** The confirmed actions on a queue and its dead jobs. */
+import type { Action } from '../components/action.tsx';
+import { Text } from '../components/text.tsx';
+import { removeDeadJob, removeDeadJobs, retryDeadJob, retryDeadJobs, setPaused } from '../keys/queue-changes.ts';
+import type { JobRecord, QueueLocation } from '../keys/queues.ts';
+import { count, counted } from '../text/format.ts';
+
+export function pause(queue: QueueLocation): Action {
+  return {
+    title: 'Pause queue',
+    verb: 'Pause',
+    effect: () => <p>Workers stop claiming jobs. Running jobs finish, and jobs can still be added.</p>,
+    run: async () => {
+      await setPaused(queue, true);
+      return 'Paused the queue.';
+    },
+  };
+}
+
+export function resumption(queue: QueueLocation): Action {
+  return {
+    title: 'Resume queue',
+    verb: 'Resume',
+    effect: () => <p>Workers start claiming jobs again.</p>,
+    run: async () => {
+      await setPaused(queue, false);
+      return 'Resumed the queue.';
+    },
+  };
+}
+
+export function retryAll(queue: QueueLocation, total: number): Action {
+  return {
+    title: 'Retry all dead jobs',
+    verb: 'Retry all',
+    effect: () => <p>This makes {counted(total, 'dead job')} ready to run again, with all attempts reset.</p>,
+    run: async (_, progress) => {
+      const { retried, skipped } = await retryDeadJobs(queue, (done) => progress(`Retried ${count(done)}…`));
+      const note = skipped > 0 ? ` Skipped ${counted(skipped, 'invalid or changed record')}.` : '';
+      return `Retried ${counted(retried, 'job')}.${note}`;
+    },
+  };
+}
+
+export function removalOfAll(queue: QueueLocation, total: number): Action {
+  return {
+    title: 'Remove all dead jobs',
+    verb: 'Remove all',
+    isDestructive: true,
+    effect: () => <p>This deletes {counted(total, 'dead job')}, including the data and the errors.</p>,
+    run: async () => `Removed ${counted(await removeDeadJobs(queue), 'job')}.`,
+  };
+}
+
+export function retry(queue: QueueLocation, job: JobRecord): Action {
+  return {
+    title: 'Retry dead job',
+    verb: 'Retry',
+    effect: () => (
+      <p>
+        Job{' '}
+        <code>
+          <Text text={job.id} />
+        </code>{' '}
+        becomes ready to run again, and its attempts are reset.
+      </p>
+    ),
+    run: async () => {
+      await retryDeadJob(queue, job);
+      return 'The job is ready to run again.';
+    },
+  };
+}
+
+export function removal(queue: QueueLocation, job: JobRecord): Action {
+  return {
+    title: 'Remove dead job',
+    verb: 'Remove',
+    isDestructive: true,
+    effect: () => (
+      <p>
+        This deletes job{' '}
+        <code>
+          <Text text={job.id} />
+        </code>{' '}
+        with its data and its error.
+      </p>
+    ),
+    run: async () => {
+      await removeDeadJob(queue, job);
+      return 'Removed the job.';
+    },
+  };
+}

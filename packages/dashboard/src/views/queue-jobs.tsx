@@ -1,0 +1,183 @@
+/** The jobs of a queue in one state, with their data and last errors. */
+import { type JobError, type JobErrorCause, type JobState, jobStates } from '@quorate/recipes/browser';
+import type { ComponentChildren, VNode } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { ActionButton } from '../components/action.tsx';
+import { useRequest } from '../components/hooks.ts';
+import { Loaded, Section } from '../components/layout.tsx';
+import { Pager, usePager } from '../components/pager.tsx';
+import { LongText, Text } from '../components/text.tsx';
+import { type JobRecord, type ListedJob, type QueueSummary, readJobs } from '../keys/queues.ts';
+import { clock, count, counted } from '../text/format.ts';
+import { indented } from '../text/json.ts';
+import { keyUrl } from './key-url.ts';
+import { removal, removalOfAll, retry, retryAll } from './queue-actions.tsx';
+
+const causesMax = 3;
+const titles: Readonly<Record<JobState, string>> = {
+  ready: 'Ready',
+  delayed: 'Delayed',
+  active: 'Active',
+  dead: 'Dead',
+};
+
+interface JobsProps {
+  readonly summary: QueueSummary;
+  readonly onChange: () => void;
+}
+
+export function Jobs({ summary, onChange }: JobsProps): VNode {
+  const [state, setState] = useState(() => initialState(summary));
+  return (
+    <Section title="Jobs">
+      <fieldset class="forms">
+        <legend class="visually-hidden">State</legend>
+        {jobStates.map((one) => (
+          <button key={one} type="button" aria-pressed={one === state} onClick={() => setState(one)}>
+            {titles[one]} ({count(summary.counts[one])})
+          </button>
+        ))}
+      </fieldset>
+      <JobList key={state} state={state} summary={summary} onChange={onChange} />
+    </Section>
+  );
+}
+
+/** Prefers the states that show failures. */
+function initialState({ counts, isBackingOff }: QueueSummary): JobState {
+  if (counts.dead > 0) return 'dead';
+  if (isBackingOff) return 'delayed';
+  return jobStates.find((state) => counts[state] > 0) ?? 'ready';
+}
+
+function JobList({ state, summary: { queue, counts }, onChange }: JobsProps & { readonly state: JobState }): VNode {
+  const total = counts[state];
+  const pager = usePager();
+  const request = useRequest((signal) => readJobs(queue, { state, from: pager.from }, signal), [pager.from]);
+  // Records can be large, so they are read again only when their number changes.
+  const [loadedTotal, setLoadedTotal] = useState(total);
+  useEffect(() => {
+    if (total === loadedTotal || request.isBusy) return;
+    setLoadedTotal(total);
+    request.reload();
+  }, [total, request.isBusy]);
+  const onDone = (): void => {
+    request.reload();
+    onChange();
+  };
+  return (
+    <>
+      <div class="tabs">
+        <button type="button" class="small" onClick={onDone}>
+          Reload
+        </button>
+        {state === 'dead' && total > 0 && (
+          <>
+            <ActionButton action={retryAll(queue, total)} onDone={onDone} isSmall />
+            <ActionButton action={removalOfAll(queue, total)} onDone={onDone} isSmall />
+          </>
+        )}
+      </div>
+      <Loaded of={request}>
+        {({ items, next }) => (
+          <>
+            {items.length === 0 && <p class="empty">{emptyText(state, total, pager.from !== undefined)}</p>}
+            {items.map((job) => (
+              <Job key={job.key} job={job} status={statusOf(job, state)}>
+                {state === 'dead' && job.isValid && <ActionButton action={retry(queue, job)} onDone={onDone} isSmall />}
+                {state === 'dead' && <ActionButton action={removal(queue, job)} onDone={onDone} isSmall />}
+              </Job>
+            ))}
+            <Pager pager={pager} next={next} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function emptyText(state: JobState, total: number, isLaterPage: boolean): string {
+  if (isLaterPage) return `There are no more ${state} jobs.`;
+  if (total === 0) return `There are no ${state} jobs.`;
+  const reason = state === 'active' ? ', or were claimed while the store was full' : '';
+  return `The ${state} jobs have changed their state${reason}.`;
+}
+
+function statusOf({ readyAtMs, worker, stored: { error, failed } }: ListedJob, state: JobState): ComponentChildren {
+  if (worker !== undefined) {
+    return (
+      <>
+        Running on <Text text={worker} />
+      </>
+    );
+  }
+  if (readyAtMs === undefined) return error?.atMs ? `Failed at ${clock(new Date(error.atMs))}` : 'Failed';
+  const label = state === 'ready' ? 'Ready since' : failed > 0 ? 'Next attempt at' : 'Due at';
+  return `${label} ${clock(new Date(readyAtMs))}`;
+}
+
+interface JobProps {
+  readonly job: JobRecord;
+  readonly status: ComponentChildren;
+  /** The job's action buttons. */
+  readonly children?: ComponentChildren;
+}
+
+export function Job({ job: { id, key, stored, isValid }, status, children }: JobProps): VNode {
+  const { data, error, failed, attempts, priority } = stored;
+  const json = JSON.stringify(data) ?? 'undefined';
+  return (
+    <article class="job" aria-label={`Job ${id}`}>
+      <header>
+        <div>
+          <a class="key" href={keyUrl(key)}>
+            <Text text={id} />
+          </a>
+          {isValid && (
+            <div class="muted">
+              {status} · {count(failed)} of {counted(attempts, 'attempt')} used · priority {priority}
+            </div>
+          )}
+        </div>
+        <span class="actions">{children}</span>
+      </header>
+      <ErrorMessages error={error} />
+      <details>
+        <summary>{isValid ? 'Data' : 'Stored value'}</summary>
+        <LongText label="Job data" text={isValid ? (indented(json) ?? json) : String(data)} />
+      </details>
+      <StackTrace error={error} />
+    </article>
+  );
+}
+
+export function ErrorMessages({ error }: { readonly error: JobError | undefined }): VNode {
+  return (
+    <>
+      {errorChain(error).map((message, i) => (
+        <p key={i} class="error-text">
+          {i > 0 && 'Caused by: '}
+          <Text text={message} max={1_100} />
+        </p>
+      ))}
+    </>
+  );
+}
+
+export function StackTrace({ error }: { readonly error: JobError | undefined }): VNode | null {
+  if (typeof error?.stack !== 'string') return null;
+  return (
+    <details>
+      <summary>Stack trace</summary>
+      <LongText label="Stack trace" text={error.stack} />
+    </details>
+  );
+}
+
+/** Returns the messages of an error and its causes. A record edited by hand may lack them. */
+function errorChain(error: JobErrorCause | undefined): string[] {
+  const messages: string[] = [];
+  for (let link = error; typeof link?.message === 'string' && messages.length <= causesMax; link = link.cause)
+    messages.push(link.message);
+  return messages;
+}
