@@ -14,6 +14,7 @@ export const requestOverheadBytes: number = 512 * 1024;
 export interface KeepaliveOptions {
   /**
    * `--grpc-keepalive-min-time`: clients that ping more often are disconnected with too_many_pings.
+   * 0 allows any rate.
    */
   readonly minTimeMs: number;
   /** `--grpc-keepalive-interval`: idle time before the server sends a ping. 0 disables pings. */

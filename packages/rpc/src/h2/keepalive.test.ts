@@ -1,6 +1,7 @@
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { KeyValue, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeResponse, services } from '@quorate/proto';
 import { afterEach, expect, test } from 'vitest';
+import { serveDefaults } from '../server-options.ts';
 import { serviceHandlers } from '../service-table.ts';
 import { ManualClock, Served } from '../testing/served.ts';
 
@@ -29,8 +30,8 @@ afterEach(async () => {
 
 const clock = new ManualClock();
 
-async function connected(): Promise<ClientHttp2Session> {
-  served = await Served.open(methods, { clock });
+async function connected(keepalive = serveDefaults.keepalive): Promise<ClientHttp2Session> {
+  served = await Served.open(methods, { clock, keepalive });
   const opened = connect(`http://127.0.0.1:${served.port}`);
   session = opened;
   opened.on('error', () => {});
@@ -122,4 +123,10 @@ test('treats pings every 5 seconds as too many when there are no calls', async (
     clock.advance(5_000);
   }
   expect(await words).toBe('too_many_pings');
+});
+
+test('allows any ping rate without calls if the minimum time is 0', async () => {
+  const on = await connected({ ...serveDefaults.keepalive, minTimeMs: 0 });
+  for (let i = 0; i < 10; i++) await ping(on);
+  expect([on.closed, on.destroyed]).toEqual([false, false]);
 });

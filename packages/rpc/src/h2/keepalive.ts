@@ -5,7 +5,7 @@
  * Client pings are limited as in grpc-go. A ping within `minTimeMs` of the previous one, or within
  * two hours if there are no calls, is a strike. Sending frames for a call resets the strikes,
  * because clients use pings to estimate bandwidth. The third strike closes the connection with
- * "too_many_pings" (gRFC A8).
+ * "too_many_pings" (gRFC A8). A `minTimeMs` of 0 allows any rate, with or without calls.
  */
 import type { Timer } from '@quorate/base';
 import type { ServeOptions } from '../server-options.ts';
@@ -68,7 +68,8 @@ export class Keepalive {
       this.strikes = 0;
       return;
     }
-    if (gapMs >= (calls > 0 ? this.options.keepalive.minTimeMs : idlePingMinTimeMs)) return;
+    const { minTimeMs } = this.options.keepalive;
+    if (minTimeMs === 0 || gapMs >= (calls > 0 ? minTimeMs : idlePingMinTimeMs)) return;
     this.strikes++;
     if (this.strikes > strikesMax) throw new ConnectionError(ErrorCode.enhanceYourCalm, 'too_many_pings');
   }
