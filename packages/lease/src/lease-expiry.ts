@@ -3,6 +3,9 @@
  * TTL from its last checkpoint. Promotion and demotion take constant time: promotion starts a new
  * epoch, and each lease is scheduled in it lazily, on its next request or in background batches. A
  * lease cannot expire until it is scheduled.
+ *
+ * A lease is inherited from the promotion until its next renewal. Checkpointing inherited leases
+ * lets them expire although the leader keeps changing, and costs nothing under a stable leader.
  */
 import type { Clock, LeaseId } from '@quorate/base';
 import { DeadlineHeap, type Queued } from './deadline-heap.ts';
@@ -22,13 +25,20 @@ export interface TimedLease extends Queued {
   checkpointedAtMs: number;
   /** Time at which this primary proposed a checkpoint that may not be applied yet, if any. */
   proposedMs: number | undefined;
+  /** Whether this primary has neither granted nor renewed the lease. */
+  isInherited: boolean;
   /**
-   * The epoch in which the lease was last scheduled. `expiryMs`, `dueMs`, `proposedMs` and the heap
-   * position are only valid in that epoch.
+   * The epoch in which the lease was last scheduled. `expiryMs`, `dueMs`, `proposedMs`,
+   * `isInherited` and the heap position are only valid in that epoch.
    */
   epoch: number;
   /** Expiry time in clock milliseconds. */
   expiryMs: number;
+}
+
+export interface Checkpoint {
+  readonly id: LeaseId;
+  readonly remainingTTL: number;
 }
 
 export class LeaseExpiry<Lease extends TimedLease> {
@@ -95,7 +105,9 @@ export class LeaseExpiry<Lease extends TimedLease> {
 
   /** Resets the lease to its full TTL. */
   refresh(lease: Lease): void {
-    if (this.isRunning) this.#expireAt(lease, this.#clock.nowMs() + lease.ttl * 1000);
+    if (!this.isRunning) return;
+    this.#expireAt(lease, this.#clock.nowMs() + lease.ttl * 1000);
+    lease.isInherited = false;
   }
 
   /** Updates the expiry after a checkpoint of the lease was applied or cleared. */
@@ -143,20 +155,36 @@ export class LeaseExpiry<Lease extends TimedLease> {
   }
 
   /**
-   * Returns up to `max` long leases whose checkpoint is missing or old, with their remaining TTL,
-   * and marks those checkpoints as proposed.
+   * Returns up to `max` leases whose checkpoint is missing or old, with their remaining TTL, and
+   * marks those checkpoints as proposed. These are long leases, and optionally inherited ones.
    */
-  takeCheckpoints(leases: Iterable<Lease>, max: number): { readonly id: LeaseId; readonly remainingTTL: number }[] {
+  takeCheckpoints(leases: Iterable<Lease>, max: number, includesInherited: boolean): Checkpoint[] {
     const nowMs = this.#clock.nowMs();
-    const taken: { id: LeaseId; remainingTTL: number }[] = [];
+    const taken: Checkpoint[] = [];
     if (!this.isRunning) return taken;
     for (const lease of leases) {
       if (taken.length === max) break;
-      if (!this.#isScheduled(lease) || !wantsCheckpoint(lease, nowMs)) continue;
+      if (!this.#isScheduled(lease) || lease.expiryMs <= nowMs) continue;
+      if (lease.proposedMs !== undefined && nowMs - lease.proposedMs < checkpointAgainMs) continue;
+      const remainingTTL =
+        includesInherited && lease.isInherited ? this.#inheritedCheckpoint(lease, nowMs) : longCheckpoint(lease, nowMs);
+      if (remainingTTL === undefined) continue;
       lease.proposedMs = nowMs;
-      taken.push({ id: lease.id, remainingTTL: Math.ceil((lease.expiryMs - nowMs) / 1000) });
+      taken.push({ id: lease.id, remainingTTL });
     }
     return taken;
+  }
+
+  /**
+   * Returns the remaining TTL if it is time to record it. The intervals double, so a term of any
+   * length counts at least half, and a long term costs few entries.
+   */
+  #inheritedCheckpoint(lease: Lease, nowMs: number): number | undefined {
+    const { atMs, extendMs } = this.#begun!;
+    // The next primary adds its own extension.
+    const remainingTtl = Math.max(Math.ceil((lease.expiryMs - extendMs - nowMs) / 1000), 1);
+    const progressMs = ((lease.remainingTtl || lease.ttl) - remainingTtl) * 1000;
+    return progressMs > 0 && progressMs >= Math.min((nowMs - atMs) / 2, checkpointAgainMs) ? remainingTtl : undefined;
   }
 
   #beginEpoch(): void {
@@ -179,6 +207,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
     if (!this.#isScheduled(lease)) {
       lease.epoch = this.#epoch;
       lease.proposedMs = undefined;
+      lease.isInherited = true;
       lease.queue = undefined;
     }
     lease.expiryMs = expiryMs;
@@ -188,17 +217,19 @@ export class LeaseExpiry<Lease extends TimedLease> {
   /** Computes a lease's expiry from its checkpoint, or from the promotion time if it has none. */
   #expiryFromRemaining(lease: Lease): number {
     const { atMs, extendMs } = this.#begun!;
-    const expiryMs =
-      lease.remainingTtl === 0 ? atMs + lease.ttl * 1000 : lease.checkpointedAtMs + lease.remainingTtl * 1000;
-    return Math.max(expiryMs, atMs) + extendMs;
+    // Time without a leader does not count against a short lease, whose holder could not renew it.
+    const fromMs = lease.remainingTtl > 0 && lease.ttl > checkpointTtlMin ? lease.checkpointedAtMs : atMs;
+    return Math.max(fromMs + (lease.remainingTtl || lease.ttl) * 1000, atMs) + extendMs;
   }
 }
 
-function wantsCheckpoint(lease: TimedLease, nowMs: number): boolean {
+/** Returns the remaining TTL of a long lease if it is time to record it. */
+function longCheckpoint(lease: TimedLease, nowMs: number): number | undefined {
+  if (lease.ttl <= checkpointTtlMin) return undefined;
   const leftMs = lease.expiryMs - nowMs;
-  if (lease.ttl <= checkpointTtlMin || leftMs <= 0) return false;
-  if (lease.proposedMs !== undefined && nowMs - lease.proposedMs < checkpointAgainMs) return false;
-  return lease.remainingTtl === 0
-    ? lease.ttl * 1000 - leftMs >= checkpointAfterMs
-    : nowMs - lease.checkpointedAtMs >= checkpointAgainMs;
+  const isDue =
+    lease.remainingTtl === 0
+      ? lease.ttl * 1000 - leftMs >= checkpointAfterMs
+      : nowMs - lease.checkpointedAtMs >= checkpointAgainMs;
+  return isDue ? Math.ceil(leftMs / 1000) : undefined;
 }

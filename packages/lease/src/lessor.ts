@@ -7,9 +7,9 @@
  * Only the leader, called the primary, tracks expiry, and no replicated state depends on its clock.
  * The lease bucket maps an id (8 bytes, big-endian) to an internalpb.LeaseRecord.
  *
- * A checkpoint records a lease's remaining TTL. Each member counts down from it on its own clock
- * once it is applied, and a renewal clears it through the log before responding. A new leader
- * therefore continues the countdown and never expires a lease early.
+ * A checkpoint records a lease's remaining TTL, and a renewal clears it through the log before
+ * responding. A new leader therefore continues the countdown and never expires a lease early. It
+ * counts from when it applied the checkpoint of a long lease, and from its promotion otherwise.
  */
 import { type Backend, buckets } from '@quorate/backend';
 import {
@@ -25,7 +25,7 @@ import {
 } from '@quorate/base';
 import { DecodeError, KvError, LeaseRecord } from '@quorate/proto';
 import { Attachments, type Holder, keysOf } from './attachments.ts';
-import { LeaseExpiry, type TimedLease } from './lease-expiry.ts';
+import { type Checkpoint, LeaseExpiry, type TimedLease } from './lease-expiry.ts';
 import { type LeaseMetrics, leaseMetrics } from './metrics.ts';
 import { leaseTtlMax, type Renewal } from './rules.ts';
 
@@ -258,8 +258,8 @@ export class Lessor {
   }
 
   /** See {@link LeaseExpiry.takeCheckpoints}. */
-  takeCheckpoints(max: number): { readonly id: LeaseId; readonly remainingTTL: number }[] {
-    return this.#expiry.takeCheckpoints(this.#leases.values(), max);
+  takeCheckpoints(max: number, includesInherited = false): Checkpoint[] {
+    return this.#expiry.takeCheckpoints(this.#leases.values(), max, includesInherited);
   }
 
   #notifyWaiters(id: LeaseId): void {
@@ -288,6 +288,7 @@ export class Lessor {
       remainingTtl,
       checkpointedAtMs: this.#clock.nowMs(),
       proposedMs: undefined,
+      isInherited: false,
       epoch: 0,
       expiryMs: Number.POSITIVE_INFINITY,
       lastKey: undefined,

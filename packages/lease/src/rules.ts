@@ -7,7 +7,8 @@
 export const leaseTtlMax = 9_000_000_000;
 
 /**
- * Only leases with a TTL above this many seconds are checkpointed (etcd: leaseCheckpointInterval).
+ * Leases with a TTL above this many seconds are long, and are checkpointed under a stable leader
+ * too (etcd: leaseCheckpointInterval).
  */
 export const checkpointTtlMin = 300;
 

@@ -290,6 +290,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     keepsLegacyHistory: options.tuning?.autoCompaction === undefined,
     compactOnNoSpace: autoCompaction !== false,
     disarmNoSpace: true,
+    checkpointsInheritedLeases: true,
     exactlyOnce: exactlyOnceOf(options),
     name,
     initialCluster: initialMembersOf(name, cluster),

@@ -135,6 +135,11 @@ export interface MemberConfig {
   /** `--lease-checkpoint`: persists the remaining TTL of long leases across leader changes. */
   readonly leaseCheckpoint: boolean;
   /**
+   * Whether a new leader also checkpoints the leases that it has not renewed, whatever their TTL,
+   * so that they expire although restarts or elections keep coming. etcd does not.
+   */
+  readonly checkpointsInheritedLeases: boolean;
+  /**
    * `--feature-gates=FastLeaseKeepAlive=true`: whether the leader renews leases without first
    * applying all committed entries. It may then renew a lease that was just revoked.
    */
@@ -242,6 +247,7 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   compactOnNoSpace: false,
   disarmNoSpace: false,
   leaseCheckpoint: true,
+  checkpointsInheritedLeases: false,
   fastLeaseKeepAlive: false,
   watchProgressIntervalMs: 600_000,
   strictReconfigCheck: true,

@@ -130,3 +130,34 @@ test('a leader that was deposed while paused does not expire leases renewed by i
   await cluster.runUntil('agreement', () => cluster.converged(), 10_000);
   for (const { running } of cluster.members) expect(countOf(running!)).toBe(1);
 });
+
+test.each([
+  ['restarts of a single member', 1, 8],
+  ['restarts of a single member', 1, 310],
+  ['elections', 3, 8],
+])(
+  'with checkpoints of inherited leases, frequent %s (%i) end only an abandoned lease of %i s',
+  async (_name, size, ttl) => {
+    const cluster = new SimCluster({ seed: 7, size, config: { ...memberDefaults, checkpointsInheritedLeases: true } });
+    cluster.start();
+    const leader = async (): Promise<Member> => {
+      await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
+      return cluster.leader()!.running!;
+    };
+    const abandoned = await grant(cluster, await leader(), ttl, []);
+    const held = await grant(cluster, await leader(), ttl, []);
+    const grantedMs = cluster.scheduler.nowMs;
+    // The first term does not count, and the others count at least half.
+    const termMs = (ttl * 1_000) / 3;
+    for (let term = 0; term < 8 && (await leader()).state.leases.has(abandoned); term++) {
+      await cluster.run(termMs);
+      if (cluster.scheduler.nowMs - grantedMs < ttl * 1_000)
+        expect((await leader()).state.leases.has(abandoned)).toBe(true);
+      expect(await renewed(cluster, await leader(), held)).toMatchObject({ ttl });
+      const host = cluster.leader()!;
+      host.crash('process');
+      host.start();
+    }
+    expect((await leader()).state.leases.list()).toEqual([held]);
+  },
+);

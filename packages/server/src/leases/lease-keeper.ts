@@ -52,6 +52,8 @@ const checkpointsMax = 1_000;
 const scheduledPerTurn = 1_000;
 /** Number of expiry passes between checkpoint scans, which visit every lease. */
 const passesPerCheckpoint = 4;
+/** Number of passes after a promotion that all scan for inherited leases, as the term may be short. */
+const earlyPasses = 10;
 
 export class LeaseKeeper {
   readonly #options: LeaseKeeperOptions;
@@ -61,6 +63,8 @@ export class LeaseKeeper {
   /** The term in which this member is the primary lessor, or 0 if it is not. */
   #term = 0;
   #isCheckpointing = false;
+  /** The end of the log at the promotion, and the number of passes since. */
+  #promotedIndex = 0;
   #passes = 0;
   #nextPass: Timer | undefined;
 
@@ -142,6 +146,8 @@ export class LeaseKeeper {
   #promote(lessor: Lessor): void {
     const { config, consensus } = this.#options;
     this.#term = consensus.rawNode.term;
+    this.#promotedIndex = consensus.rawNode.lastIndex;
+    this.#passes = 0;
     lessor.promote(config.electionMs);
     this.#scheduleNextBatch(lessor, this.#term);
   }
@@ -177,7 +183,9 @@ export class LeaseKeeper {
     // primary in between.
     if (consensus.rawNode.term !== this.#term) this.#promote(lessor);
     this.#revocations.start();
-    if (config.leaseCheckpoint && ++this.#passes % passesPerCheckpoint === 0) this.#checkpoint(lessor);
+    this.#passes++;
+    const isEarly = config.checkpointsInheritedLeases && this.#passes <= earlyPasses;
+    if (config.leaseCheckpoint && (isEarly || this.#passes % passesPerCheckpoint === 0)) this.#checkpoint(lessor);
   }
 
   #revoke(id: LeaseId, done: () => void): boolean {
@@ -195,8 +203,10 @@ export class LeaseKeeper {
 
   /** Proposes one checkpoint entry at a time. Leases that do not fit go into the next one. */
   #checkpoint(lessor: Lessor): void {
-    if (this.#isCheckpointing) return;
-    const checkpoints = lessor.takeCheckpoints(checkpointsMax);
+    const { config, state } = this.#options;
+    // An unapplied entry of an earlier leader may clear the checkpoint that a deadline came from.
+    if (this.#isCheckpointing || state()!.applyLoop.appliedIndex < this.#promotedIndex) return;
+    const checkpoints = lessor.takeCheckpoints(checkpointsMax, config.checkpointsInheritedLeases);
     if (checkpoints.length === 0) return;
     const leaseCheckpoint = LeaseCheckpointRequest.create({ checkpoints });
     this.#isCheckpointing = this.#propose(InternalRaftRequest.create({ leaseCheckpoint }), () => {

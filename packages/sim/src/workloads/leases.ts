@@ -27,6 +27,7 @@ export const leaseWorkload: WorkloadType = {
   faults: leaderFaults,
   // Every election extends all leases, and some must still expire during the faults.
   faultsMsMin: 9_000,
+  settings: (random) => ({ checkpointsInheritedLeases: chance(random, 50) }),
   start: (context) => new ShortLeases(context),
 };
 

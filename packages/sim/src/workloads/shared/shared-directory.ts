@@ -96,7 +96,7 @@ export const sharedDirectoryWorkload: WorkloadType = {
     faultOf('close-sharer', 2, close),
     faultOf('pause-sharer', 2, pause),
   ],
-  settings: () => ({ exactlyOnce: 'on' }),
+  settings: () => ({ exactlyOnce: 'on', checkpointsInheritedLeases: true }),
   start: (context) => new SharedDirectoryRun(context),
 };
 
