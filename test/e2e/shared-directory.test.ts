@@ -1,6 +1,7 @@
 /** Shares a data directory between real processes, and with kvctl. */
-import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, chownSync, lstatSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -99,6 +100,61 @@ test('another user cannot connect to the socket', needs('root', process.getuid?.
     net.connect(process.argv[1], () => process.exit()).on('error', ({ code }) => console.log(code));`;
   expect(spawnSync(process.execPath, ['-e', connect, socket], { encoding: 'utf8' }).stdout).toBe('EACCES\n');
 });
+
+test(
+  "root leaves all files to the directory's owner, even if it is killed",
+  needs('root', process.getuid?.() === 0),
+  async () => {
+    const dataDir = newDirectory();
+    chownSync(dataDir, 65534, 65534);
+    await runModule(`
+    import { open } from 'quorate';
+    const options = { dataDir: ${JSON.stringify(dataDir)}, shared: true };
+    await (await open(options)).close();
+    const db = await open(options);
+    await db.text.put('key', 'value');
+    await db.maintenance.defragment();
+    process.kill(process.pid, 'SIGKILL');
+  `);
+    const names = readdirSync(dataDir, { recursive: true, encoding: 'utf8' });
+    expect(names).toEqual(expect.arrayContaining(['db', 'wal', 'lock.tmp', 'socket.tmp/member']));
+    expect(names.filter((name) => lstatSync(join(dataDir, name)).uid !== 65534)).toEqual([]);
+  },
+);
+
+test(
+  'a process with a read-only mount waits for the next owner, and cannot be the first',
+  needs('unshare as root', spawnSync('unshare', ['--mount', 'true']).status === 0),
+  async () => {
+    const dataDir = newDirectory();
+    const program = `
+      import { open } from 'quorate';
+      const options = { dataDir: ${JSON.stringify(dataDir)}, shared: true };
+      const db = await open(options);
+      process.on('warning', async () => {
+        console.log('waiting');
+        console.log(await db.text.get('key', { timeoutMs: 30_000 }));
+        await db.close();
+      });
+      console.log('opened');`;
+    const mount = 'mount --bind -o ro "$0" "$0" && exec "$@"';
+    const args = ['--mount', 'sh', '-c', mount, dataDir, process.execPath, '--input-type=module', '-e', program];
+    expect(spawnSync('unshare', args, { encoding: 'utf8', timeout: 30_000 }).stderr).toContain('EROFS');
+
+    const first = await open({ dataDir, shared: true });
+    await first.text.put('key', 'value');
+    const child = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'ignore'] });
+    onTestFinished(() => void child.kill('SIGKILL'));
+    const closed = once(child, 'close');
+    let output = '';
+    child.stdout.on('data', (text) => (output += text));
+    await vi.waitUntil(() => output.includes('opened'), 30_000);
+    await first.close();
+    await vi.waitUntil(() => output.includes('waiting'), 30_000);
+    await using _next = await open({ dataDir, shared: true });
+    expect([(await closed)[0], output]).toEqual([0, 'opened\nwaiting\nvalue\n']);
+  },
+);
 
 test('handles keep working through an owner that gives up its seat, and then closes', async () => {
   const directory = newDirectory();

@@ -78,7 +78,7 @@ async function shareStorage(...[path, logs, start]: Parameters<Platform['shareSt
   return {
     dial: async () => ((await socket.exists()) ? ownerChannel(socket.address) : undefined),
     tryLock: async () => {
-      const locked = await dataDir.tryLock();
+      const locked = await dataDir.tryLock(logs.notices);
       if (locked === undefined) return undefined;
       return {
         listen: (methods) => socket.listen(methods, logs.logger),
@@ -97,7 +97,9 @@ function storageIn(directory: DataDir): Storage {
     createRuntime: async (options, environment) => {
       const peers = await peersOf(options, environment);
       const { logs, ...rest } = environment;
-      const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
+      // Through a client port, an operator can still save the data of a deleted directory.
+      const stopsIfDeleted = (options.listenClientUrls ?? []).length === 0;
+      const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints, stopsIfDeleted };
       return { ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers }), spaceNotices: noticesOf(logs) };
     },
   };

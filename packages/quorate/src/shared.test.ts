@@ -1,8 +1,9 @@
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Server } from '@grpc/grpc-js';
-import { Deferred, StorageError, silentLogger } from '@quorate/base';
+import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -125,6 +126,32 @@ describe('a shared directory', () => {
     await other.kv.put('a', '1');
     expect(statSync(join(dataDir, 'socket.tmp')).mode & 0o777).toBe(0o700);
     expect(statSync(join(dataDir, 'socket.tmp', 'member')).isSocket()).toBe(true);
+  });
+});
+
+describe('a deleted directory', () => {
+  test.each(['.', 'wal'])('stops the member at its next write: %s', async (name) => {
+    const dataDir = newDirectory();
+    const fatal = new Deferred<unknown>();
+    const db = await share(dataDir, { shared: false, onFatal: fatal.resolve, logger: silentLogger });
+    await db.text.put('key', 'before');
+    await rm(join(dataDir, name), { recursive: true });
+    // The member checks at most once per millisecond.
+    await sleep(nodeClock, 5);
+    await expect(db.text.put('key', 'after')).rejects.toThrow('were deleted');
+    expect(await fatal.promise).toBeInstanceOf(StorageError);
+  });
+
+  test('is reported, and an idle member still reads and closes', async () => {
+    const dataDir = newDirectory();
+    const [error, onFatal] = [vi.fn(), vi.fn()];
+    const db = await share(dataDir, { onFatal, logger: { ...silentLogger, error } });
+    await db.text.put('key', 'value');
+    rmSync(dataDir, { recursive: true });
+    await vi.waitFor(() => expect(error.mock.calls[0]?.[0]).toContain('were deleted'), eventually);
+    expect(await db.text.get('key')).toBe('value');
+    await db.close();
+    expect(onFatal).not.toHaveBeenCalled();
   });
 });
 

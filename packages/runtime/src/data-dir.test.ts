@@ -135,6 +135,20 @@ test('honors the lock file of a running 0.1.0 process, which has no socket', asy
 /** The first bytes of an etcd 3.5 WAL segment. */
 const etcdSegment = Buffer.from('04000000000000840804100000000000', 'hex');
 
+test.runIf(process.platform === 'linux')(
+  'honors an owner whose socket file was deleted, until it closes the socket',
+  async () => {
+    const owner = await acquire(base);
+    const record = await readFile(join(base, lockFileName));
+    await rm(join(base, 'lock.tmp'), { recursive: true });
+    expect(await tryLock(base, nodeClock)).toBeUndefined();
+    await owner.release();
+    // A terminated worker thread leaves the record of a running process.
+    await writeFile(join(base, lockFileName), record);
+    expect((await acquire(base)).path).toBe(owner.path);
+  },
+);
+
 test('ignores a malformed lock file', async () => {
   const path = join(base, 'm');
   await mkdir(path);

@@ -15,13 +15,19 @@ import { platform } from 'node:os';
 import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
 import { type Clock, StorageError, sleep, type Timer } from '@quorate/base';
-import { backgroundClock, DirectoryReplacedError, PinnedDirectory } from '@quorate/base/node';
-import { chownAll } from './chown.ts';
+import {
+  backgroundClock,
+  DirectoryReplacedError,
+  type DirectoryStatus,
+  inheritOwner,
+  PinnedDirectory,
+} from '@quorate/base/node';
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
 import { claimName, isNameHostWide } from './owner-name.ts';
 import {
+  isListening,
   isOfThisBoot,
   isRunning,
   isSelf,
@@ -63,10 +69,15 @@ export interface DataDir {
   readonly isOpenToOthers: boolean;
   /** Describes the processes that the lock cannot exclude on this file system, if any. */
   readonly unseen: string | undefined;
-  /** Polls the path until `release`, and calls the single `listener` once if it is replaced. */
-  onReplaced(listener: (error: DirectoryReplacedError) => void): void;
+  /** Polls the path until `release`, or until it reports a change. Replaces an earlier listener. */
+  watch(listener: DirectoryListener): void;
   /** Releases the lock. Later calls do nothing, because another process may hold it by then. */
   release(): Promise<void>;
+}
+
+export interface DirectoryListener {
+  onReplaced(error: DirectoryReplacedError): void;
+  onDeleted(): void;
 }
 
 /** Options for waiting indefinitely until the current owner releases a directory. */
@@ -163,13 +174,16 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       await claimed.release();
       return undefined;
     }
-    await writeOwner(lockFile, mode);
-    await chownAll(stats, [lockFile, join(root, socketsName)]);
+    await writeOwner(lockFile, mode, claimed.name);
+    inheritOwner(lockFile);
     let timer: Timer | undefined;
-    const onReplaced: DataDir['onReplaced'] = (listener) => {
+    const watch = (listener: DirectoryListener): void => {
+      timer?.cancel();
       timer = backgroundClock.after(replacementPollMs, () => {
-        if (isReplaced(pinned)) listener(new DirectoryReplacedError(pinned.path));
-        else onReplaced(listener);
+        const status = statusOf(pinned);
+        if (status === 'replaced') listener.onReplaced(new DirectoryReplacedError(pinned.path));
+        else if (status === 'deleted') listener.onDeleted();
+        else watch(listener);
       });
     };
     const unlock = async (): Promise<void> => {
@@ -194,7 +208,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       // Windows has no mode bits, and the ones that Node.js reports are synthetic.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
       unseen: isHostWide ? await unseenOn(root) : 'members in other containers',
-      onReplaced,
+      watch,
       release: () => {
         released ??= unlock();
         return released;
@@ -207,11 +221,11 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
 }
 
 /** A path that cannot be inspected is not evidence of a replacement; file operations report it. */
-function isReplaced(pinned: PinnedDirectory): boolean {
+function statusOf(pinned: PinnedDirectory): DirectoryStatus {
   try {
-    return pinned.status() === 'replaced';
+    return pinned.status();
   } catch {
-    return false;
+    return 'intact';
   }
 }
 
@@ -236,12 +250,13 @@ async function claimIn(real: string, clock: Clock, { isShared }: LockMode): Prom
 }
 
 /**
- * Returns whether the directory has an owner without a socket: a 0.1.0 member, or any member on a
- * file system without socket files.
+ * Returns whether the directory has an owner without a socket file: one whose file was deleted, a
+ * 0.1.0 member, or any member on a file system without socket files.
  */
 async function hasUnseenOwner(real: string, isHostWide: boolean): Promise<boolean> {
   const owner = await readOwner(join(real, lockFileName));
-  if (owner === undefined || (isHostWide && owner.host !== undefined)) return false;
+  if (owner === undefined) return false;
+  if (isHostWide && owner.host !== undefined) return isListening(owner);
   if (owner.pid !== process.pid && (await isRunning(owner))) return true;
   if (owner.host !== undefined || !(await isOfThisBoot(owner))) return false;
   return (await isStoreInUse(join(real, 'db'))) ?? !(await seesAllProcesses());

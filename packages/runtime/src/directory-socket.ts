@@ -10,7 +10,7 @@ import { createServer } from 'node:net';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
-import { nodeClock, PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
 import { type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
 import { socketDirectoryName } from './data-dir.ts';
@@ -58,7 +58,8 @@ export class SocketPath {
       return true;
     } catch (error) {
       if (!hasCode(error, 'EACCES')) return false;
-      const reason = 'another user is sharing the data directory; run all of its processes as the same user';
+      const reason =
+        'another user is sharing the data directory, or left files in it; run all of its processes as the user who owns its files';
       throw new StorageError('data-dir', 'open', reason, { path: this.directory.path }, error);
     }
   }
@@ -74,9 +75,13 @@ export class SocketPath {
     });
     try {
       await this.#removeSocket();
-      await this.directory.use((root) => mkdir(join(root, socketDirectoryName), { mode: 0o700 }));
+      await this.directory.use(async (root) => {
+        await mkdir(join(root, socketDirectoryName), { mode: 0o700 });
+        inheritOwner(join(root, socketDirectoryName));
+      });
       // `exclusive` keeps a node:cluster worker from listening through the primary.
       await once(server.listen({ path: this.address, exclusive: true }), 'listening');
+      inheritOwner(this.address);
     } catch (error) {
       transport.close();
       const reason = `cannot create its socket: ${reasonOf(error)}`;

@@ -41,7 +41,7 @@ import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
-import { nodeClock, type PinnedDirectory, readAsync, syncPath } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory, readAsync, syncPath } from '@quorate/base/node';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
 /**
@@ -134,6 +134,7 @@ export class NodeDisk implements Disk {
       const options = { recursive: true, mode: directoryMode };
       const first = await call<string | undefined>((done) => mkdir(made, options, done));
       if (first === undefined) return;
+      inheritOwner(first);
       for (let at = made; at.length >= first.length; at = dirname(at)) await syncPath(dirname(at));
     });
   }
@@ -158,6 +159,7 @@ export class NodeDisk implements Disk {
   #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {
     return this.#at(path, async (real) => {
       const fd = await openDescriptor(real, flags);
+      if ((flags & constants.O_CREAT) !== 0) inheritOwner(real);
       const writesSync = this.#writesSync;
       if (!writable) return new NodeFile(path, { fd, commitFd: undefined, writesSync }, this.#calls, this.#syncWrites);
       try {

@@ -3,10 +3,11 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
-import { nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import { type NoteKeeper, type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
+import { deletionCheck } from './deletion-check.ts';
 import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
@@ -23,6 +24,11 @@ export interface NodeRuntimeOptions {
   readonly meter: Meter;
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
+  /**
+   * Whether the member fails at its next write if its data directory is deleted. By default it
+   * keeps serving, so that an operator can still save a snapshot. Requires the default `walDir`.
+   */
+  readonly stopsIfDeleted?: boolean;
   /** Called when the cluster no longer recognizes this member. */
   readonly onRejected: (error: StartError) => void;
   /** Must terminate the process. Also called when one of the directories is replaced. */
@@ -32,7 +38,14 @@ export interface NodeRuntimeOptions {
 export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
   const { dataDir, walDir, peers, logger, meter, problems, crash, onRejected, onFatal } = options;
   if (walDir === undefined) dataDir.pinned.watchSubdirectory(walDirectory);
-  for (const directory of [dataDir, walDir]) directory?.onReplaced(onFatal);
+  const { stopsIfDeleted = false } = options;
+  const onDeleted = (): void => {
+    if (stopsIfDeleted)
+      logger.error('the data files of this member were deleted: it will stop at its next write', {
+        path: dataDir.path,
+      });
+  };
+  for (const directory of [dataDir, walDir]) directory?.watch({ onReplaced: onFatal, onDeleted });
   return {
     clock: nodeClock,
     random: nodeRandom,
@@ -50,6 +63,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     passwords: new ThreadedPasswords(),
     listThreads: new NodeListThreads(logger),
     memoryLimitBytes: memoryLimitBytes(),
+    checkStorage: stopsIfDeleted ? deletionCheck(dataDir.pinned) : undefined,
     onRejected,
     onFatal,
   };
@@ -72,6 +86,7 @@ function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'
         dataDir.useSync((root) => {
           const path = join(root, fileName);
           writeFileSync(`${path}.tmp`, text, { mode: 0o600 });
+          inheritOwner(`${path}.tmp`);
           renameSync(`${path}.tmp`, path);
         });
       } catch (error) {

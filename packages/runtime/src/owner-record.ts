@@ -23,12 +23,14 @@ export interface OwnerRecord extends LockMode {
   readonly host?: string;
   /** The namespace in which `pid` is valid, from `/proc/self/ns/pid`. */
   readonly pidNamespace?: string;
+  /** The name of the owner's socket in `lock.tmp`. Versions before 0.11.0 omit it. */
+  readonly socket?: string;
 }
 
 /** Records this process as the owner in `file`. */
-export async function writeOwner(file: string, mode: LockMode = {}): Promise<void> {
+export async function writeOwner(file: string, mode: LockMode = {}, socket?: string): Promise<void> {
   const self = (await describeProcess(process.pid)) ?? { pid: process.pid };
-  const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace(), ...mode };
+  const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace(), socket, ...mode };
   // Recreate the file, because the existing one may belong to another user.
   await rm(file, { force: true });
   await writeFile(file, `${JSON.stringify(owner)}\n`, { mode: 0o600 });
@@ -48,6 +50,16 @@ export async function readOwner(file: string): Promise<OwnerRecord | undefined> 
 export async function isRunning(owner: OwnerRecord): Promise<boolean> {
   const living = await describeProcess(owner.pid);
   return living?.bootId === owner.bootId && living.startTicks === owner.startTicks;
+}
+
+/**
+ * Returns whether the owner is visible and still has its socket, which Linux lists even after the
+ * file is deleted. A running process proves nothing: the owner may be a terminated worker thread.
+ */
+export async function isListening(owner: OwnerRecord): Promise<boolean> {
+  if (owner.socket === undefined || !(await isRunning(owner))) return false;
+  const sockets = await readFile(`/proc/${owner.pid}/net/unix`, 'latin1').catch(() => '');
+  return sockets.includes(`/${owner.socket}`);
 }
 
 /** Returns whether the record was written since the last boot. */

@@ -18,6 +18,7 @@ import { platform } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { type Clock, sleep } from '@quorate/base';
+import { inheritOwner } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
 
 /** Maximum length of a socket address (unix(7)). Longer paths are silently truncated. */
@@ -35,6 +36,8 @@ const retryIntervalMs = 20;
 const unsupportedCodes = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL'];
 
 export interface Claim {
+  /** The unique name of the socket file, if there is one. */
+  readonly name?: string;
   /** Releases the lock and removes its files. */
   release(): Promise<void>;
   /** Releases the claim without deleting any file. */
@@ -86,9 +89,14 @@ async function listen(directory: string): Promise<(Claim & { readonly name: stri
     await rmdir(directory).catch(() => {});
   };
   try {
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    // The `recursive` option would report ENOENT instead of EROFS on a read-only file system.
+    await mkdir(directory, { mode: 0o700 }).catch((error: unknown) => {
+      if (!hasCode(error, 'EEXIST')) throw error;
+    });
+    inheritOwner(directory);
     await withAddresses(directory, (address) => listenAt(server, address(name + unnamedSuffix)));
     await rename(join(directory, name + unnamedSuffix), join(directory, name));
+    inheritOwner(join(directory, name));
     return { name, release, abandon };
   } catch (error) {
     await release();

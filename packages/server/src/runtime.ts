@@ -128,6 +128,8 @@ export interface Runtime {
   /** Collects the problems that an operator should know about. Default: a new instance. */
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
+  /** Called before each write of log entries. Throws, fatally, if they would not be durable. */
+  readonly checkStorage?: (() => void) | undefined;
   /** CRC-32C of `bytes`, continuing from `seed`. Used for WAL records, snapshots and HashKV. */
   readonly checksum: (bytes: Uint8Array, seed: number) => number;
   readonly passwords: PasswordHasher;

@@ -21,7 +21,7 @@ import {
   noCrashPoints,
   StorageError,
 } from '@quorate/base';
-import type { PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, type PinnedDirectory } from '@quorate/base/node';
 import type { Backend, BackendFactory, OpenScan } from '../backend.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
@@ -239,7 +239,9 @@ class LmdbBackendFactory implements BackendFactory {
     const lmdb = await loadLmdb();
     const { mapSizeBytes = mapSizeBytesDefault } = this.#options;
     await prepareLockFile(path);
-    return new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes });
+    const engine = new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes });
+    inheritOwner(path);
+    return engine;
   }
 
   async #removeLeftovers(path: string): Promise<void> {

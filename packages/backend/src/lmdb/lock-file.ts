@@ -4,6 +4,7 @@
  * silently kill the process.
  */
 import { constants, open } from 'node:fs/promises';
+import { inheritOwner } from '@quorate/base/node';
 import { memberViewsMax } from '../view-limit.ts';
 import { attempt, lockSuffix } from './store-files.ts';
 
@@ -24,6 +25,7 @@ export async function prepareLockFile(storePath: string): Promise<void> {
   const path = storePath + lockSuffix;
   await attempt('open', path, async () => {
     const file = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
+    inheritOwner(path);
     try {
       const { size, blocks } = await file.stat();
       if (size === lockBytes && blocks * blockBytes >= size) return;

@@ -1,5 +1,6 @@
 export { backgroundClock, hostClock, nodeClock } from './clock.ts';
 export { withNodeImmediates } from './immediates.ts';
+export { inheritOwner } from './inherit-owner.ts';
 export { DirectoryReplacedError, type DirectoryStatus, PinnedDirectory } from './pinned-directory.ts';
 export { readAsync } from './read.ts';
 export { syncOpen, syncPath } from './sync.ts';

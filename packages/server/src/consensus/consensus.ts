@@ -106,6 +106,7 @@ export class Consensus {
     this.node = new RaftNode({
       ...common,
       ...log,
+      checkStorage: runtime.checkStorage,
       state,
       historyReaders,
       leadership: this.leadership,

@@ -12,6 +12,8 @@ export interface GroupCommitOptions {
   readonly storage: MemoryStorage;
   readonly wal: Wal;
   readonly crash: CrashPoints;
+  /** Called before each group is written. Throws if it would not be durable. */
+  readonly checkStorage?: (() => void) | undefined;
   /** Durably installs an accepted snapshot. Later appends wait until it resolves. */
   readonly installSnapshot: (message: Message) => Promise<void>;
   /** Whether new groups must wait. The caller calls `save` again when that ends. */
@@ -121,6 +123,7 @@ export class GroupCommit {
   async #saveGroup(group: readonly Append[], unsynced: HardState | undefined): Promise<void> {
     const { wal, crash, installSnapshot } = this.#options;
     crash.hit('raftBeforeSave');
+    this.#options.checkStorage?.();
     if (unsynced !== undefined) wal.append(unsynced, []);
     for (const { message, hardState } of group) {
       if (message.snapshot !== undefined) await installSnapshot(message);

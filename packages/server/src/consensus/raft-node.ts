@@ -38,6 +38,7 @@ export interface RaftNodeOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly crash: CrashPoints;
+  readonly checkStorage?: (() => void) | undefined;
   readonly rawNode: RawNode;
   readonly storage: MemoryStorage;
   readonly wal: Wal;
@@ -140,6 +141,7 @@ export class RaftNode {
       storage,
       wal,
       crash,
+      checkStorage: options.checkStorage,
       installSnapshot: (message) => {
         this.#dropUnapplied();
         return hooks.installSnapshot(message);
