@@ -52,7 +52,7 @@ const checkpointsMax = 1_000;
 const scheduledPerTurn = 1_000;
 /** Number of expiry passes between checkpoint scans, which visit every lease. */
 const passesPerCheckpoint = 4;
-/** Number of passes after a promotion that all scan for inherited leases, as the term may be short. */
+/** Number of passes after a promotion that all scan for checkpoints, as the term may be short. */
 const earlyPasses = 10;
 
 export class LeaseKeeper {

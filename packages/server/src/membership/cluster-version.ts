@@ -85,7 +85,7 @@ export class ClusterVersion {
     else if (isDowngraded(versions)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, versions.cluster);
   }
 
-  /** After a crash or an election, the current version may be in entries that are not applied yet. */
+  /** After a crash or an election, the current version may be in entries not yet applied. */
   #hasAppliedEarlierTerms(): boolean {
     const { consensus, live } = this.#options;
     const { role, term, lastIndex } = consensus.rawNode;

@@ -27,7 +27,8 @@ export function keepsAllHistory(options: LegacyHistoryOptions): boolean {
 
 /**
  * Whether the store cannot hold history from an old release, although 0.10.0 may have marked it as
- * such. That takes a sole initial member: one of several may have first started long after the rest.
+ * such. Only a sole initial member can tell: one of several may have first started after the
+ * others were upgraded.
  */
 export function isProvablyNew(members: MembershipStore): boolean {
   return members.isNewCluster && members.count === 1 && members.removedIds().length === 0;
