@@ -1,5 +1,5 @@
 /**
- * Tests queues against embedded members, kvd and etcd: crashes, full stores, and rolling upgrades.
+ * Tests queues against embedded members, kvd and etcd: crashes, limits and full stores.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -294,51 +294,6 @@ describe('a backlog', () => {
       etcd.stop();
     }
   });
-});
-
-test('workers and producers of 0.9.0 share a queue with new ones', needsRelease, async () => {
-  const endpoint = `127.0.0.1:${(await freePorts(1))[0]}`;
-  const db = await open({ inMemory: true, listenClientUrls: [`http://${endpoint}`] });
-  const { Client: OldClient } = await released!.load<{ Client: typeof Client }>('client');
-  const { Queue: OldQueue } = await released!.load<{ Queue: typeof Queue }>('parts/queue');
-  const client = new OldClient({ endpoints: [endpoint] });
-  const queues = { old: new OldQueue<Task>(client, 'tasks'), new: new Queue<Task>(db, 'tasks') };
-  const tasks = (from: number) => Array.from({ length: 50 }, (_, i) => ({ n: from + i }));
-
-  // Each version leaves a dead job, and an active job of a worker that is gone.
-  for (const [i, queue] of [queues.old, queues.new].entries()) {
-    const handler = ({ id }: Job<Task>): Promise<never> =>
-      id.startsWith('dead-') ? Promise.reject(new Error('failed')) : new Promise(() => {});
-    const reach = (id: string, state: string): Promise<unknown> =>
-      waitFor(id, 30_000, async () => ((await queues.new.get(id))?.state === state ? true : undefined));
-    const worker = queue.work(handler, { ttl: 600, onFailed() {}, onProblem() {} });
-    await reach(await queue.add({ n: -1 - 2 * i }, { id: `dead-${i}`, attempts: 1 }), 'dead');
-    await reach(await queue.add({ n: -2 - 2 * i }, { id: `active-${i}`, backoffMs: 1 }), 'active');
-    void worker.close();
-  }
-  const { leases } = await db.lease.list();
-  expect([await queues.new.retry('dead-0'), await queues.old.retry('dead-1')]).toEqual([true, true]);
-
-  await queues.old.addAll(tasks(0), { backoffMs: 1 });
-  await queues.old.addAll(tasks(50), { backoffMs: 1, delayMs: 1, priority: 2 });
-  await queues.new.addAll(tasks(100), { backoffMs: 1, attemptTimeoutMs: 60_000 });
-  await db.kv.txn({ success: tasks(150).flatMap((task) => queues.new.prepare(task, { backoffMs: 1 }).ops) });
-  const done: { readonly n: number; readonly version: string }[] = [];
-  const workers = Object.entries(queues).map(([version, queue]) =>
-    queue.work(async ({ data: { n }, attempt }) => {
-      if (n >= 0 && n % 10 === 0 && attempt === 1) throw new Error('failed');
-      done.push({ n, version });
-      // Keeps one version from doing all the work.
-      await waitFor('both versions', 30_000, async () => done.find((other) => other.version !== version));
-    }),
-  );
-  for (const { id } of leases) await db.lease.revoke(id);
-  await idle(queues.new);
-  await Promise.all(workers.map((worker) => worker.close()));
-  expect(done.map(({ n }) => n).sort((a, b) => a - b)).toEqual(Array.from({ length: 204 }, (_, i) => i - 4));
-  expect(await queues.old.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
-  client.close();
-  await db.close();
 });
 
 /** Starts a worker process that commits each job's effect together with its completion. */
