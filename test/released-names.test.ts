@@ -8,7 +8,6 @@ import { describe, expect, expectTypeOf, onTestFinished, test } from 'vitest';
 import * as client from './released/client.ts';
 import * as quorate from './released/quorate.ts';
 import * as parts from './released/recipes.ts';
-import { releasedBuild } from './support/released.ts';
 
 describe.each(Object.entries({ quorate, 'quorate/client': client, recipes: parts }))('%s', (_, released) => {
   test('still exports every function, class and constant of earlier releases', () => {
@@ -17,16 +16,6 @@ describe.each(Object.entries({ quorate, 'quorate/client': client, recipes: parts
     expect(names.filter(([, value]) => value === undefined).map(([name]) => name)).toEqual([]);
   });
 });
-
-test.for(Object.entries({ quorate, client }))(
-  'the list for %s has every runtime export of release 514571d9',
-  { timeout: 120_000 },
-  async ([entry, listed], { skip }) => {
-    const build = releasedBuild('514571d9');
-    if (build === undefined) return skip('needs the git history');
-    expect(Object.keys(listed)).toEqual(expect.arrayContaining(Object.keys(await build.load<object>(entry))));
-  },
-);
 
 describe('deprecated aliases', () => {
   test('renamed types are identical to their replacements', () => {

@@ -3,7 +3,7 @@
  * compile if one is removed. Add new exports at each release.
  */
 export type { CacheOptions } from '@quorate/recipes/cache';
-export { Cache } from '@quorate/recipes/cache';
+export { Cache, type CacheKey, type CacheLoadOptions, type CacheSetOptions } from '@quorate/recipes/cache';
 export type { SessionStoreOptions as ExpressStoreOptions } from '@quorate/recipes/express-session';
 export { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
 export type { SessionStoreOptions as FastifyStoreOptions } from '@quorate/recipes/fastify-session';
@@ -22,7 +22,22 @@ export type {
   PreparedJob,
   WorkOptions,
 } from '@quorate/recipes/queue';
-export { Queue, Worker } from '@quorate/recipes/queue';
+export {
+  type AddAllOptions,
+  type AddCallOptions,
+  type AttemptTraceEvent,
+  type ClearOptions,
+  DuplicateJobError,
+  type JobErrorCause,
+  JobFailedError,
+  type JobInfo,
+  type JobState,
+  type JobTraceEvent,
+  type ListOptions,
+  NoResultError,
+  Queue,
+  Worker,
+} from '@quorate/recipes/queue';
 export type { RateLimit, RateLimiterOptions } from '@quorate/recipes/rate-limiter';
 export { RateLimiter } from '@quorate/recipes/rate-limiter';
 export type { Missed, Run, RunFailure, ScheduleOptions } from '@quorate/recipes/scheduler';

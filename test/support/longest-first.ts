@@ -6,7 +6,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const longest: readonly string[] = [
   ...['sim/sample', 'sim/swarm'],
-  ...['e2e/etcdctl-vs-etcd', 'e2e/kvctl-sessions-vs-etcd', 'e2e/install', 'e2e/kvctl-vs-etcd'],
+  ...['e2e/etcdctl-vs-etcd', 'e2e/kvctl-sessions-vs-etcd', 'e2e/install', 'e2e/previous-releases', 'e2e/kvctl-vs-etcd'],
   ...[
     'crash/crash-points',
     'crash/kill-cluster',

@@ -1,0 +1,49 @@
+/**
+ * Assembles a directory in which a release's tests and manual surround the current build. It has
+ * none of that release's implementation, so its tests cannot pass against their own code.
+ */
+import { execFileSync } from 'node:child_process';
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import type { Release } from './releases.ts';
+
+const root = fileURLToPath(new URL('../../', import.meta.url));
+const takenFromRelease =
+  /^(?:docs|examples)\/|^test\/.*\.(?:ts|mjs)$|^packages\/\w+\/src\/(?:.*\.test\.ts$|(?:.*\/)?testing\/)/;
+const takenFromBuild = ['node_modules', 'dist', 'proto', 'packages/kvd/bin', 'packages/kvctl/bin'];
+
+/** Throws if git or the commit is missing. */
+export function assemble({ commit, renamed }: Release, directory: string): void {
+  const env = { ...process.env, GIT_INDEX_FILE: join(directory, 'git-index') };
+  const git = (args: string[], input = ''): string => execFileSync('git', args, { cwd: root, env, input }).toString();
+  git(['read-tree', commit]);
+  const paths = git(['ls-files', '-z']).split('\0');
+  const taken = paths.filter((path) => takenFromRelease.test(path));
+  git(['checkout-index', '--stdin', '-z', `--prefix=${directory}/`], taken.join('\0'));
+  for (const path of taken.filter((one) => /\.(?:test\.ts|md)$/.test(one)).map((one) => join(directory, one))) {
+    const rename = (text: string, [from, to]: [string, string]): string => text.replaceAll(from, to);
+    writeFileSync(path, Object.entries(renamed).reduce(rename, readFileSync(path, 'utf8')));
+  }
+  for (const path of takenFromBuild) {
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    symlinkSync(join(root, path), join(directory, path), 'junction');
+  }
+  copyFileSync(join(root, 'package.json'), join(directory, 'package.json'));
+  for (const path of paths.filter((one) => !takenFromRelease.test(one))) {
+    const entries = entryPointsFor(path);
+    if (entries.length === 0) continue;
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), entries.map((entry) => `export * from '${entry}';\n`).join(''));
+  }
+}
+
+/** Returns the current modules that stand in for a source file that tests import by its path. */
+function entryPointsFor(path: string): string[] {
+  const [, name, file] = /^packages\/(\w+)\/src\/(.*)\.ts$/.exec(path) ?? [];
+  // The client's fake network is built on its internal exports.
+  if (name === 'client') return ['@quorate/client', '@quorate/client/internal'];
+  if (name === 'quorate') return [file === 'grpc' ? 'quorate/grpc' : 'quorate'];
+  if (name === 'recipes' || name === 'parts') return [`@quorate/recipes/${file!.split('/')[0]}`];
+  return [];
+}

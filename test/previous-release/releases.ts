@@ -1,0 +1,100 @@
+/**
+ * The tests of earlier releases that run against the current build. At each release, add its commit
+ * with the files that test the public API. Tests are named by their full titles.
+ */
+
+export interface Release {
+  readonly version: string;
+  readonly commit: string;
+  readonly files: readonly string[];
+  /** Tests in these files that are not run, because they use internals or inject slow faults. */
+  readonly omitted: readonly string[];
+  /** Text to replace in its tests and pages: our own messages and workspace names may change. */
+  readonly renamed: Readonly<Record<string, string>>;
+  readonly exceptions: readonly Exception[];
+  /** The exact number of tests that pass, so that none is lost unnoticed. */
+  readonly passed: number;
+}
+
+/** A test that must fail. docs/upgrades.md lists each of these changes. */
+export interface Exception {
+  readonly test: string;
+  /** Part of the failure message, so that the test cannot start to fail for another reason. */
+  readonly failure: string;
+  /** No other reason is valid. `conflict`: two earlier releases cannot both be followed. */
+  readonly kind: 'corrected result' | 'conflict';
+  readonly reason: string;
+}
+
+const testsIn = (directory: string, names: string): string[] =>
+  names.split(' ').map((name) => `${directory}/${name}.test.ts`);
+
+const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot';
+
+export const releases: readonly Release[] = [
+  {
+    version: '0.10.0',
+    commit: 'af4bd500',
+    files: [
+      ...testsIn('packages/client/src', 'atomically auth client election lease login mirror mutex session txn'),
+      ...testsIn('packages/client/src', 'value-updates watch with-lock'),
+      ...testsIn('packages/quorate/src', 'auth await-using fake-timers ports quorate shared standby tracing'),
+      ...testsIn('packages/recipes/src', 'cache queue queue/tracing rate-limiter'),
+      ...testsIn('test', 'standard-schema e2e/client-docs e2e/first-release e2e/integrations e2e/scheduler'),
+    ],
+    omitted: [
+      'retries reports a client-side error such as an invalid certificate',
+      'a logger without `with`, such as console, gets each message with all its fields',
+      'keeps only the strings of a trace context',
+      'sessions and cached values stay available while the leader is killed',
+    ],
+    renamed: {},
+    exceptions: [
+      {
+        test: 'add leaves a reserve for workers, unless the backlog is small',
+        failure: 'instead of rejecting',
+        kind: 'corrected result',
+        reason: '`add` counted history as used space, and this server does not tell it from live data',
+      },
+      {
+        test: 'add rejects invalid arguments by name',
+        failure: 'resolved "false" instead of rejecting',
+        kind: 'conflict',
+        reason: '`remove(undefined)` returns false as in 0.9.0, with a warning',
+      },
+      {
+        test: 'failures fails an attempt that times out, even if the handler ignores its signal',
+        failure: 'expected [ Array(1) ] to match object [ Array(2) ]',
+        kind: 'corrected result',
+        reason: keepsSlot,
+      },
+      {
+        test: 'reports the outcome of each attempt, without the data or the result',
+        failure: "expected [ { queue: 'tasks', id: 'job', …(4) } ] to deeply equal",
+        kind: 'corrected result',
+        reason: keepsSlot,
+      },
+    ],
+    passed: 516,
+  },
+  {
+    // Its client tests compare the wording of many messages, and 0.10.0 has the same cases.
+    version: '0.9.0',
+    commit: '514571d9',
+    files: [
+      ...testsIn('packages/parts/src', 'cache'),
+      ...testsIn('test/e2e', 'client-docs neighbours queue scheduler'),
+    ],
+    omitted: [
+      'sessions and cached values are there while the leader is killed',
+      'jobs survive workers and a leader that are killed',
+      'a queue does every job in a namespace of etcd',
+    ],
+    renamed: {
+      '@quorate/parts/': '@quorate/recipes/',
+      'no majority of the cluster was available': 'no quorum was available',
+    },
+    exceptions: [],
+    passed: 114,
+  },
+];
