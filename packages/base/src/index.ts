@@ -50,6 +50,7 @@ export { MemoryDisk } from './memory-disk.ts';
 export { openSslReason } from './openssl.ts';
 export { type Problem, Problems } from './problems.ts';
 export { type Random, randomId, SeededRandom } from './random.ts';
+export { type ScopedMeter, scopedMeter } from './scoped-meter.ts';
 export { finishSteps, type Steps } from './steps.ts';
 export {
   type Counter,

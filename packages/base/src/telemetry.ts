@@ -47,6 +47,8 @@ export interface Meter {
   histogram(spec: MetricSpec, buckets: readonly number[]): Histogram;
   /** Registers a gauge whose value is read at collection time. */
   observedGauge(spec: MetricSpec, read: () => number): void;
+  /** Stops exporting a series, for example of a member that has given up its seat. */
+  remove?(spec: MetricSpec): void;
 }
 
 /** Returns the bucket bounds `start * factor^i` for i in [0, count), as etcd's histograms use. */
