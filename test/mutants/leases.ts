@@ -9,14 +9,14 @@ export const leases: readonly Mutant[] = [
     {
       id: 'no-time-after-election',
       fault: 'A new leader expires leases that could not be renewed during the election.',
-      from: 'return Math.max(expiryMs, atMs) + extendMs;',
-      to: 'return expiryMs;',
+      from: '* 1000, atMs) + extendMs;',
+      to: '* 1000, atMs);',
     },
     {
       id: 'election-resets-ttl',
       fault: 'Every leader change resets a lease to its full TTL, so it never expires.',
-      from: 'lease.remainingTtl === 0 ? atMs + lease.ttl * 1000 : ',
-      to: 'lease.remainingTtl >= 0 ? atMs + lease.ttl * 1000 : ',
+      from: 'Math.max(fromMs + (lease.remainingTtl || lease.ttl) * 1000,',
+      to: 'Math.max(atMs + lease.ttl * 1000,',
     },
     {
       id: 'stale-lease-deadlines',

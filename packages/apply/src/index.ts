@@ -12,6 +12,7 @@ export {
 } from './check.ts';
 export { ConsistentIndex, consistentIndexRow, readConsistentIndex, type StoredIndex } from './consistent-index.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
+export { membershipChangeOf } from './membership-change.ts';
 export {
   clusterVersionKey,
   MembershipStore,

@@ -28,6 +28,8 @@ const idFields = new Set([
   'incarnation',
   'seen',
   'serving',
+  'responder',
+  'startup_id',
   'id',
   'proposer',
 ]);

@@ -2,7 +2,7 @@
 import type { OptionTable } from '@quorate/client/internal';
 import { type HostLookup, peerFinder, reachableUrls } from '@quorate/runtime';
 import type { DiscoverySettings, Runtime } from '@quorate/server';
-import { type PeerTlsOptions, peerTlsNames } from './ports.ts';
+import { type PeerTlsOptions, type PortOptions, peerTlsNames } from './ports.ts';
 
 /** Options for discovering, bootstrapping and rejoining a cluster. */
 export interface DiscoveryOptions {
@@ -19,7 +19,7 @@ export interface DiscoveryOptions {
    */
   readonly bootstrapExpect?: number;
   /**
-   * Lets [any number of replicas](../embedding.md#any-number-of-replicas) run the same `open`. This
+   * Lets [any number of replicas](../fleet.md) run the same `open`. This
    * many are voters; the others are clients that hold no data and replace voters that leave. Use 3
    * or 5. Requires `join`. Default: members are added and removed manually.
    */
@@ -145,13 +145,17 @@ function checkVoters(cluster: ClusterOptions): void {
   if (implied !== undefined) throw new TypeError(`cluster.voters implies cluster.${implied}, which cannot be false`);
 }
 
-/** With `join`, returns the options with `members` set to this member alone. */
-export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(
-  options: Options,
-  host: string,
-): Options {
-  const { cluster } = options;
-  if (cluster?.join === undefined) return options;
+/**
+ * Returns the options with the addresses that a member of a cluster advertises. With `join`,
+ * `members` is this member alone.
+ */
+export function withOwnMember<
+  Options extends PortOptions & { readonly name?: string; readonly cluster?: ClusterOptions },
+>(given: Options, host: string): Options {
+  const { cluster, listenClientUrls = [] } = given;
+  if (cluster === undefined) return given;
+  const options = { ...given, advertiseClientUrls: given.advertiseClientUrls ?? reachableUrls(listenClientUrls, host) };
+  if (cluster.join === undefined) return options;
   const { name = host } = options;
   const { listenPeerUrls = [], initialAdvertisePeerUrls = reachableUrls(listenPeerUrls, host) } = cluster;
   return { ...options, name, cluster: { ...cluster, members: { [name]: initialAdvertisePeerUrls } } };

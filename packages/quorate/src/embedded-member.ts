@@ -1,5 +1,5 @@
 /** Starts and stops a member in this process, together with its ports. */
-import { type Clock, Problems, silentMeter, unlessAborted } from '@quorate/base';
+import { type Clock, type Meter, Problems, silentMeter, unlessAborted } from '@quorate/base';
 import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
 import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
@@ -8,6 +8,7 @@ import {
   MemberChannel,
   memberServices,
   type Replica,
+  type ReplicaHealth,
   type ReplicaStatus,
   type Runtime,
   type StartError,
@@ -34,6 +35,14 @@ export interface ReplicaContext {
   readonly runtime?: (base: Runtime) => Runtime;
   /** Further methods for the member's peer port. */
   readonly peerMethods?: readonly ServiceMethod[];
+  /** The health of the fleet's replica that runs the member. */
+  readonly health?: ReplicaHealth;
+  /** Collects the member's own series. Default: the `meter` option. */
+  readonly meter?: Meter;
+  /** Whether a process of this host has already called `leave()`. */
+  readonly isLeaving?: boolean;
+  /** Called with what a healthy cluster keeps the startup waiting for, or undefined. */
+  readonly onWait: (obstacle: string | undefined) => void;
 }
 
 interface Parts {
@@ -60,7 +69,13 @@ export class EmbeddedMember implements Replica {
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const { onFatal, onRejected, peerMethods } = context;
-    const host = await storage.createRuntime(options, { logs, meter, onFatal, onRejected, peerMethods });
+    const host = await storage.createRuntime(options, {
+      logs,
+      meter: context.meter ?? meter,
+      onFatal,
+      onRejected,
+      peerMethods,
+    });
     const findPeers = findPeersOf(options.cluster, platform.lookup);
     const plain = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
     const base = context.runtime?.(plain) ?? plain;
@@ -69,7 +84,12 @@ export class EmbeddedMember implements Replica {
     let started: EmbeddedMember | undefined;
     try {
       stop.throwIfAborted();
-      server = await makeServer(options, config, { runtime, directories: storage.paths });
+      server = await makeServer(options, config, {
+        runtime,
+        directories: storage.paths,
+        meter,
+        replica: context.health,
+      });
       await server?.listen();
       const member = await platform.startMember(config, runtime);
       started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });

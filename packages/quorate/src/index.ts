@@ -24,5 +24,5 @@ export type {
   OpenOptions,
   Tuning,
 } from './options.ts';
-export { Quorate } from './quorate.ts';
+export { type LeaveOptions, Quorate } from './quorate.ts';
 export { TestClock } from './test-clock.ts';

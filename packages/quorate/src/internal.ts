@@ -1,5 +1,8 @@
 /** The parts of the embedded library that the simulator uses. They are not published. */
+
+export type { ClusterOptions } from './cluster-options.ts';
 export { openOn } from './open.ts';
 export type { OpenOptions } from './options.ts';
 export type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
 export type { Quorate } from './quorate.ts';
+export { standaloneTransport } from './standalone-transport.ts';

@@ -29,6 +29,7 @@ import type { MemberLogs } from './logger.ts';
 import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
 import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
 import { peerTlsOf } from './ports.ts';
+import { standaloneTransport } from './standalone-transport.ts';
 
 /** Next.js evaluates a module in several build workers, and again after each change. */
 const sharingAdvice =
@@ -159,30 +160,10 @@ async function peersOf(options: OpenOptions, { logs, meter, peerMethods }: Membe
     clientCaFile: options.trustedCaFile,
     clock: nodeClock,
     logger: logs.peers,
+    notices: logs.notices,
     meter,
     version: etcdVersion,
   });
   await peers.listen();
   return peers;
-}
-
-/** Returns a transport for a standalone member. It does not listen, and reaches no peer. */
-function standaloneTransport(): PeerTransport {
-  const unavailable = (): Promise<never> => Promise.reject(new Error('this member was opened without a cluster'));
-  return {
-    start: () => Promise.resolve(),
-    fetchInfo: unavailable,
-    fetchState: unavailable,
-    setPeers: () => {},
-    send: () => {},
-    takesRequests: () => false,
-    sendSnapshot: unavailable,
-    forwardLease: unavailable,
-    forwardPromote: unavailable,
-    fetchHash: unavailable,
-    connectedSinceMs: () => undefined,
-    versionOf: () => undefined,
-    programOf: () => undefined,
-    stop: () => Promise.resolve(),
-  };
 }

@@ -3,6 +3,7 @@ import { withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
+import type { ReplicaContext } from './embedded-member.ts';
 import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { checkOptions, type OpenOptions } from './options.ts';
@@ -18,7 +19,7 @@ import { startReplica } from './start-replica.ts';
  *
  * - StorageError if the directory is in use and not shared, or cannot be read or written;
  * - StartError if the cluster rejects the member or has no quorum within `timeoutMs`, or if the
- *   options conflict with those of a shared directory's owner;
+ *   options conflict with what the directory holds or with those of its owner;
  * - CorruptionError if the files are corrupt, in which case nothing was changed;
  * - ListenError if a port cannot be bound;
  * - TypeError if an option is invalid;
@@ -35,7 +36,7 @@ export function open(options: OpenOptions): Promise<Quorate> {
   return openOn(nodePlatform, options, open);
 }
 
-/** @internal Like {@link open}, on any platform. The application called `entry`. */
+/** Like {@link open}, on any platform. The application called `entry`. */
 export async function openOn(
   platform: Platform,
   options: OpenOptions,
@@ -51,17 +52,32 @@ export async function openOn(
   const { signal, timeoutMs } = options;
   const signals = signal === undefined ? [] : [signal];
   const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
-  const timeoutError = (): Error => new StartError(`no ${missing} was available within ${timeoutMs} ms`);
+  let obstacle: string | undefined;
+  const timeoutError = (): Error =>
+    new StartError(
+      obstacle === undefined
+        ? `no ${missing} was available within ${timeoutMs} ms`
+        : `the replica was not ready within ${timeoutMs} ms: ${obstacle}`,
+    );
+  const onWait = (reason: string | undefined): void => {
+    obstacle = reason;
+  };
   const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };
   try {
-    return await withSignal(limits, (stop) => openUntil(platform, withOwnMember(options, platform.hostname()), stop));
+    return await withSignal(limits, (stop) =>
+      openUntil(withOwnMember(options, platform.hostname()), { platform, stop, onWait }),
+    );
   } catch (error) {
     // An unusable certificate file is an invalid option.
     throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
   }
 }
 
-async function openUntil(platform: Platform, options: OpenOptions, stop: AbortSignal): Promise<Quorate> {
+async function openUntil(
+  options: OpenOptions,
+  startup: Pick<ReplicaContext, 'platform' | 'stop' | 'onWait'>,
+): Promise<Quorate> {
+  const { platform } = startup;
   const logs = logsOf(options.logger);
   const broken = new AbortController();
   const onFatal = (error: unknown): void => {
@@ -71,7 +87,7 @@ async function openUntil(platform: Platform, options: OpenOptions, stop: AbortSi
     if (options.onFatal === undefined) throwUncaught(platform, error);
     else options.onFatal(error);
   };
-  const context = { platform, logs, stop, broken: broken.signal, onFatal, onRejected: onFatal };
+  const context = { ...startup, logs, broken: broken.signal, onFatal, onRejected: onFatal };
   const parts = { platform, broken: broken.signal, canLeave: options.cluster?.voters !== undefined };
   if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context) });
   const storage = await platform.openStorage(options);

@@ -10,6 +10,7 @@ import {
   memberDefaults,
   type PeerSecretOptions,
   type SettingNames,
+  standalonePeerUrl,
 } from '@quorate/server';
 import { type ClusterOptions, checkDiscovery, clusterNames, discoverySettingsOf } from './cluster-options.ts';
 import type { LogTarget } from './logger.ts';
@@ -139,11 +140,6 @@ export const settingNames: SettingNames = {
 
 /** The same default as in kvd. */
 const nameDefault = 'default';
-/**
- * A standalone member's id is derived from a peer URL. Using kvd's default gives the same id as in
- * kvd.
- */
-const standalonePeerUrl = 'http://localhost:2380';
 /** Large WAL segments have no benefit in memory. */
 const memorySegmentBytes = 1024 * 1024;
 
@@ -296,6 +292,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     initialCluster: initialMembersOf(name, cluster),
     initialClusterState: cluster?.state ?? memberDefaults.initialClusterState,
     discovery: discoverySettingsOf(cluster),
+    embedded: cluster === undefined ? 'standalone' : 'clustered',
     // In a fleet, the leader decides on promotions.
     autoPromote: cluster?.autoPromote === true && cluster.voters === undefined,
     initialClusterToken: cluster?.token ?? memberDefaults.initialClusterToken,

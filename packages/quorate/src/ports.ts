@@ -2,13 +2,13 @@
  * The listener options of an embedded member, named after kvd's flags, and the server for them. A
  * member without listeners does not load the server code.
  */
-import type { Problems } from '@quorate/base';
+import type { Meter, Problems } from '@quorate/base';
 import type { OptionTable } from '@quorate/client/internal';
 import { serveDefaults } from '@quorate/rpc';
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { PromMeter } from '@quorate/runtime';
 import type { HostUrl, MemberServer } from '@quorate/runtime/serving';
-import type { MemberConfig, Runtime } from '@quorate/server';
+import type { MemberConfig, ReplicaHealth, Runtime } from '@quorate/server';
 
 /** Options for serving other processes. */
 export interface PortOptions {
@@ -17,7 +17,10 @@ export interface PortOptions {
    * `https://host:port`), along with `/health`, `/metrics` and `/version`. Default: none.
    */
   readonly listenClientUrls?: readonly string[];
-  /** Client URLs that the member advertises. Default: `listenClientUrls`. */
+  /**
+   * Client URLs that the member advertises. Default: `listenClientUrls`, in a cluster with the host
+   * name in place of 0.0.0.0.
+   */
   readonly advertiseClientUrls?: readonly string[];
   /** URLs that serve only health and metrics. Default: none. */
   readonly listenMetricsUrls?: readonly string[];
@@ -148,6 +151,9 @@ function urlsOf({ listenClientUrls = [], listenMetricsUrls = [] }: PortOptions):
 interface ServerDependencies {
   readonly runtime: Runtime & { readonly problems: Problems };
   readonly directories: readonly string[];
+  /** The meter whose series `/metrics` serves. */
+  readonly meter: Meter;
+  readonly replica: ReplicaHealth | undefined;
 }
 
 /**
@@ -156,7 +162,7 @@ interface ServerDependencies {
 export async function makeServer(
   options: PortOptions & { readonly cluster?: PeerTlsOptions },
   member: MemberConfig,
-  { runtime, directories }: ServerDependencies,
+  { runtime, directories, meter: all, replica }: ServerDependencies,
 ): Promise<MemberServer | undefined> {
   if (!hasPorts(options)) return undefined;
   const { clock, logger, meter, problems } = runtime;
@@ -178,10 +184,11 @@ export async function makeServer(
     meter,
     problems,
     directories,
+    replica,
     // Clients may connect from any address.
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
     certFiles: [certFile, options.cluster?.peerCertFile ?? ''],
-    metrics: meter instanceof PromMeter ? meter : undefined,
+    metrics: all instanceof PromMeter ? all : undefined,
   });
 }
 

@@ -28,6 +28,15 @@ interface Parts {
   readonly canLeave: boolean;
 }
 
+/** Options of {@link Quorate.leave}. */
+export interface LeaveOptions extends Pick<CallOptions, 'signal' | 'timeoutMs'> {
+  /**
+   * With `false`, `leave` also resolves as soon as no other replica could take the seat. The
+   * replica then keeps its seat and its data. Use that on every shutdown. Default: true.
+   */
+  readonly waitForSpare?: boolean | undefined;
+}
+
 const leaveTimeoutMs = 30_000;
 
 /**
@@ -118,24 +127,31 @@ export class Quorate extends Services {
   /**
    * With `cluster.voters`, gives up this replica's seat before it shuts down for good. Resolves
    * once another replica has taken the seat, or promptly if this one has none. The replica then
-   * holds no data, and remains a client that is never promoted. Call {@link close} next.
+   * holds no data, and remains a client that is never promoted. With `shared`, that holds for the
+   * host until the last of its processes has exited. Call {@link close} next.
    *
    * Rejects with a timeout error after `timeoutMs` (default: 30 seconds) if no other replica is
    * available or there is no quorum. The replica keeps its seat and its data until a handover
    * becomes possible.
    */
-  async leave(options: Pick<CallOptions, 'signal' | 'timeoutMs'> = {}): Promise<void> {
-    checkNames('leave', options, limitNames);
+  async leave(options: LeaveOptions = {}): Promise<void> {
+    checkNames('leave', options, { ...limitNames, waitForSpare: 'flag' });
     const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
     if (this.#closing !== undefined) throw new ClosedError({ details: 'the member is closed' });
     if (!this.#parts.canLeave)
       throw new TypeError('leave() needs cluster.voters; without it, use db.cluster.memberRemove()');
-    const { signal, timeoutMs = leaveTimeoutMs } = options;
+    const { signal, timeoutMs = leaveTimeoutMs, waitForSpare = true } = options;
     const explanation = 'no other replica has taken the seat; that needs a replica without one, and a quorum';
     const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
     const limits = { clock: platform.clock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
-    await withSignal(limits, (stop) => unlessAborted(replica.leave!(), stop));
+    try {
+      await withSignal(limits, (stop) => unlessAborted(replica.leave!(waitForSpare ? 'leave' : 'leaveIfSpare'), stop));
+    } catch (error) {
+      // A fatal error closes the replica, which must not hide it.
+      broken.throwIfAborted();
+      throw error;
+    }
   }
 
   /**

@@ -19,7 +19,7 @@ export async function startShared(
   const directory = await platform.shareStorage(
     options.dataDir,
     logs,
-    (storage) => (stop) => startReplica(options, { ...context, storage, stop }),
+    (storage) => (stop, isLeaving) => startReplica(options, { ...context, storage, stop, isLeaving }),
   );
   const reporting = { logger, notices, broken, onFatal };
   return SharedReplica.start({ ...reporting, clock: platform.clock, directory, settings, requiredSettings }, stop);

@@ -1,4 +1,5 @@
 /** Selects the kind of replica that the options of `open` describe. */
+import { type ScopedMeter, scopedMeter, silentMeter } from '@quorate/base';
 import { PromMeter } from '@quorate/runtime';
 import { FleetReplica, type FleetSettings, type Replica } from '@quorate/server';
 import { discoverySettingsOf } from './cluster-options.ts';
@@ -16,14 +17,14 @@ export function startReplica(options: OpenOptions, context: ReplicaContext): Pro
 }
 
 async function startFleetReplica(
-  given: OpenOptions,
+  options: OpenOptions,
   settings: FleetSettings,
   context: ReplicaContext,
 ): Promise<Replica> {
-  const { platform, logs, broken, onFatal } = context;
+  const { platform, logs, broken, isLeaving, onWait, onFatal } = context;
   // The replica's successive members share one meter, which collects the process metrics once.
-  const needsMeter = hasPorts(given) && given.meter === undefined;
-  const options = needsMeter ? { ...given, meter: new PromMeter({ processMetrics: true }) } : given;
+  const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
+  let memberMeter: ScopedMeter | undefined;
   const replica = await FleetReplica.start(
     {
       config: memberConfigOf(options),
@@ -31,8 +32,16 @@ async function startFleetReplica(
       clock: platform.clock,
       random: platform.random,
       logger: logs.logger,
+      notices: logs.notices,
+      meter,
+      isLeaving,
+      onWait,
       openChannel: platform.peerChannels(options, logs),
-      startMember: (member) => EmbeddedMember.start(options, { ...context, ...member }),
+      startMember: (member) => {
+        memberMeter?.close();
+        memberMeter = scopedMeter(meter);
+        return EmbeddedMember.start({ ...options, meter }, { ...context, ...member, meter: memberMeter });
+      },
       onFatal,
     },
     context.stop,

@@ -60,7 +60,7 @@ export interface PortOptions {
 /** The services behind a port. */
 export interface PortServices {
   /** Handles HTTP/2 connections. Without it, the port serves no gRPC. */
-  readonly rpc?: RpcTransport;
+  readonly rpc?: Pick<RpcTransport, 'attach'>;
   /** Handles plain HTTP requests over HTTP/1.1 and HTTP/2. Without it, they receive 404. */
   readonly http?: HttpListener;
   /** Handles WebSocket upgrades. Without it, they are treated as ordinary requests. */

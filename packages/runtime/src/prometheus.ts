@@ -73,6 +73,11 @@ export class PromMeter implements Meter {
     this.#family('gauge', spec).series(spec, () => new GaugeSeries()).read = read;
   }
 
+  /** Stops exporting a series. */
+  remove(spec: MetricSpec): void {
+    this.#families.get(spec.name)?.remove(spec);
+  }
+
   #family(type: MetricType, spec: MetricSpec): Family {
     let family = this.#families.get(spec.name);
     if (family === undefined) {
@@ -125,6 +130,10 @@ class Family {
     const series = make();
     this.#series.set(key, { labels, series });
     return series;
+  }
+
+  remove({ labels = {} }: MetricSpec): void {
+    this.#series.delete(this.#keyOf(labels));
   }
 
   /** Builds a lookup key without sorting or JSON, because startup creates about 1,000 series. */

@@ -18,7 +18,8 @@ export {
   requestTimeoutMs,
 } from './config.ts';
 export { Leadership } from './consensus/leadership.ts';
-export { type FleetMemberContext, FleetReplica } from './fleet/fleet-replica.ts';
+export { standalonePeerUrl } from './discovery/lineage.ts';
+export { type FleetMemberContext, FleetReplica, type ReplicaHealth } from './fleet/fleet-replica.ts';
 export { fleetKeepalive, peerChannels } from './fleet/peer-channels.ts';
 export type { OpenPeerChannel, PeerTarget } from './fleet/peer-target.ts';
 export { Member } from './member.ts';

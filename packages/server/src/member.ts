@@ -29,7 +29,10 @@ import type { ReadIndex } from './consensus/read-index.ts';
 import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
+import { AbsenceTracker } from './discovery/absence-tracker.ts';
 import { JoinServer } from './discovery/join-server.ts';
+import { MembershipExecutor } from './discovery/membership-executor.ts';
+import { PeerLocator } from './discovery/peer-locator.ts';
 import { SeatKeeper } from './discovery/seat-keeper.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './discovery/self-promotion.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
@@ -132,20 +135,23 @@ export class Member implements MemberServices {
     if (booted.hardState.term === 1 && booted.appliedIndex === 0) await markNewCluster(booted.backend);
     const member = new Member(config, runtime, booted);
     void walFailure.promise.then((error) => member.#fail(error, runtime));
-    await member.#run(booted);
+    const layers = member.#layers;
+    const absences = new AbsenceTracker(layers);
+    const automation = { ...layers, absences, executor: new MembershipExecutor(layers, member.cluster) };
+    await member.#run(booted, new JoinServer(automation));
+    const locator = new PeerLocator(layers, booted.identity, absences);
     member.#legacyHistory.check();
     try {
       if (config.initialCorruptCheck) await member.#corruptionMonitor.checkBeforeServing();
       member.#scrubber.start();
       member.#corruptionMonitor.start();
-      member.#promotion = await promoteWhenCaughtUp(member.#layers, member.cluster);
+      member.#promotion = await promoteWhenCaughtUp(layers, member.cluster);
     } catch (error) {
       await member.stop();
       throw error;
     }
     const fleet = config.discovery?.fleet;
-    if (fleet !== undefined)
-      runtime.fleet?.started(new SeatKeeper(member.#layers, member.cluster, booted.identity, fleet));
+    if (fleet !== undefined) runtime.fleet?.started(new SeatKeeper(automation, locator, booted.identity, fleet));
     return member;
   }
 
@@ -383,10 +389,9 @@ export class Member implements MemberServices {
   }
 
   /** Opens the state machine, connects to the peers and starts Raft. */
-  async #run(booted: Booted): Promise<void> {
+  async #run(booted: Booted, joins: JoinServer): Promise<void> {
     const { runtime, consensus, live, access } = this.#layers;
     const { cluster } = this;
-    const joins = new JoinServer(this.#layers, cluster);
     const membersChanged = (): void => {
       this.#membersChanged();
       // A bootstrapped member learns only now that it is the sole voter.

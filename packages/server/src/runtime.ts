@@ -7,7 +7,7 @@ import type { Release } from '@quorate/apply';
 import type { BackendFactory, PinnedRows } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
-import type { BootstrapPeer, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
+import type { BootstrapPeer, FleetStatusResponse, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
 import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
 import type { PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
@@ -72,6 +72,9 @@ export interface SpaceAdvice {
   readonly automatic: string;
 }
 
+/** A running member of the cluster, and the URL at which it responded. */
+export type FoundReplica = RemoteInfo & { readonly url: string };
+
 /** A running member, as seen by the replica of a fleet that runs it. */
 export interface SeatedMember {
   readonly identity: PeerIdentity;
@@ -81,6 +84,8 @@ export interface SeatedMember {
   view(): PeerSeatResponse;
   /** Handles a replica's report. Only the leader confirms its response. */
   report(request: PeerSeatRequest): Promise<PeerSeatResponse>;
+  /** Polls the addresses in `join`, and resolves with the other members that are running. */
+  search(): Promise<readonly FoundReplica[]>;
 }
 
 /** The replica of a fleet, as seen by the member that it starts. */
@@ -90,16 +95,17 @@ export interface FleetHooks {
   /** Peer URLs of that cluster's voters. */
   readonly voterUrls: readonly string[];
   /**
-   * Makes a replica without data report to the cluster that discovery found. `isNew` means that its
-   * directory has never belonged to a cluster.
+   * Makes a replica without data report to the members that discovery found, oldest state first.
    */
-  found(cluster: RemoteInfo, own: BootstrapPeer, isNew: boolean): void;
+  found(members: readonly FoundReplica[], own: BootstrapPeer): void;
   /**
    * Resolves after the next report, with the member ID that the leader assigned (0n for none), or
    * with the reason why no leader responded.
    */
   nextSeat(): Promise<bigint | string>;
   started(member: SeatedMember): void;
+  /** Fetches the status of the fleet from its leader. Rejects with KvError or StatusError. */
+  status(): Promise<FleetStatusResponse>;
 }
 
 export interface Runtime {
@@ -119,7 +125,9 @@ export interface Runtime {
   readonly fleet?: FleetHooks | undefined;
   /** Cancels a startup that is waiting for other members. */
   readonly startSignal?: AbortSignal | undefined;
-  /** Receives messages about what startup is waiting for. Default: {@link logger}. */
+  /**
+   * Receives the warnings of startup and discovery that must be visible. Default: {@link logger}.
+   */
   readonly startNotices?: Pick<Logger, 'warn'>;
   /** Names of settings and commands in startup errors. Default: those of kvd. */
   readonly settingNames?: SettingNames;

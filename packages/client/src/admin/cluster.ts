@@ -1,6 +1,7 @@
 /** The Cluster service: lists, adds, updates, promotes and removes members. */
 import {
   clusterService,
+  type FleetStatusResponse,
   type MemberAddResponse,
   type MemberListResponse,
   type MemberPromoteResponse,
@@ -12,7 +13,7 @@ import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/c
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf } from '../common/check-options.ts';
 
-const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = clusterService.methods;
+const { fleetStatus, memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = clusterService.methods;
 
 /**
  * Manages cluster membership.
@@ -42,6 +43,14 @@ export class Cluster {
     checkOperation('memberList', options, { linearizable: 'flag' });
     const { linearizable = true } = options;
     return invoke(this.#caller, memberList, { linearizable }, resolveCallOptions(options, call));
+  }
+
+  /**
+   * Describes a cluster with `cluster.voters` as its leader sees it: the replicas, seats and
+   * spares, and whether a replica may be stopped. In any other cluster of quorate, `seats` is 0.
+   */
+  async fleetStatus(call?: CallOptions): Promise<ResponseWithHeader<FleetStatusResponse>> {
+    return invoke(this.#caller, fleetStatus, {}, call);
   }
 
   /**

@@ -25,15 +25,23 @@ import {
   serveH2,
 } from '@quorate/rpc';
 import type { TlsSettings } from '@quorate/rpc/tls';
-import { etcdVersion, guardedMethods, type Member, type MemberConfig, memberServices } from '@quorate/server';
+import {
+  etcdVersion,
+  guardedMethods,
+  type Member,
+  type MemberConfig,
+  memberServices,
+  type ReplicaHealth,
+} from '@quorate/server';
 import { observeFileDescriptors } from '../platform/process-metrics.ts';
 import { type HostUrl, isSecure } from './host-url.ts';
 import { HostWatch, type HostWatchOptions } from './host-watch.ts';
 import { dashboardAccess, type HttpAccess, withAccess, withWebSocketAccess } from './http/access.ts';
 import { isDashboardPath } from './http/dashboard.ts';
-import { memberHealth, waitingHealth } from './http/health-source.ts';
+import { type HealthSource, memberHealth, replicaHealth, waitingHealth } from './http/health-source.ts';
 import { isGatewayPath, lazyGateway } from './http/lazy-gateway.ts';
 import { type MetricsSource, makeRoutes } from './http/routes.ts';
+import { SeatlessPort } from './seatless-port.ts';
 
 /** How long shutdown waits for running calls, including streams that never finish. */
 const drainLimitMs = 2_000;
@@ -67,6 +75,8 @@ export interface ServingOptions extends HostWatchOptions {
   readonly tls: TlsSettings;
   /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
+  /** The replica of a fleet that runs the member, and may be without one indefinitely. */
+  readonly replica?: ReplicaHealth | undefined;
 }
 
 export class MemberServer {
@@ -81,13 +91,14 @@ export class MemberServer {
   /** Stops the request guards. */
   #stopGuards: (() => void) | undefined;
   #transport: RpcTransport | undefined;
+  #seatless: SeatlessPort | undefined;
   #isStopping = false;
 
   constructor(config: ServingConfig, options: ServingOptions) {
     this.#config = config;
     this.#options = options;
     this.#host = new HostWatch(config.member, options);
-    const health = waitingHealth(options.problems);
+    const health = this.#healthOf(waitingHealth(options.problems));
     this.#metricsListener = makeRoutes({ ...options, health, gateway: undefined, dashboard: undefined }).metrics;
   }
 
@@ -130,6 +141,12 @@ export class MemberServer {
     for (const port of this.#metricsPorts) {
       port.serve({ http: (request, response) => this.#metricsListener(request, response) });
     }
+    if (this.#options.replica === undefined) return;
+    const seatless = new SeatlessPort(this.#options, (listener) => withAccess(listener, this.#access, logger));
+    this.#seatless = seatless;
+    const hasWebSocket = this.#config.hasGateway || this.#config.dashboardAt === 'client';
+    const services = hasWebSocket ? seatless.services : { ...seatless.services, webSocket: undefined };
+    for (const port of this.#clientPorts) port.serve(services);
   }
 
   /**
@@ -137,10 +154,10 @@ export class MemberServer {
    * unless the server was stopped first.
    */
   async serve(member: Member, published: Promise<void>): Promise<void> {
-    const { listenClientUrls, listenMetricsUrls, hasGateway, dashboardAt, httpAccess } = this.#config;
+    const { listenClientUrls, listenMetricsUrls, hasGateway, dashboardAt } = this.#config;
     const { clock, logger, meter, metrics, problems } = this.#options;
     this.#observe(member);
-    const health = memberHealth(member, { problems, host: this.#host });
+    const health = this.#healthOf(memberHealth(member, { problems, host: this.#host }));
     const methods = this.#methods(member);
     const gateway = lazyGateway(methods, { clock, logger, receiveBytesMax: this.#receiveBytesMax });
     const hasClientGateway = hasGateway || dashboardAt === 'client';
@@ -150,7 +167,7 @@ export class MemberServer {
       gateway: hasClientGateway ? gateway.http : undefined,
       dashboard: dashboardAt && { at: dashboardAt, gateway: gateway.http },
     });
-    const access = { ...httpAccess, ownHosts: this.#ownHosts };
+    const access = this.#access;
     const guarded = (listener: HttpListener, isGatewayForDashboard: boolean): HttpListener => {
       const general = withAccess(listener, access, logger);
       if (!isGatewayForDashboard) return general;
@@ -170,7 +187,9 @@ export class MemberServer {
     const webSocket = hasClientGateway
       ? withWebSocketAccess(gateway.webSocket, hasGateway ? access : dashboardAccess(access))
       : undefined;
-    for (const port of this.#clientPorts) port.serve(this.#httpPorts.length > 0 ? { rpc } : { rpc, http, webSocket });
+    const services = this.#httpPorts.length > 0 ? { rpc } : { rpc, http, webSocket };
+    if (this.#seatless !== undefined) this.#seatless.handOver(services);
+    else for (const port of this.#clientPorts) port.serve(services);
     for (const port of this.#httpPorts) port.serve({ http, webSocket });
     for (const url of [...listenClientUrls, ...(this.#config.listenClientHttpUrls ?? [])]) {
       const how = isSecure(url) ? 'securely' : 'insecurely; this is strongly discouraged';
@@ -194,6 +213,15 @@ export class MemberServer {
     await member?.stop();
     this.#transport?.close();
     await Promise.all(portsClosed);
+  }
+
+  #healthOf(member: HealthSource): HealthSource {
+    const { replica } = this.#options;
+    return replica === undefined ? member : replicaHealth(replica, member);
+  }
+
+  get #access(): Parameters<typeof withAccess>[1] {
+    return { ...this.#config.httpAccess, ownHosts: this.#ownHosts };
   }
 
   get #ownHosts(): readonly string[] {

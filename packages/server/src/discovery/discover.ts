@@ -14,13 +14,16 @@ import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { DiscoverySettings, InitialMember, MemberConfig } from '../config.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
+import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
-import type { FleetHooks, Runtime } from '../runtime.ts';
+import type { FleetHooks, FoundReplica, Runtime } from '../runtime.ts';
 import { type AgreementView, nextStep, type Promised } from './agreement.ts';
-import { type DiscoveryRecord, readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
+import { type DiscoveryRecord, markNewReplica, readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
 import { InitialVoters } from './initial-voters.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
+import { describeMember, foreignMemberMessage, isForeign } from './lineage.ts';
 import { PeerSearch, type SearchResult } from './peer-search.ts';
+import { sharesAddress } from './seat-rules.ts';
 import { WaitingLog } from './waiting-log.ts';
 
 /** The identity and initial membership of a new member. */
@@ -42,10 +45,34 @@ const joinTimeoutMs = 15_000;
 export async function discover(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
   const { disk, random, peers } = runtime;
   if (peers.discovery === undefined || config.discovery === undefined) throw new StartError('this member has no peers');
-  const note = (await readDiscoveryFile(disk)) ?? { incarnation: randomId(random) };
+  const stored = await readDiscoveryFile(disk);
+  const isFleet = config.discovery.fleet !== undefined;
+  const note = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
   // The incarnation must be durable before peers see it.
   await writeDiscoveryFile(disk, note);
   return new Discovery(config, config.discovery, runtime, peers.discovery, note).run();
+}
+
+/**
+ * Returns the record of a fleet's replica. A directory that was written at another address may be
+ * one of several copies, so it counts as new, and gets an incarnation of its own.
+ */
+async function claimDirectory(
+  stored: DiscoveryRecord | undefined,
+  config: MemberConfig,
+  { disk, random }: Runtime,
+): Promise<DiscoveryRecord> {
+  const peerUrls = ownUrlsOf(config);
+  if (stored?.peerUrls?.join() === peerUrls.join()) return stored;
+  await markNewReplica(disk);
+  // The other initial members may be waiting for this incarnation.
+  if (stored?.promised !== undefined && stored.clusterId === undefined) return { ...stored, peerUrls };
+  return { ...stored, peerUrls, promised: undefined, incarnation: randomId(random) };
+}
+
+/** Returns the peer URLs that the member advertises, in sorted order. */
+export function ownUrlsOf({ name, initialCluster }: MemberConfig): string[] {
+  return [...(initialCluster.find((member) => member.name === name)?.peerUrls ?? [])].sort();
 }
 
 class Discovery {
@@ -65,6 +92,8 @@ class Discovery {
   #seen: BootstrapPeer[] = [];
   #reason = '';
   #retries = 0;
+  /** The other cluster that was last reported. */
+  #foreignClusterId = 0n;
 
   constructor(
     config: MemberConfig,
@@ -73,15 +102,13 @@ class Discovery {
     peers: DiscoveryPeers,
     note: DiscoveryRecord,
   ) {
-    const { name, initialCluster } = config;
-    const peerUrls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
     this.#config = config;
     this.#settings = settings;
     this.#runtime = runtime;
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
     this.#record = note;
-    this.#own = BootstrapPeer.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
+    this.#own = BootstrapPeer.create({ name: config.name, peerUrls: ownUrlsOf(config), incarnation: note.incarnation });
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
@@ -203,7 +230,7 @@ class Discovery {
   }
 
   /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
-  async #join(found: readonly RemoteInfo[]): Promise<NewMember | undefined> {
+  async #join(found: readonly FoundReplica[]): Promise<NewMember | undefined> {
     const own = found.filter(({ clusterId }) => this.#clusterId === 0n || clusterId === this.#clusterId);
     if (own.length === 0) {
       this.#waitFor(
@@ -212,6 +239,7 @@ class Discovery {
       );
       return undefined;
     }
+    this.#warnOfForeign(found.find((info) => !own.includes(info)));
     const running = own.filter((info) => !this.#usesAbandonedList(info));
     if (running.length === 0) {
       this.#log.waits(
@@ -221,9 +249,9 @@ class Discovery {
       return undefined;
     }
     const newest = running.reduce((best, info) => (info.appliedIndex > best.appliedIndex ? info : best));
-    const foreign = running.find(({ clusterId }) => clusterId !== newest.clusterId);
+    const foreign = running.find((info) => isForeign(newest, info));
     if (foreign !== undefined) {
-      const ids = [newest, foreign].map(({ clusterId }) => formatId(clusterId)).join(' and ');
+      const ids = [newest, foreign].map(describeMember).join(' and ');
       this.#waitFor(
         `the peer addresses belong to different clusters, ${ids}: stop the unwanted one, and keep all data directories`,
       );
@@ -232,7 +260,7 @@ class Discovery {
     this.#mustBeNewEnough(newest);
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
-    if (this.#runtime.fleet !== undefined) return this.#waitForSeat(this.#runtime.fleet, newest);
+    if (this.#runtime.fleet !== undefined) return this.#waitForSeat(this.#runtime.fleet, newest, running);
     const response = await this.#forwardToLeader(newest);
     if (typeof response === 'string') this.#waitFor(response);
     else if (response.final) throw new StartError(response.reason);
@@ -241,10 +269,24 @@ class Discovery {
     return undefined;
   }
 
+  #warnOfForeign(member: FoundReplica | undefined): void {
+    if (member === undefined || member.clusterId === this.#foreignClusterId) return;
+    const { logger, startNotices = logger } = this.#runtime;
+    this.#foreignClusterId = member.clusterId;
+    startNotices.warn(foreignMemberMessage, { member: describeMember(member), advice: twoClustersAdvice });
+  }
+
   /** Waits until the leader assigns a member ID. Returns undefined if the leader is unreachable. */
-  async #waitForSeat(fleet: FleetHooks, cluster: RemoteInfo): Promise<NewMember | undefined> {
+  async #waitForSeat(
+    fleet: FleetHooks,
+    cluster: RemoteInfo,
+    running: readonly FoundReplica[],
+  ): Promise<NewMember | undefined> {
     const { startSignal } = this.#runtime;
-    fleet.found(cluster, this.#own, this.#clusterId === 0n);
+    fleet.found(
+      [...running].sort((a, b) => a.appliedIndex - b.appliedIndex),
+      this.#own,
+    );
     for (;;) {
       const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
       if (typeof seat === 'string') {
@@ -281,7 +323,11 @@ class Discovery {
    * the leader, which may have been interrupted before it removed the replaced member.
    */
   #voterIdIn({ members }: RemoteInfo): bigint | undefined {
-    return members.find(({ incarnation, isLearner }) => incarnation === this.#own.incarnation && !isLearner)?.id;
+    const voter = members.find(({ incarnation, isLearner }) => incarnation === this.#own.incarnation && !isLearner);
+    // A copy of this directory may have become that voter, at another address.
+    return voter !== undefined && (this.#settings.fleet === undefined || sharesAddress(voter, this.#own))
+      ? voter.id
+      : undefined;
   }
 
   /** Sends a join request to the leader. Returns its response, or the reason for the failure. */

@@ -9,6 +9,8 @@ import type { Promised } from './agreement.ts';
 
 export interface DiscoveryRecord {
   readonly incarnation: bigint;
+  /** The peer URLs of the replica of a fleet that wrote the file. A copy has other ones. */
+  readonly peerUrls?: readonly string[] | undefined;
   readonly promised?: Promised | undefined;
   /** Whether this member replaces a voter. */
   readonly wasVoter?: boolean;
@@ -28,6 +30,8 @@ const fileName = 'forming';
 const nextName = 'forming.next';
 /** Marker file for a learner that must promote itself. */
 const promotionName = 'to-be-promoted';
+/** Marker file for a replica of a fleet that started without data and has not opened yet. */
+const newReplicaName = 'never-opened';
 
 export async function readDiscoveryFile(disk: Disk): Promise<DiscoveryRecord | undefined> {
   if (!(await disk.exists(fileName))) return undefined;
@@ -70,6 +74,22 @@ export function wasPromoted(disk: Disk): Promise<void> {
   return disk.remove(promotionName);
 }
 
+/** Durably records that the replica must wait for a healthy cluster, even after a restart. */
+export async function markNewReplica(disk: Disk): Promise<void> {
+  if (await isNewReplica(disk)) return;
+  await writeFile(disk, newReplicaName, '');
+  await disk.syncDirectory('.');
+}
+
+export function isNewReplica(disk: Disk): Promise<boolean> {
+  return disk.exists(newReplicaName);
+}
+
+export async function unmarkNewReplica(disk: Disk): Promise<void> {
+  await disk.remove(newReplicaName);
+  await disk.syncDirectory('.');
+}
+
 async function writeFile(disk: Disk, name: string, text: string): Promise<void> {
   await disk.remove(name);
   const file = await disk.create(name);
@@ -77,7 +97,8 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
   await file.close();
 }
 
-function format({ incarnation, promised, wasVoter = false, clusterId, met, retiredData }: DiscoveryRecord): string {
+function format(record: DiscoveryRecord): string {
+  const { incarnation, peerUrls, promised, wasVoter = false, clusterId, met, retiredData } = record;
   const initialMembers = promised?.founding.founders.map((initialMember) => ({
     ...initialMember,
     incarnation: formatId(initialMember.incarnation),
@@ -87,7 +108,7 @@ function format({ incarnation, promised, wasVoter = false, clusterId, met, retir
     founders: initialMembers,
     givenUp: promised.givenUp.map(formatId),
   };
-  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), met, retiredData };
+  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), peerUrls, met, retiredData };
   return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet }, undefined, 2)}\n`;
 }
 
@@ -101,14 +122,16 @@ interface StoredRecord {
   };
   readonly wasVoter: boolean;
   readonly clusterId?: string;
+  readonly peerUrls?: readonly string[];
   readonly met?: readonly MetReplica[];
   readonly retiredData?: RetiredData;
 }
 
 function parse(text: string): DiscoveryRecord {
   try {
-    const { incarnation, promise, wasVoter, clusterId, met, retiredData } = JSON.parse(text) as StoredRecord;
-    const fleet = clusterId === undefined ? met && { met } : { clusterId: mustBeId(clusterId), retiredData };
+    const { incarnation, promise, wasVoter, clusterId, peerUrls, met, retiredData } = JSON.parse(text) as StoredRecord;
+    const progress = clusterId === undefined ? met && { met } : { clusterId: mustBeId(clusterId), retiredData };
+    const fleet = { ...(peerUrls && { peerUrls }), ...progress };
     if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
       BootstrapPeer.create({ ...one, incarnation: mustBeId(one.incarnation) }),

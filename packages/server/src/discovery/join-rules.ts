@@ -137,7 +137,8 @@ function nameOf({ name, id }: MemberRecord): string {
   return name === '' ? formatId(id) : `${name} (${formatId(id)})`;
 }
 
-function originOf(url: string): string {
+/** Returns a URL without its path. */
+export function originOf(url: string): string {
   return /^\w+:\/\/[^/]*/.exec(url)?.[0] ?? url;
 }
 

@@ -3,13 +3,23 @@
  * (resolved again in each round), those of members that connected to this one, and those that peers
  * advertise.
  */
+import { noMember } from '@quorate/base';
 import type { BootstrapPeer, BootstrapState } from '@quorate/proto';
-import type { DiscoveryPeers, DiscoveryResponse, RemoteInfo } from '../peers/peer-transport.ts';
-import type { Runtime } from '../runtime.ts';
+import type { DiscoveryPeers, DiscoveryResponse } from '../peers/peer-transport.ts';
+import type { FoundReplica, Runtime } from '../runtime.ts';
+import type { Lineage } from './lineage.ts';
+
+/** A member that responded at `url`. */
+export interface FoundMember extends Lineage {
+  readonly url: string;
+  readonly leader: bigint;
+}
 
 /** Result of one polling round. */
 export interface SearchResult {
-  readonly running: readonly RemoteInfo[];
+  readonly running: readonly FoundReplica[];
+  /** Members that are about to start, possibly including this one. */
+  readonly starting: readonly (FoundMember & { readonly startupId: bigint })[];
   /** Other members without data that responded at their advertised address, without duplicates. */
   readonly others: readonly BootstrapState[];
   /** Descriptions of the addresses that did not respond, for the log. */
@@ -22,7 +32,8 @@ export interface PeerSearchOptions {
   readonly findPeers: Runtime['findPeers'];
 }
 
-const responseTimeoutMs = 1_000;
+/** Time to wait for the response from one address. */
+export const searchTimeoutMs = 1_000;
 /** Maximum number of caller addresses to remember, well above any cluster or fleet size. */
 const callersMax = 256;
 
@@ -43,7 +54,7 @@ export class PeerSearch {
   }
 
   /** Polls every known address once, including those of the members in `known`. */
-  async look(known: readonly Pick<BootstrapPeer, 'peerUrls'>[]): Promise<SearchResult> {
+  async look(known: readonly { readonly peerUrls: readonly string[] }[]): Promise<SearchResult> {
     const blockers: string[] = [];
     const listed = await this.#listed(blockers);
     const first = [...new Set([...listed, ...this.#callers, ...known.flatMap(({ peerUrls }) => peerUrls)])];
@@ -76,7 +87,7 @@ export class PeerSearch {
     const { peers, own } = this.#options;
     const responses = await Promise.all(
       urls.map((url) =>
-        peers.probe(url, own.peerUrls, responseTimeoutMs).then(
+        peers.probe(url, own.peerUrls, searchTimeoutMs).then(
           (response) => [[url, response] as const],
           (error: unknown) => {
             failures.set(url, messageOf(error));
@@ -88,15 +99,16 @@ export class PeerSearch {
     return new Map(responses.flat());
   }
 
-  #sort(
-    responses: ReadonlyMap<string, DiscoveryResponse>,
-    blockers: string[],
-  ): Pick<SearchResult, 'running' | 'others'> {
-    const running: RemoteInfo[] = [];
+  #sort(responses: ReadonlyMap<string, DiscoveryResponse>, blockers: string[]): Omit<SearchResult, 'blockers'> {
+    const running: FoundReplica[] = [];
+    const starting: SearchResult['starting'][number][] = [];
     const others = new Map<bigint, BootstrapState>();
-    for (const response of responses.values()) {
-      if (response.at === 'running') running.push(response.info);
-      else if (response.state.own!.incarnation !== this.#options.own.incarnation) {
+    for (const [url, response] of responses) {
+      if (response.at === 'running') running.push({ ...response.info, url });
+      else if (response.at === 'starting') {
+        starting.push({ ...response.member, url, leader: noMember });
+        blockers.push(`the member at ${url} is starting`);
+      } else if (response.state.own!.incarnation !== this.#options.own.incarnation) {
         others.set(response.state.own!.incarnation, response.state);
       }
     }
@@ -106,7 +118,7 @@ export class PeerSearch {
       others.delete(incarnation);
       blockers.push(`${own!.name} is not reachable at its advertised address ${own!.peerUrls.join()}`);
     }
-    return { running, others: [...others.values()] };
+    return { running, starting, others: [...others.values()] };
   }
 }
 

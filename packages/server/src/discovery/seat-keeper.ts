@@ -3,25 +3,17 @@
  * seat-rules.ts one at a time. Every step and every confirmed response follows a linearizable read,
  * so a leader without a quorum changes nothing and confirms nothing.
  */
-import { formatId, type MemberId, unreachable } from '@quorate/base';
-import {
-  ConfChangeType,
-  InternalRaftRequest,
-  KvError,
-  MemberAttributesSet,
-  type MemberRecord,
-  PeerMember,
-  type PeerSeatRequest,
-  PeerSeatResponse,
-} from '@quorate/proto';
+import { formatId, noMember } from '@quorate/base';
+import { KvError, type MemberRecord, PeerMember, type PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
 import type { FleetSettings } from '../config.ts';
 import { caughtUp } from '../consensus/read-index.ts';
-import type { ClusterServer } from '../membership/cluster-server.ts';
 import { sortedPeerUrls } from '../membership/peer-urls.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
-import type { SeatedMember } from '../runtime.ts';
+import type { FoundReplica, SeatedMember } from '../runtime.ts';
+import { fleetStatusOf, seatlessInfoOf } from './fleet-status.ts';
 import type { JoinServerOptions } from './join-server.ts';
-import { nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
+import type { PeerLocator } from './peer-locator.ts';
+import { nextSeatStep, type SeatHolder, type SeatStep, type SeatView } from './seat-rules.ts';
 
 /** Interval between a replica's reports. */
 export const reportIntervalMs = 1_000;
@@ -39,24 +31,19 @@ interface Report extends PeerSeatRequest {
 export class SeatKeeper implements SeatedMember {
   readonly identity: PeerIdentity;
   readonly #options: JoinServerOptions;
-  readonly #cluster: ClusterServer;
+  readonly #locator: PeerLocator;
   readonly #settings: FleetSettings;
   /** The last report of each incarnation since this member became the leader. */
   readonly #reports = new Map<bigint, Report>();
-  /**
-   * How long each member has been disconnected. Followers track it too, so that a leader change
-   * does not restart the grace period. It counts ticks, so a pause of this process adds nothing.
-   */
-  #absentMs = new Map<MemberId, number>();
   #recentCommit = { index: 0, atMs: Number.NEGATIVE_INFINITY };
   #leaderChangedMs: number;
   #isBusy = false;
 
-  constructor(options: JoinServerOptions, cluster: ClusterServer, identity: PeerIdentity, settings: FleetSettings) {
+  constructor(options: JoinServerOptions, locator: PeerLocator, identity: PeerIdentity, settings: FleetSettings) {
     const { runtime, consensus, leadership } = options;
     this.identity = identity;
     this.#options = options;
-    this.#cluster = cluster;
+    this.#locator = locator;
     this.#settings = settings;
     this.#leaderChangedMs = runtime.clock.nowMs();
     leadership.onChange(() => {
@@ -74,6 +61,10 @@ export class SeatKeeper implements SeatedMember {
     const { leadership, live } = this.#options;
     const members = live.isServing ? live.state.members.records().map((member) => PeerMember.create(member)) : [];
     return PeerSeatResponse.create({ leader: leadership.leader, members });
+  }
+
+  search(): Promise<readonly FoundReplica[]> {
+    return this.#locator.search();
   }
 
   /** Rejects with KvError if the URLs are invalid or the leader has no quorum. */
@@ -94,7 +85,20 @@ export class SeatKeeper implements SeatedMember {
     await caughtUp(reads);
     if (wasMember && !live.state.members.has(memberId)) return this.report(request);
     const serving = this.#members().filter((member) => this.#isServing(member));
-    return { ...this.view(), confirmed: true, serving: serving.map(({ id }) => id) };
+    return { ...this.view(), ...this.#statusFor(request), confirmed: true, serving: serving.map(({ id }) => id) };
+  }
+
+  #statusFor({ listsReplicas }: PeerSeatRequest): Pick<PeerSeatResponse, 'status' | 'replicaCount' | 'hasAllReports'> {
+    const view = this.#seatView();
+    const silent = view.members.filter(({ incarnation }) => {
+      const report = this.#reports.get(incarnation);
+      return report !== undefined && !this.#isRecent(report.atMs);
+    });
+    const status = fleetStatusOf(view, (id) => silent.some((member) => member.id === id && id !== view.leader));
+    const seatless = this.#seatlessReports();
+    const replicaCount = status.replicas.length + seatless.length;
+    if (listsReplicas) status.replicas.push(...seatless.map(seatlessInfoOf));
+    return { status, replicaCount, hasAllReports: view.isNewLeader !== true };
   }
 
   #record(request: PeerSeatRequest): void {
@@ -112,20 +116,17 @@ export class SeatKeeper implements SeatedMember {
   }
 
   #isServing({ id, isLearner, incarnation }: MemberRecord): boolean {
-    if (isLearner || !this.#isConnected(id)) return false;
+    if (isLearner || this.#options.absences.absentMs(id) !== undefined) return false;
     const report = this.#reports.get(incarnation);
     // A new leader has no reports yet.
     return id === this.identity.memberId || this.#isRecent(report?.atMs ?? this.#leaderChangedMs);
   }
 
   #tick(): void {
-    const { config, consensus, leadership, live, runtime } = this.#options;
-    if (!live.isServing) return;
+    const { consensus, leadership, live, runtime } = this.#options;
+    if (!live.isServing || !leadership.isLeader) return;
     const nowMs = runtime.clock.nowMs();
     const members = this.#members();
-    const absent = members.filter(({ id }) => !this.#isConnected(id));
-    this.#absentMs = new Map(absent.map(({ id }) => [id, (this.#absentMs.get(id) ?? 0) + config.heartbeatMs]));
-    if (!leadership.isLeader) return;
     for (const [incarnation, { atMs }] of this.#reports) {
       const isMember = members.some((member) => member.incarnation === incarnation);
       if (!isMember && !this.#isRecent(atMs)) this.#reports.delete(incarnation);
@@ -153,22 +154,30 @@ export class SeatKeeper implements SeatedMember {
   }
 
   #nextStep(): SeatStep | undefined {
-    const members = this.#members().map((member) => this.#holderOf(member));
-    const candidates = [...this.#reports.values()]
-      .filter(({ memberId, leaving, atMs }) => memberId === 0n && !leaving && this.#isRecent(atMs))
-      .map(({ replica }) => replica!)
-      .filter(({ incarnation }) => !members.some((member) => member.incarnation === incarnation));
+    const view = this.#seatView();
+    const { candidates } = view;
     // Start at a random candidate, so that one that cannot be dialed is not chosen every time.
     const first = candidates.length > 1 ? this.#options.runtime.random.below(candidates.length) : 0;
-    const rotated = [...candidates.slice(first), ...candidates.slice(0, first)];
-    const isNewLeader = this.#isRecent(this.#leaderChangedMs);
-    return nextSeatStep({
+    return nextSeatStep({ ...view, candidates: [...candidates.slice(first), ...candidates.slice(0, first)] });
+  }
+
+  #seatView(): SeatView {
+    return {
       ...this.#settings,
       leader: this.identity.memberId,
-      isNewLeader,
-      members,
-      candidates: rotated,
-    });
+      isNewLeader: this.#isRecent(this.#leaderChangedMs),
+      members: this.#members().map((member) => this.#holderOf(member)),
+      candidates: this.#seatlessReports().flatMap(({ replica, leaving }) => (leaving ? [] : replica!)),
+    };
+  }
+
+  /** Returns the recent reports of the replicas that have no member ID. */
+  #seatlessReports(): Report[] {
+    const bound = this.#members().map(({ incarnation }) => incarnation);
+    return [...this.#reports.values()].filter(
+      ({ memberId, replica, atMs }) =>
+        memberId === noMember && this.#isRecent(atMs) && !bound.includes(replica!.incarnation),
+    );
   }
 
   #holderOf(member: MemberRecord): SeatHolder {
@@ -177,60 +186,40 @@ export class SeatKeeper implements SeatedMember {
     const report = this.#reports.get(incarnation);
     return {
       ...member,
-      absentMs: this.#isConnected(id) ? undefined : (this.#absentMs.get(id) ?? 0),
+      absentMs: this.#options.absences.absentMs(id),
       log: match === 0 ? 'none' : match < this.#recentCommit.index ? 'lagging' : 'current',
       report: report && { ...report, leaving: report.leaving && this.#isRecent(report.atMs) },
     };
   }
 
-  async #take(step: SeatStep): Promise<void> {
-    const { consensus, features, runtime } = this.#options;
-    const { logger } = runtime;
-    const cluster = this.#cluster;
-    switch (step.at) {
-      case 'add': {
-        const { name, peerUrls } = step.replica;
-        const id = cluster.newId(peerUrls);
-        logger.info('adding a replica as a learner', { name, member: formatId(id) });
-        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, {
-          id,
-          peerUrls,
-          isLearner: true,
-          learnersMax: 1,
-        });
-        return;
-      }
-      case 'bind': {
-        const { name, incarnation } = step.replica;
-        const memberAttributesSet = MemberAttributesSet.create({ memberId: step.id, name, incarnation });
-        await features.propose(InternalRaftRequest.create({ memberAttributesSet }));
-        return;
-      }
-      case 'promote':
-        logger.info('promoting a replica to a voter', { member: formatId(step.id) });
-        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id: step.id, isPromote: true });
-        return;
-      case 'update':
-        logger.info('updating the peer URLs of a member', { member: formatId(step.id), urls: step.peerUrls.join() });
-        await cluster.change(ConfChangeType.CONF_CHANGE_UPDATE_NODE, { id: step.id, peerUrls: [...step.peerUrls] });
-        return;
-      case 'remove':
-        logger.warn('removing a member', { member: formatId(step.id), reason: step.reason });
-        await cluster.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id: step.id });
-        return;
-      case 'transfer':
-        return consensus.leadershipTransfer.toBestCandidate();
-      default:
-        unreachable(step);
+  #take(step: SeatStep): Promise<void> {
+    const { consensus, executor, runtime } = this.#options;
+    const { logger, startNotices = logger } = runtime;
+    if (step.at === 'transfer') return consensus.leadershipTransfer.toBestCandidate();
+    if (step.at === 'add') {
+      const { name, peerUrls } = step.replica;
+      logger.info('adding a replica as a learner', { name });
+      return executor.execute({ at: 'add', peerUrls, learnersMax: 1 });
     }
+    if (step.at === 'bind') return executor.execute({ ...step.replica, at: 'bind', id: step.id });
+    const member = formatId(step.id);
+    if (step.at === 'promote') logger.info('promoting a replica to a voter', { member });
+    else if (step.at === 'update')
+      logger.info('updating the peer URLs of a member', { member, urls: step.peerUrls.join() });
+    else {
+      const removed = this.#seatView().members.find(({ id }) => id === step.id)!;
+      const isLostVoter = !removed.isLearner && removed.absentMs !== undefined;
+      (isLostVoter ? startNotices : logger).warn('removing a member', {
+        member,
+        name: removed.name,
+        reason: step.reason,
+      });
+    }
+    return executor.execute(step);
   }
 
   #members(): MemberRecord[] {
     return this.#options.live.state.members.records();
-  }
-
-  #isConnected(id: MemberId): boolean {
-    return id === this.identity.memberId || this.#options.runtime.peers.connectedSinceMs(id) !== undefined;
   }
 
   #isRecent(atMs: number): boolean {

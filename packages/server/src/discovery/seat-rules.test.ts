@@ -16,6 +16,7 @@ function member(
   const report = { replica: replica(host), voters, leaving };
   return {
     id: BigInt(host),
+    name: `h${host}`,
     peerUrls,
     incarnation,
     isLearner: false,
@@ -92,4 +93,25 @@ test('a new leader that is leaving waits for all reports, so that two such voter
   expect(stepWith(member(4, { leaving: true }), true)).toMatchObject({ at: 'remove', id: 4n });
   expect(stepWith(member(4), true)).toEqual({ at: 'transfer' });
   expect(stepWith(member(4, { report: undefined }), false)).toEqual({ at: 'transfer' });
+});
+
+test('corrects the URLs of two voters that swapped addresses, through a temporary URL', () => {
+  const at = (host: number, id: number): SeatHolder['report'] => ({
+    replica: replica(host, BigInt(id)),
+    voters: 3,
+    leaving: false,
+  });
+  const stepFor = (...others: SeatHolder[]): SeatStep | undefined =>
+    nextSeatStep({ voters: 3, graceMs, leader: 1n, members: [member(1), ...others], candidates: [] });
+  const [second, third] = [member(2, { report: at(3, 2) }), member(3, { report: at(2, 3) })];
+  const aside = { ...third, peerUrls: ['http://h3:2380/moved-3'] };
+  expect(stepFor(second, third)).toEqual({ at: 'update', id: 3n, peerUrls: aside.peerUrls });
+  expect(stepFor(second, aside)).toEqual({ at: 'update', id: 2n, peerUrls: ['http://h3:2380'] });
+  expect(stepFor({ ...second, peerUrls: ['http://h3:2380'] }, aside)).toEqual({
+    at: 'update',
+    id: 3n,
+    peerUrls: ['http://h2:2380'],
+  });
+  // Two running members that claim one address are a mistake in their settings.
+  expect(stepFor(second, member(3))).toBeUndefined();
 });

@@ -11,13 +11,13 @@
  * A voter that is down is removed before the promotion, because a fourth voter would raise the
  * quorum. It keeps its seat until a successor has caught up, because it may still return.
  */
-import type { MemberId } from '@quorate/base';
+import { formatId, type MemberId } from '@quorate/base';
 import type { BootstrapPeer, MemberRecord, PeerSeatRequest } from '@quorate/proto';
 import type { FleetSettings } from '../config.ts';
-import { addressOf } from './join-rules.ts';
+import { addressOf, originOf } from './join-rules.ts';
 
 /** A member as the leader sees it. */
-export interface SeatHolder extends Pick<MemberRecord, 'id' | 'peerUrls' | 'incarnation' | 'isLearner'> {
+export interface SeatHolder extends Pick<MemberRecord, 'id' | 'name' | 'peerUrls' | 'incarnation' | 'isLearner'> {
   /** How long the member has been disconnected, or undefined if it is connected. */
   readonly absentMs: number | undefined;
   /** How much of the leader's log it has acknowledged. */
@@ -46,15 +46,14 @@ export type SeatStep =
   | { readonly at: 'transfer' };
 
 /** How long a member must be disconnected to count as down, rather than as reconnecting. */
-const downMs = 5_000;
+export const downMs = 5_000;
 /** A learner that is down blocks the handover and has little to lose, so it is replaced sooner. */
 const learnerGraceMs = 10_000;
 
 /** Returns the next membership change, or undefined if none is needed or possible. */
 export function nextSeatStep(view: SeatView): SeatStep | undefined {
   const voters = view.members.filter(({ isLearner }) => !isLearner);
-  // While the option is being changed, the highest value applies, whichever member leads.
-  const target = Math.max(view.voters, ...voters.map(({ report }) => report?.voters ?? 0));
+  const target = targetOf(view);
   const expired = voters.filter((voter) => isAbsentFor(voter, view.graceMs));
   const staying = voters.filter((voter) => !expired.includes(voter) && !isLeaving(voter));
   const hasVacancy = staying.length < target;
@@ -74,6 +73,11 @@ export function nextSeatStep(view: SeatView): SeatStep | undefined {
   return { at: 'promote', id: learner.id };
 }
 
+/** Returns the number of seats. While the option is being changed, the highest value applies. */
+export function targetOf({ voters, members }: SeatView): number {
+  return Math.max(voters, ...members.map(({ isLearner, report }) => (isLearner ? 0 : (report?.voters ?? 0))));
+}
+
 /** Reconciles the member list with the replicas that are at the members' addresses. */
 function repairStep(view: SeatView): SeatStep | undefined {
   const { members, candidates } = view;
@@ -88,10 +92,22 @@ function repairStep(view: SeatView): SeatStep | undefined {
     }
     const replica = report?.replica;
     if (replica === undefined || member.absentMs !== undefined || hasSameUrls(member, replica)) continue;
-    const isTaken = members.some((other) => other !== member && sharesAddress(other, replica));
-    if (!isTaken) return { at: 'update', id, peerUrls: replica.peerUrls };
+    const holder = members.find(
+      (other) => other !== member && other.peerUrls.some((url) => replica.peerUrls.includes(url)),
+    );
+    if (holder === undefined) return { at: 'update', id, peerUrls: replica.peerUrls };
+    // URLs must be unique, so a member that is no longer there gets others for the same address.
+    if (hasMoved(holder, replica)) {
+      const peerUrls = holder.peerUrls.map((url) => `${originOf(url)}/moved-${formatId(holder.id)}`);
+      return { at: 'update', id: holder.id, peerUrls };
+    }
   }
   return undefined;
+}
+
+/** Whether `member` is no longer at the address of `replica`. */
+function hasMoved({ report, absentMs }: SeatHolder, replica: BootstrapPeer): boolean {
+  return absentMs !== undefined || (report?.replica !== undefined && !sharesAddress(report.replica, replica));
 }
 
 /** Picks a voter to remove when there are too many. */
@@ -127,7 +143,7 @@ function isAbsentFor({ absentMs }: SeatHolder, limitMs: number): boolean {
   return absentMs !== undefined && absentMs >= limitMs;
 }
 
-function sharesAddress(member: SeatHolder, replica: BootstrapPeer): boolean {
+export function sharesAddress(member: Pick<MemberRecord, 'peerUrls'>, replica: BootstrapPeer): boolean {
   return member.peerUrls.some((url) => replica.peerUrls.map(addressOf).includes(addressOf(url)));
 }
 

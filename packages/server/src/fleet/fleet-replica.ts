@@ -9,38 +9,35 @@
  * Throughout, the replica reports to the leader. It gives up its data only when the leader confirms
  * its removal with a quorum; until then its vote may be needed.
  */
-import {
-  backoffDelayMs,
-  type Clock,
-  Deferred,
-  formatId,
-  type Logger,
-  noMember,
-  type Random,
-  unlessAborted,
-} from '@quorate/base';
+import { backoffDelayMs, Deferred, type Logger, type Meter, noMember, type Random, unlessAborted } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   BootstrapPeer,
-  type PeerMember,
+  type FleetStatusResponse,
+  KvError,
+  kvService,
   PeerSeatRequest,
   type PeerSeatResponse,
+  RangeRequest,
   Status,
-  services,
 } from '@quorate/proto';
-import { type Reply, type ServerCall, type ServiceMethod, StatusError, serviceHandlers } from '@quorate/rpc';
-import type { FleetSettings, MemberConfig } from '../config.ts';
-import { PeerSearch } from '../discovery/peer-search.ts';
+import { type ServiceMethod, StatusError } from '@quorate/rpc';
+import { type FleetSettings, type MemberConfig, requestTimeoutMs } from '../config.ts';
+import { ownUrlsOf } from '../discovery/discover.ts';
+import { isNewReplica, unmarkNewReplica } from '../discovery/discovery-file.ts';
 import { reportIntervalMs } from '../discovery/seat-keeper.ts';
-import { Forwarder } from '../replica/forwarder.ts';
+import { sharesAddress } from '../discovery/seat-rules.ts';
 import { failingChannel, MovableChannel } from '../replica/movable-channel.ts';
-import type { Replica, ReplicaStatus } from '../replica/replica.ts';
+import type { LeaveMode, Replica, ReplicaStatus } from '../replica/replica.ts';
 import type { FleetHooks, Runtime, SeatedMember } from '../runtime.ts';
 import { walDirectory } from '../start/bootstrap.ts';
-import { mustHaveOwn } from '../start/join.ts';
 import { retire } from '../start/retirement.ts';
+import { Departure } from './departure.ts';
+import { FleetMonitor } from './fleet-monitor.ts';
 import { LeaderFinder, unmanagedReason } from './leader-finder.ts';
-import { clusterIdHeader, type OpenPeerChannel, targetsOf } from './peer-target.ts';
+import { OpeningGate, type OpeningGateOptions } from './opening-gate.ts';
+import { peerMethodsOf } from './peer-methods.ts';
+import { targetsOf } from './peer-target.ts';
 import { unavailable, VoterChannel } from './voter-channel.ts';
 
 /** What a member needs from the replica that starts it. */
@@ -48,18 +45,30 @@ export interface FleetMemberContext {
   /** Aborts the startup. */
   readonly stop: AbortSignal;
   /** Returns the runtime to start the member with. */
-  readonly runtime: (usual: Runtime) => Runtime;
+  readonly runtime: (base: Runtime) => Runtime;
   /** Additional methods for the peer port. */
   readonly peerMethods: readonly ServiceMethod[];
+  readonly health: ReplicaHealth;
 }
 
-export interface FleetReplicaOptions {
+/** The health of a replica, whether or not it has a seat. */
+export interface ReplicaHealth {
+  /** Whether its own member serves its calls. */
+  isVoter(): boolean;
+  /** Whether the leader confirmed its last report. */
+  hasLeader(): boolean;
+  /** Performs a quorum read as the application would. Rejects until the replica has opened. */
+  read(): Promise<void>;
+}
+
+export interface FleetReplicaOptions extends OpeningGateOptions {
   readonly config: MemberConfig;
   readonly settings: FleetSettings;
-  readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly openChannel: OpenPeerChannel;
+  readonly meter: Meter;
+  /** Starts the replica as if `leave` had been called. */
+  readonly isLeaving?: boolean | undefined;
   /** Starts a member with a new peer transport. Resolves once it is published. */
   readonly startMember: (context: FleetMemberContext) => Promise<Replica>;
   /** Called if a member cannot be started or stopped after the replica has opened. */
@@ -86,8 +95,6 @@ interface Cycle {
 const reportBackoff = { initialMs: 100, maxMs: reportIntervalMs };
 /** Failed reports after which a member also searches the addresses in `join`. */
 const failuresBeforeSearch = 4;
-/** Interval at which the leader contacts the addresses in `join`. */
-const announceIntervalMs = 10_000;
 /** A removal this soon after a confirmed seat is part of the history that the member followed. */
 const handoverMs = 5_000;
 
@@ -100,22 +107,24 @@ export class FleetReplica implements Replica {
   /** Serves the calls of other replicas, which are never passed on to a third. */
   readonly #local: MovableChannel;
   readonly #finder: LeaderFinder;
+  readonly #gate: OpeningGate;
+  readonly #monitor: FleetMonitor;
+  readonly #departure = new Departure();
   readonly #closed = new AbortController();
   readonly #opened = new Deferred<void>();
   #isOpen = false;
-  /** Whether it started with an empty directory. */
-  #isNew = false;
+  /** The attempt to open that is in progress. */
+  #admission: Promise<void> | undefined;
   #cycle: Cycle = { stop: new AbortController() };
   #running: Promise<void> = Promise.resolve();
   #clusterId = 0n;
-  /** The leader's last confirmed response. */
-  #confirmed: PeerSeatResponse | undefined;
+  #wasConfirmed = false;
   #leader = noMember;
   #nextSeat = new Deferred<bigint | string>();
-  #left: Deferred<void> | undefined;
   /** Ends the pause before the next report. */
   #wakeup = new Deferred<void>();
-  #hasWarnedUnmanaged = false;
+  /** Whether a leader has been found that does not manage seats. */
+  #isUnmanaged = false;
 
   /** Resolves when the replica can serve calls, as a voter or as a client. */
   static async start(options: FleetReplicaOptions, stop: AbortSignal): Promise<FleetReplica> {
@@ -138,6 +147,9 @@ export class FleetReplica implements Replica {
     this.#local = new MovableChannel(clock);
     this.#remote = new VoterChannel(openChannel, random);
     this.#finder = new LeaderFinder(openChannel);
+    this.#gate = new OpeningGate(options);
+    this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
+    if (options.isLeaving === true) this.#departure.begin();
     this.#route();
   }
 
@@ -154,11 +166,11 @@ export class FleetReplica implements Replica {
    * Resolves when this replica has no seat. It then remains a client until it is closed. A voter
    * keeps its seat for as long as no other replica can take it.
    */
-  leave(): Promise<void> {
+  leave(mode: LeaveMode = 'leave'): Promise<void> {
     if (this.#closed.signal.aborted) return Promise.reject(closedError());
-    this.#left ??= new Deferred();
+    this.#departure.begin();
     this.#wakeup.resolve();
-    return this.#left.promise;
+    return this.#departure.finished(mode);
   }
 
   /** Stops the replica. A voter keeps its seat and its data. */
@@ -166,10 +178,11 @@ export class FleetReplica implements Replica {
     this.#closed.abort(closedError());
     this.#cycle.stop.abort(closedError());
     this.#wakeup.resolve();
-    this.#left?.reject(closedError());
+    this.#departure.abort(closedError());
     this.#remote.close();
     this.#finder.close();
     await this.#running;
+    await this.#admission;
   }
 
   #fail(error: unknown): void {
@@ -178,8 +191,17 @@ export class FleetReplica implements Replica {
   }
 
   async #runMembers(): Promise<void> {
-    const { clock, logger, startMember } = this.#options;
-    const peerMethods = this.#peerMethods();
+    const { clock, config, logger, startMember } = this.#options;
+    const peerMethods = peerMethodsOf({
+      channel: this.#local,
+      clusterId: () => this.#clusterId,
+      report: (request) => this.#respondTo(request),
+    });
+    const health: ReplicaHealth = {
+      isVoter: () => this.#voter() !== undefined,
+      hasLeader: () => this.#leader !== noMember,
+      read: () => this.#read(),
+    };
     while (!this.#closed.signal.aborted) {
       const cycle = this.#cycle;
       const { signal } = cycle.stop;
@@ -188,9 +210,11 @@ export class FleetReplica implements Replica {
         cycle.published = await startMember({
           stop: signal,
           peerMethods,
-          runtime: (usual) => this.#extend(usual, cycle),
+          health,
+          runtime: (base) => this.#extend(base, cycle),
         });
         this.#route();
+        this.#admit(cycle, undefined);
         this.#wakeup.resolve();
         await stopped;
       } catch (error) {
@@ -200,99 +224,97 @@ export class FleetReplica implements Replica {
       await cycle.published?.close();
       if (cycle.isRemoved !== true) return;
       const retiredData = isHandover ? 'delete' : 'keep';
-      await retire(cycle.runtime!, walDirectory, { clusterId: this.#clusterId, retiredData });
+      const peerUrls = this.#isOpen ? ownUrlsOf(config) : undefined;
+      await retire(cycle.runtime!, walDirectory, { clusterId: this.#clusterId, retiredData, peerUrls });
       logger.info('gave up the seat; continuing as a client', {
         data: isHandover ? 'deleted' : 'kept in db.replaced and wal.replaced',
       });
       this.#cycle = { stop: new AbortController() };
-      this.#left?.resolve();
+      this.#departure.hasNoSeat();
     }
   }
 
-  #extend(usual: Runtime, cycle: Cycle): Runtime {
+  #extend(base: Runtime, cycle: Cycle): Runtime {
     const { config } = this.#options;
     const replica = this;
     const fleet: FleetHooks = {
       get clusterId() {
-        return replica.#confirmed === undefined ? 0n : replica.#clusterId;
+        return replica.#wasConfirmed ? replica.#clusterId : 0n;
       },
       get voterUrls() {
         return replica.#finder.memberUrls;
       },
-      found: (cluster, own, isNew) => {
-        this.#isNew ||= isNew;
+      found: (members, own) => {
         cycle.own = own;
-        this.#clusterId = cluster.clusterId;
-        this.#finder.learn(cluster);
+        this.#clusterId = members[0]!.clusterId;
+        this.#finder.sighted(members);
         this.#wakeup.resolve();
       },
+      status: () => this.#fetchStatus(cycle),
       nextSeat: () => this.#nextSeat.promise,
       started: (member) => {
         const { incarnation, clusterId } = member.identity;
         cycle.member = member;
-        cycle.own = BootstrapPeer.create({
-          name: config.name,
-          peerUrls: [...mustHaveOwn(config).peerUrls],
-          incarnation,
-        });
+        cycle.own = BootstrapPeer.create({ name: config.name, peerUrls: ownUrlsOf(config), incarnation });
         this.#clusterId = clusterId;
         this.#wakeup.resolve();
       },
     };
     // A peer's rejection only prompts a report: the leader has the last word.
-    cycle.runtime = { ...usual, fleet, onRejected: () => this.#wakeup.resolve() };
+    cycle.runtime = { ...base, fleet, onRejected: () => this.#wakeup.resolve() };
     return cycle.runtime;
   }
 
-  #peerMethods(): ServiceMethod[] {
-    const seat = serviceHandlers(services.peer, {
-      seat: (request, _call, reply) => {
-        const { member } = this.#cycle;
-        if (member === undefined)
-          return reply.fail(new StatusError(Status.UNAVAILABLE, 'this replica is not a member'));
-        member.report(request).then(
-          (response) => reply.ok(response),
-          (error: unknown) => reply.fail(error),
-        );
-      },
-    });
-    const calls = new Forwarder(this.#local).methods.filter(({ path }) => !path.startsWith(`/${services.peer.name}/`));
-    return [...seat, ...calls].map((method) => {
-      const handler = method.handler as (request: never, call: ServerCall, out: Pick<Reply<unknown>, 'fail'>) => void;
-      const checked: typeof handler = (request, call, out) => {
-        if (call.metadata.get(clusterIdHeader) === formatId(this.#clusterId)) handler(request, call, out);
-        else out.fail(new StatusError(Status.UNAVAILABLE, 'the peer port only serves the replicas of its cluster'));
-      };
-      return { ...method, handler: checked } as ServiceMethod;
-    });
+  #respondTo(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined {
+    const { member } = this.#cycle;
+    const responder = member?.identity.memberId ?? noMember;
+    return member?.report(request).then((response) => ({ ...response, responder, leaving: this.#departure.hasBegun }));
+  }
+
+  async #read(): Promise<void> {
+    if (!this.#isOpen) throw new Error(this.#gate.obstacle ?? 'the replica is waiting for its cluster');
+    const { signal } = this.#closed;
+    const timeoutMs = requestTimeoutMs(this.#options.config);
+    const request = RangeRequest.encode(RangeRequest.create({ key: Buffer.from([0]), keysOnly: true }));
+    await this.channel.connect(timeoutMs, signal);
+    await this.channel.unary(kvService.methods.range.path, request, { timeoutMs, signal, metadata: {} });
+  }
+
+  async #fetchStatus({ member }: Cycle): Promise<FleetStatusResponse> {
+    // A finder of its own keeps a failure here from interrupting the replica's reports.
+    const finder = new LeaderFinder(this.#options.openChannel);
+    const request = PeerSeatRequest.create({ listsReplicas: true });
+    const response = await finder.report(request, this.#clusterId, member, this.#closed.signal);
+    finder.close();
+    if (typeof response === 'string' && response !== unmanagedReason) throw new KvError('noLeader');
+    if (typeof response !== 'string' && response.status !== undefined) return response.status;
+    throw new StatusError(
+      Status.FAILED_PRECONDITION,
+      'the leader must run quorate 0.11.0 or later with cluster.voters',
+    );
   }
 
   async #runReports(): Promise<void> {
     const { clock } = this.#options;
-    let announcedAtMs = clock.nowMs();
     for (let failures = 0; !this.#closed.signal.aborted; ) {
       this.#wakeup = new Deferred();
       const isConfirmed = this.#clusterId !== 0n && (await this.#report());
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
-      if (failures >= failuresBeforeSearch) await this.#search();
-      else if (this.#isLeader() && clock.nowMs() - announcedAtMs >= announceIntervalMs) {
-        // `join` may list only clients, which forget the voters when they restart.
-        announcedAtMs = clock.nowMs();
-        this.#search().catch((error: unknown) => this.#fail(error));
+      if (failures >= failuresBeforeSearch) {
+        this.#departure.lostLeader();
+        // The members that this one knows may all have been replaced, or have moved.
+        this.#finder.sighted((await this.#cycle.member?.search()) ?? []);
       }
       this.#route();
-      const isUrgent = !isConfirmed || this.#isChangingRole();
+      this.#admit(this.#cycle, undefined);
+      const isUrgent = !isConfirmed || !this.#isOpen || this.#isChangingRole();
       const timer = clock.after(isUrgent ? backoffDelayMs(reportBackoff, failures) : reportIntervalMs, () =>
         this.#wakeup.resolve(),
       );
       await this.#wakeup.promise;
       timer.cancel();
     }
-  }
-
-  #isLeader(): boolean {
-    return this.#leader === this.#cycle.member?.identity.memberId;
   }
 
   #isChangingRole(): boolean {
@@ -303,7 +325,7 @@ export class FleetReplica implements Replica {
   async #report(): Promise<boolean> {
     const cycle = this.#cycle;
     const { own, member } = cycle;
-    const leaving = this.#left !== undefined;
+    const leaving = this.#departure.hasBegun;
     const { voters } = this.#options.settings;
     const request = PeerSeatRequest.create({
       replica: own,
@@ -313,60 +335,77 @@ export class FleetReplica implements Replica {
     });
     const response = await this.#finder.report(request, this.#clusterId, member, this.#closed.signal);
     if (this.#closed.signal.aborted) return false;
+    this.#monitor.update(typeof response === 'string' ? undefined : response);
     if (typeof response === 'string') this.#unconfirmed(response, cycle);
     else this.#actOn(response, request, cycle);
     // A replica that is listed may be starting its member, and the next leader could promote it.
-    if (leaving && cycle.member === undefined && cycle.isListed !== true) this.#left?.resolve();
+    if (leaving && cycle.member === undefined && cycle.isListed !== true) this.#departure.hasNoSeat();
     return typeof response !== 'string';
   }
 
-  #unconfirmed(reason: string, { member, runtime }: Cycle): void {
+  #unconfirmed(reason: string, cycle: Cycle): void {
     this.#leader = noMember;
+    this.#gate.lostLeader();
     this.#announceSeat(reason);
-    if (reason !== unmanagedReason || member === undefined || this.#hasWarnedUnmanaged) return;
-    this.#hasWarnedUnmanaged = true;
-    (runtime?.startNotices ?? this.#options.logger).warn('voters are not replaced automatically', { reason });
+    if (reason !== unmanagedReason || cycle.member === undefined) return;
+    if (!this.#isUnmanaged) this.#options.notices.warn('voters are not replaced automatically', { reason });
+    this.#isUnmanaged = true;
   }
 
-  #actOn(response: PeerSeatResponse, { replica, memberId }: PeerSeatRequest, cycle: Cycle): void {
+  #actOn(response: PeerSeatResponse, { replica, memberId, leaving }: PeerSeatRequest, cycle: Cycle): void {
     const { leader, members, serving } = response;
-    this.#confirmed = response;
+    this.#wasConfirmed = true;
     this.#leader = leader;
     this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
     if (replica === undefined) return;
-    // A member that was added manually is not bound to an incarnation until it has published it.
-    const seat = members.find(({ id, incarnation }) =>
-      incarnation === 0n ? id === memberId : incarnation === replica.incarnation,
-    );
+    const seat = members.find((member) => {
+      // A member that was added manually is not bound to an incarnation until it has published it.
+      if (member.incarnation === 0n) return member.id === memberId;
+      // A copy of this directory at another address has the same incarnation.
+      return member.incarnation === replica.incarnation && (memberId !== noMember || sharesAddress(member, replica));
+    });
     cycle.isListed = seat !== undefined;
-    if (memberId === noMember) this.#announceSeat(this.#left === undefined ? (seat?.id ?? noMember) : noMember);
+    if (memberId === noMember) this.#announceSeat(this.#departure.hasBegun ? noMember : (seat?.id ?? noMember));
     else if (seat?.id === memberId) cycle.seatedAtMs = this.#options.clock.nowMs();
     else {
       cycle.isRemoved = true;
       cycle.stop.abort(new Error('the member was removed'));
+      return;
     }
+    const isVoter = seat?.isLearner === false;
+    this.#departure.update(response, leaving && isVoter);
     // A voter opens when its own member is ready, as any member does.
-    if (seat !== undefined && !seat.isLearner) return;
-    // A rolling deployment takes the open replica as its cue to stop the next voter.
-    if (!this.#isNew || !isRefillingSeat(members, replica)) this.#open();
+    if (!isVoter || this.#voter() !== undefined) this.#admit(cycle, response);
+  }
+
+  /** Opens the replica, unless it is new and the cluster could not do without a voter. */
+  #admit(cycle: Cycle, response: PeerSeatResponse | undefined): void {
+    if (this.#isOpen || this.#admission !== undefined) return;
+    if (this.#closed.signal.aborted || (response === undefined && this.#voter() === undefined)) return;
+    this.#admission = this.#mayOpen(cycle, response).then(
+      (mayOpen) => {
+        this.#admission = undefined;
+        this.#isOpen = mayOpen;
+        if (mayOpen) this.#opened.resolve();
+      },
+      (error: unknown) => this.#fail(error),
+    );
+  }
+
+  async #mayOpen({ runtime, own }: Cycle, response: PeerSeatResponse | undefined): Promise<boolean> {
+    const { disk } = runtime!;
+    if (!(await isNewReplica(disk))) return true;
+    const { signal } = this.#closed;
+    const view = response && { response, own: own!, voters: this.#options.settings.voters };
+    const mayOpen = view === undefined ? this.#isUnmanaged : await this.#gate.admits(view, this.#clusterId, signal);
+    if (mayOpen && !signal.aborted) await unmarkNewReplica(disk);
+    return mayOpen;
   }
 
   #announceSeat(seat: bigint | string): void {
     const waiting = this.#nextSeat;
     this.#nextSeat = new Deferred();
     waiting.resolve(seat);
-  }
-
-  /**
-   * Polls the addresses in `join` on behalf of a member, whose known peers may all have been
-   * replaced. The replicas without a seat that it reaches learn the member's address.
-   */
-  async #search(): Promise<void> {
-    const { own, member, runtime } = this.#cycle;
-    const peers = runtime?.peers.discovery;
-    if (own === undefined || member === undefined || peers === undefined) return;
-    const { running } = await new PeerSearch({ own, peers, findPeers: runtime?.findPeers }).look([]);
-    for (const info of running) if (info.clusterId === this.#clusterId) this.#finder.learn(info);
   }
 
   /** Returns this replica's member if it is a voter that can serve calls. */
@@ -379,20 +418,7 @@ export class FleetReplica implements Replica {
     const voter = this.#voter();
     this.#local.moveTo(voter?.channel ?? noVoterHere);
     this.channel.moveTo(voter?.channel ?? this.#remote);
-    if (voter !== undefined) this.#open();
   }
-
-  #open(): void {
-    this.#isOpen = true;
-    this.#opened.resolve();
-  }
-}
-
-/** Whether a handover is in progress, or is due because `replica` has lost a member's disk. */
-function isRefillingSeat(members: readonly PeerMember[], replica: BootstrapPeer): boolean {
-  const isPredecessor = ({ peerUrls }: PeerMember): boolean => peerUrls.some((url) => replica.peerUrls.includes(url));
-  // The target is always odd.
-  return members.length % 2 === 0 || members.some((member) => member.isLearner || isPredecessor(member));
 }
 
 function closedError(): ClosedError {

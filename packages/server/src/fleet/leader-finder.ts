@@ -3,7 +3,7 @@ import { formatId, type MemberId, noMember } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Channel } from '@quorate/client/internal';
 import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
-import type { SeatedMember } from '../runtime.ts';
+import type { FoundReplica, SeatedMember } from '../runtime.ts';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 
 /** Time to wait for one member before asking the next. */
@@ -16,6 +16,8 @@ export class LeaderFinder {
   readonly #open: OpenPeerChannel;
   /** The members in the last confirmed response, and those heard of since. */
   readonly #members = new Map<MemberId, PeerMember>();
+  /** Where members have responded since then, which may not be their listed URLs. */
+  readonly #found = new Map<MemberId, string>();
   #leader: MemberId = noMember;
   /** The connection of the last request, which normally leads to the leader. */
   #connection: { readonly target: PeerTarget; readonly channel: Channel } | undefined;
@@ -25,13 +27,21 @@ export class LeaderFinder {
   }
 
   get memberUrls(): string[] {
-    return [...this.#members.values()].flatMap(({ peerUrls }) => peerUrls);
+    return [...[...this.#members.values()].flatMap(({ peerUrls }) => peerUrls), ...this.#found.values()];
   }
 
   /** Takes note of a member's view of the cluster, which may be outdated. */
   learn({ leader, members }: { readonly leader: MemberId; readonly members: readonly PeerMember[] }): void {
     for (const member of members) this.#members.set(member.id, member);
     if (leader !== noMember) this.#leader = leader;
+  }
+
+  /** Takes note of the members that a search has found. Later ones take precedence. */
+  sighted(members: readonly FoundReplica[]): void {
+    for (const member of members) {
+      this.learn(member);
+      this.#found.set(member.memberId, member.url);
+    }
   }
 
   /**
@@ -52,7 +62,10 @@ export class LeaderFinder {
       try {
         const isLocal = target.id === local?.identity.memberId;
         const response = await (isLocal ? local.report(request) : this.#send(target, request, clusterId, signal));
-        if (response.confirmed) this.#members.clear();
+        if (response.confirmed) {
+          this.#members.clear();
+          this.#found.clear();
+        }
         this.learn(response);
         if (response.confirmed) return response;
       } catch (error) {
@@ -71,13 +84,18 @@ export class LeaderFinder {
   }
 
   #next(tried: readonly PeerTarget[]): PeerTarget | undefined {
-    const left = targetsOf([...this.#members.values()]).filter(
-      (one) => !tried.some((other) => isSameTarget(one, other)),
-    );
+    const current = this.#connection?.target;
+    const found = [...this.#found].map(([id, url]) => ({ id, url }));
+    const all = [
+      ...(current?.id === this.#leader ? [current] : []),
+      ...found,
+      ...targetsOf([...this.#members.values()]),
+    ];
+    const left = all.filter((one) => !tried.some((other) => isSameTarget(one, other)));
     return left.find(({ id }) => id === this.#leader) ?? left[0];
   }
 
-  async #send(
+  #send(
     target: PeerTarget,
     request: PeerSeatRequest,
     clusterId: bigint,
@@ -87,10 +105,18 @@ export class LeaderFinder {
       this.close();
       this.#connection = { target, channel: this.#open(target) };
     }
-    const attempt = { timeoutMs, signal, metadata: { [clusterIdHeader]: formatId(clusterId) } };
-    const { path } = services.peer.methods.seat;
-    return PeerSeatResponse.decode(
-      await this.#connection.channel.unary(path, PeerSeatRequest.encode(request), attempt),
-    );
+    return sendReport(this.#connection.channel, request, clusterId, signal);
   }
+}
+
+/** Sends a report to one member. Rejects with RpcError. */
+export async function sendReport(
+  channel: Channel,
+  request: PeerSeatRequest,
+  clusterId: bigint,
+  signal: AbortSignal,
+): Promise<PeerSeatResponse> {
+  const attempt = { timeoutMs, signal, metadata: { [clusterIdHeader]: formatId(clusterId) } };
+  const { path } = services.peer.methods.seat;
+  return PeerSeatResponse.decode(await channel.unary(path, PeerSeatRequest.encode(request), attempt));
 }

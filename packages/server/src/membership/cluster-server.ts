@@ -12,6 +12,7 @@ import { type ApplyResult, memberOf } from '@quorate/apply';
 import { type Counter, formatId, type MemberId, noMember } from '@quorate/base';
 import {
   ConfChangeType,
+  FleetStatusResponse,
   KvError,
   kvErrorCodeOf,
   Member,
@@ -84,6 +85,12 @@ export class ClusterServer {
       if (error === undefined) this.#sendList(reply);
       else reply.fail(error);
     });
+  }
+
+  /** Describes the replicas of a fleet. A member without `voters` reports that it has no seats. */
+  async fleetStatus(): Promise<FleetStatusResponse> {
+    const { runtime, headers } = this.#options;
+    return FleetStatusResponse.create({ ...(await runtime.fleet?.status()), header: headers.header(0) });
   }
 
   /**

@@ -14,6 +14,7 @@ interface DiscoveryPeersOptions extends PeerDependencies {
 export function discoveryPeers(server: PeerServer, options: DiscoveryPeersOptions): DiscoveryPeers {
   return {
     listen: (party) => server.form(party),
+    announce: (member) => server.announce(member),
     probe: (url, own, timeoutMs) => probe(url, { ...options, formingUrls: own, timeoutMs }),
     join: async (url, { clusterId, memberId }, { incarnation, ...query }, timeoutMs) => {
       const connection = connectPeer(url, options, memberId);

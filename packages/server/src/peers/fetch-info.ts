@@ -17,11 +17,11 @@ interface FetchOptions extends PeerDependencies {
  */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
   const response = await probe(url, options);
-  if (response.at === 'forming') throw new Error(`${url} did not report a cluster`);
+  if (response.at !== 'running') throw new Error(`${url} did not report a cluster`);
   return response.info;
 }
 
-/** Like {@link fetchInfo}, but also accepts a response from a member that has no data yet. */
+/** Like {@link fetchInfo}, but also accepts a response from a member that is not running yet. */
 export async function probe(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
   const connection = connectPeer(url, options);
   try {
@@ -29,11 +29,12 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
     const { program, formingUrls = [], timeoutMs } = options;
     const request = InfoRequest.create({ hello: Hello.create({ program }), formingUrls: [...formingUrls] });
     const response = InfoResponse.decode(await connection.unary(path, InfoRequest.encode(request), timeoutMs));
-    const { hello, members, leader, appliedIndex, neededProgram, forming } = response;
+    const { hello, members, leader, appliedIndex, neededProgram, forming, starting } = response;
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
+    if (starting !== undefined) return { at: 'starting', member: starting };
     if (hello === undefined) throw new Error(`${url} did not report a cluster`);
     const neededVersion = neededProgram || firstVersion;
-    const ids = { clusterId: hello.clusterId, memberId: hello.from };
+    const ids = { clusterId: hello.clusterId, memberId: hello.from, incarnation: hello.incarnation };
     return { at: 'running', info: { ...ids, members, leader, appliedIndex, neededVersion } };
   } finally {
     connection.close();

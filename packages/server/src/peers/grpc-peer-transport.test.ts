@@ -277,6 +277,7 @@ test('a started member returns cluster information to a peer without an identity
   expect(await asking.transport.fetchInfo(b.url, limitMs)).toEqual({
     clusterId: 7n,
     memberId: 2n,
+    incarnation: b.identity.incarnation,
     leader: 9n,
     appliedIndex: 4,
     neededVersion: '0.1.0',

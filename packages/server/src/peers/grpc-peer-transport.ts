@@ -66,6 +66,8 @@ export interface GrpcPeerTransportOptions {
   /** Further methods to serve to authenticated peers. */
   readonly methods?: readonly ServiceMethod[] | undefined;
   readonly logger: Logger;
+  /** Receives the warning about a member of another cluster. Default: {@link logger}. */
+  readonly notices?: Logger | undefined;
   readonly meter: Meter;
   /** Version of etcd reported to peers. */
   readonly version: string;
@@ -90,11 +92,12 @@ export class GrpcPeerTransport implements PeerTransport {
   /** Peer URLs from the member list. */
   #listed: ReadonlyMap<MemberId, readonly string[]> = new Map();
   #names: ReadonlyMap<MemberId, string | undefined> = new Map();
-  /** The URLs that members last announced for themselves. */
+  /** The URLs that members last announced for themselves, or were found at. */
   readonly #announced = new Map<MemberId, readonly string[]>();
   /** This member's registered URLs as of the last check. */
   #checkedUrls = '';
   #isListening = false;
+  #isStopped = false;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #metrics: PeerMetrics | undefined;
@@ -127,7 +130,13 @@ export class GrpcPeerTransport implements PeerTransport {
     const hello = (to: MemberId): Hello => this.#hello(to);
     const metrics = new PeerMetrics(this.#options.meter, identity.memberId);
     this.#metrics = metrics;
-    this.#server.serve({ identity, handler, metrics, hello, heardFrom: (from) => this.#heardFrom(from) });
+    this.#server.serve({
+      identity,
+      handler,
+      metrics,
+      hello,
+      heardFrom: ({ from, peerUrls }) => this.#alsoDial(from, peerUrls),
+    });
     this.#roundTrips.start();
   }
 
@@ -160,6 +169,11 @@ export class GrpcPeerTransport implements PeerTransport {
     for (const { id } of peers) this.#connect(id);
     this.#server.closeRejected();
     this.#checkListedUrls();
+  }
+
+  found(id: MemberId, url: string): void {
+    const isDialed = this.#links.get(id)?.urls.includes(url) === true;
+    if (!isDialed && !this.#isStopped) this.#alsoDial(id, [url]);
   }
 
   send(messages: readonly Message[]): void {
@@ -214,6 +228,7 @@ export class GrpcPeerTransport implements PeerTransport {
   }
 
   async stop(): Promise<void> {
+    this.#isStopped = true;
     this.#roundTrips.stop();
     for (const link of this.#links.values()) link.stop();
     this.#links.clear();
@@ -240,8 +255,8 @@ export class GrpcPeerTransport implements PeerTransport {
     }
   }
 
-  /** Dials back a member that connected to us, whose address may not be known yet. */
-  #heardFrom({ from, peerUrls }: Hello): void {
+  /** Dials a member that connected to this one or was found, at URLs that may not be listed. */
+  #alsoDial(from: MemberId, peerUrls: readonly string[]): void {
     if (peerUrls.length === 0 || this.connectedSinceMs(from) !== undefined) return;
     const unlisted = [...this.#links.keys()].filter((id) => !this.#listed.has(id) && id !== from);
     if (!this.#listed.has(from) && unlisted.length >= unlistedPeersMax) return;

@@ -15,6 +15,7 @@ import {
   type PeerJoinResponse,
   PeerMember,
   SnapshotReceipt,
+  type StartingMember,
   Status,
   services,
 } from '@quorate/proto';
@@ -62,6 +63,8 @@ export interface LocalMember {
 export interface PeerServerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Receives the warning about a member of another cluster. Default: {@link logger}. */
+  readonly notices?: Logger | undefined;
   /** TLS settings for https URLs. */
   readonly tls?: TlsSettings | undefined;
   /** Secrets of which a peer must prove one. */
@@ -70,7 +73,7 @@ export interface PeerServerOptions {
   readonly methods?: readonly ServiceMethod[] | undefined;
 }
 
-const twoClustersAdvice =
+export const twoClustersAdvice: string =
   'two clusters use these peer addresses, for example because members were started without their volumes. Do not delete ' +
   'any data directory; find out which cluster has your data, and stop the members of the other';
 
@@ -83,15 +86,18 @@ export class PeerServer {
   readonly #streams = new Map<ServerStream<Batch>, Hello>();
   readonly #deferredRejections: DeferredRejections;
   readonly #warnings: ThrottledWarnings;
+  readonly #notices: ThrottledWarnings;
   #local: LocalMember | undefined;
   #discovery: DiscoveryHandler | undefined;
+  #starting: StartingMember | undefined;
 
-  constructor({ clock, logger, tls, secrets, methods: further = [] }: PeerServerOptions) {
+  constructor({ clock, logger, notices = logger, tls, secrets, methods: further = [] }: PeerServerOptions) {
     this.#tls = tls;
     this.#clock = clock;
     this.#deferredRejections = new DeferredRejections(clock);
     this.#logger = logger;
     this.#warnings = new ThrottledWarnings({ clock, logger });
+    this.#notices = new ThrottledWarnings({ clock, logger: notices });
     const methods = serviceHandlers(services.peer, {
       snapshot: this.#acceptSnapshot,
       lease: (request, _call, reply) => this.#serve(request, reply, ({ handler }) => handler.lease(request)),
@@ -133,6 +139,11 @@ export class PeerServer {
   /** Responds to discovery requests for a member without data, until {@link serve} is called. */
   form(party: DiscoveryHandler): void {
     this.#discovery = party;
+  }
+
+  /** Responds to discovery requests for a member that is about to start. */
+  announce(member: StartingMember): void {
+    this.#starting = member;
   }
 
   /** Starts accepting peer streams. */
@@ -287,8 +298,9 @@ export class PeerServer {
     const party = this.#local;
     if (party === undefined) {
       if (formingUrls.length > 0) this.#discovery?.calledFrom(formingUrls);
-      if (this.#discovery === undefined) reply.fail(notReady());
-      else reply.ok(InfoResponse.create({ forming: this.#discovery.state() }));
+      if (this.#discovery !== undefined) reply.ok(InfoResponse.create({ forming: this.#discovery.state() }));
+      else if (this.#starting !== undefined) reply.ok(InfoResponse.create({ starting: this.#starting }));
+      else reply.fail(notReady());
       return;
     }
     const { members, leader, appliedIndex, neededVersion, storeInUseBytes = 0 } = party.handler.info();
@@ -310,7 +322,9 @@ export class PeerServer {
     if (this.#local === undefined) return notReady();
     const { identity, handler } = this.#local;
     if (hello.clusterId !== identity.clusterId) {
-      this.#warn(hello.from, 'rejected stream from a member of another cluster', {
+      const from = formatId(hello.from);
+      this.#notices.warn(from, 'rejected stream from a member of another cluster', {
+        from,
         theirs: formatId(hello.clusterId),
         ours: formatId(identity.clusterId),
         advice: twoClustersAdvice,

@@ -15,6 +15,7 @@ import type {
   PeerLeaseResponse,
   PeerMember,
   PeerPromoteResponse,
+  StartingMember,
 } from '@quorate/proto';
 
 /** Identifies the sender of messages. The receiver rejects them on a mismatch. */
@@ -46,11 +47,8 @@ export interface PeerInfo {
   readonly storeInUseBytes?: number;
 }
 
-/** A peer's view of its cluster, with its cluster and member IDs. */
-export interface RemoteInfo extends PeerInfo {
-  readonly clusterId: ClusterId;
-  readonly memberId: MemberId;
-}
+/** A peer's view of its cluster, with its identity. */
+export interface RemoteInfo extends PeerInfo, PeerIdentity {}
 
 /** A snapshot in transit. The message carries its index and term. */
 export interface SnapshotStream {
@@ -123,9 +121,10 @@ export interface PeerCondition {
   readonly clockAheadMs: number | undefined;
 }
 
-/** The response to a discovery request, from either a running member or a member without data. */
+/** The response to a discovery request, from a member that is running, starting or without data. */
 export type DiscoveryResponse =
   | { readonly at: 'running'; readonly info: RemoteInfo }
+  | { readonly at: 'starting'; readonly member: StartingMember }
   | { readonly at: 'forming'; readonly state: BootstrapState };
 
 /** The transport's interface to a local member that has no data, and so no identity yet. */
@@ -138,10 +137,12 @@ export interface DiscoveryHandler {
   readonly calledByCluster: (caller: string) => void;
 }
 
-/** The discovery requests that a member without data can use before {@link PeerTransport.start}. */
+/** The discovery requests, which are available before {@link PeerTransport.start}. */
 export interface DiscoveryPeers {
   /** Passes incoming calls to `party` until the transport starts. */
   listen(party: DiscoveryHandler): void;
+  /** Responds to polls with `member` until the transport starts, or until {@link listen}. */
+  announce(member: StartingMember): void;
   /** Polls the member at `url` and announces the requester's URLs, `own`. Rejects on timeout. */
   probe(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse>;
   /** Requests a member ID from the member `to`. Rejects on timeout. */
@@ -174,6 +175,8 @@ export interface PeerTransport {
    * it announces.
    */
   setPeers(peers: readonly PeerAddress[]): void;
+  /** Also dials the member `id` at `url`, where discovery has found it, unless it is connected. */
+  found?(id: MemberId, url: string): void;
   /**
    * Sends messages without waiting, as one batch per peer. Dropped messages are reported through
    * `unreachable`.

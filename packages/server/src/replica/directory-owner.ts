@@ -11,8 +11,8 @@ import { emptyMessage, encodeOwnerState, type Operation, type Settings, sharedPa
 export interface DirectoryLock {
   /** Serves `methods` on the directory's socket. */
   listen(methods: readonly ServiceMethod[]): Promise<DirectorySocket>;
-  /** Starts the replica, unless `stop` aborts that. */
-  start(stop: AbortSignal): Promise<Replica>;
+  /** Starts the replica, unless `stop` aborts that. A leaving replica takes no seat. */
+  start(stop: AbortSignal, isLeaving: boolean): Promise<Replica>;
   release(): Promise<void>;
 }
 
@@ -45,8 +45,10 @@ export class DirectoryOwner {
   #socket: DirectorySocket | undefined;
   #replica: Replica | undefined;
   #isClosing = false;
+  #isLeaving: boolean;
 
-  constructor(lock: DirectoryLock, options: DirectoryOwnerOptions) {
+  constructor(lock: DirectoryLock, options: DirectoryOwnerOptions, isLeaving: boolean) {
+    this.#isLeaving = isLeaving;
     this.#lock = lock;
     this.#options = options;
     this.#channel = new MovableChannel(options.clock);
@@ -68,12 +70,28 @@ export class DirectoryOwner {
       rawMethod(sharedPaths.attach, { kind: 'serverStream', handler: (_, call, stream) => this.#attach(call, stream) }),
       operation('compacted'),
       operation('leave'),
+      operation('leaveIfSpare'),
     ]);
     this.#options.broken.addEventListener('abort', this.#disconnect);
-    this.#replica = await this.#lock.start(stop);
+    this.#replica = await this.#lock.start(stop, this.#isLeaving);
+    if (this.#isLeaving) this.#replica.leave?.().catch(() => {});
     this.#channel.moveTo(this.#replica.channel);
     this.#publish();
     return this.#replica;
+  }
+
+  /** Calls a method of the replica. Rejects while that is starting. */
+  async perform(operation: Operation): Promise<void> {
+    if (operation !== 'compacted') {
+      // Any of the attached processes may become the next owner.
+      this.#isLeaving = true;
+      this.#publish();
+    }
+    const replica = this.#replica;
+    if (replica === undefined) throw new Error('the member is starting');
+    if (operation === 'compacted') return replica.compacted();
+    if (replica.leave === undefined) throw new TypeError('leave() requires cluster.voters');
+    return replica.leave(operation);
   }
 
   /** Disconnects the other processes, closes the replica and releases the lock. */
@@ -111,7 +129,7 @@ export class DirectoryOwner {
     const { clock, settings } = this.#options;
     this.#timer?.cancel();
     if (this.#isClosing || this.#attached.size === 0) return;
-    const state = encodeOwnerState({ settings, status: this.#replica?.status });
+    const state = encodeOwnerState({ settings, status: this.#replica?.status, isLeaving: this.#isLeaving });
     for (const [stream, last] of this.#attached) {
       // A frozen process gets only the newest state, once it reads again.
       if (state.equals(last) || stream.queuedBytes > 0) continue;
@@ -124,19 +142,11 @@ export class DirectoryOwner {
   async #run(operation: Operation, reply: Reply<Buffer>): Promise<void> {
     const replica = this.#replica;
     try {
-      if (replica === undefined) throw new Error('the member is starting');
-      await perform(replica, operation);
+      await this.perform(operation);
       reply.encoded(emptyMessage);
     } catch (error) {
       const status = replica === undefined || this.#isClosing ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION;
       reply.fail(new StatusError(status, error instanceof Error ? error.message : String(error)));
     }
   }
-}
-
-/** Calls a method of a replica in this process. */
-export async function perform(replica: Replica, operation: Operation): Promise<void> {
-  if (operation === 'compacted') return replica.compacted();
-  if (replica.leave === undefined) throw new TypeError('leave() requires cluster.voters');
-  return replica.leave();
 }

@@ -15,6 +15,9 @@ export interface ReplicaStatus {
   readonly metricsPorts: readonly number[];
 }
 
+/** `leaveIfSpare` also resolves, with the seat kept, as soon as no replica could take it. */
+export type LeaveMode = 'leave' | 'leaveIfSpare';
+
 /** One participant in a cluster, as seen by the application. */
 export interface Replica {
   /** Carries calls with the permissions of the embedding application. */
@@ -24,7 +27,7 @@ export interface Replica {
   /** Resolves when the member, if any, has freed the space of all compacted history. */
   compacted(): Promise<void>;
   /** Leaves the cluster permanently, if the replica supports that. Idempotent. */
-  leave?(): Promise<void>;
+  leave?(mode?: LeaveMode): Promise<void>;
   /** Stops the replica. Calls in flight fail with UNAVAILABLE. */
   close(): Promise<void>;
 }

@@ -3,7 +3,7 @@
  * unknown fields. An incompatible change needs new paths, to which other versions respond with
  * UNIMPLEMENTED.
  */
-import type { ReplicaStatus } from './replica.ts';
+import type { LeaveMode, ReplicaStatus } from './replica.ts';
 
 /** The options that a process opened the directory with, by name. */
 export type Settings = Readonly<Record<string, string>>;
@@ -13,15 +13,18 @@ export interface OwnerState {
   readonly settings: Settings;
   /** Undefined while the owner is starting its replica. */
   readonly status: ReplicaStatus | undefined;
+  /** Whether any process has called `leave()`. */
+  readonly isLeaving?: boolean;
 }
 
-/** The methods of a replica that other processes can call. Both are idempotent. */
-export type Operation = 'compacted' | 'leave';
+/** The methods of a replica that other processes can call. All are idempotent. */
+export type Operation = 'compacted' | LeaveMode;
 
 export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
   attach: '/quoratepb.SharedDirectory/Attach',
   compacted: '/quoratepb.SharedDirectory/Compacted',
   leave: '/quoratepb.SharedDirectory/Leave',
+  leaveIfSpare: '/quoratepb.SharedDirectory/LeaveIfSpare',
 };
 
 export const emptyMessage: Buffer = Buffer.alloc(0);
@@ -31,9 +34,9 @@ export function encodeOwnerState(state: OwnerState): Buffer {
 }
 
 export function decodeOwnerState(bytes: Buffer): OwnerState {
-  const { settings, status } = JSON.parse(bytes.toString()) as OwnerState;
-  if (status === undefined) return { settings, status };
+  const { status, ...state } = JSON.parse(bytes.toString()) as OwnerState;
+  if (status === undefined) return { ...state, status };
   const { memberId, clusterId, leader } = status;
   const ids = { memberId: BigInt(memberId), clusterId: BigInt(clusterId), leader: BigInt(leader) };
-  return { settings, status: { ...status, ...ids } };
+  return { ...state, status: { ...status, ...ids } };
 }

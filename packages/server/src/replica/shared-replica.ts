@@ -11,9 +11,9 @@ import { ClosedError, RpcError } from '@quorate/client';
 import { type Channel, pause, publicError } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
-import { type DirectoryLock, DirectoryOwner, type DirectoryOwnerOptions, perform } from './directory-owner.ts';
+import { type DirectoryLock, DirectoryOwner, type DirectoryOwnerOptions } from './directory-owner.ts';
 import { MovableChannel } from './movable-channel.ts';
-import type { Replica, ReplicaStatus } from './replica.ts';
+import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import { decodeOwnerState, emptyMessage, type Operation, type Settings, sharedPaths } from './shared-protocol.ts';
 
 /** A shared data directory, as one process sees it. */
@@ -67,6 +67,8 @@ export class SharedReplica implements Replica {
   /** Resolves when this process has become the owner, or has stopped trying. */
   readonly #running: Promise<void>;
   #isOpen = false;
+  /** Whether any process has called `leave()`, which each further owner must then honor. */
+  #isLeaving = false;
   #owner: DirectoryOwner | undefined;
   /** The last status that an owner in another process reported. */
   #status = noStatus;
@@ -113,8 +115,14 @@ export class SharedReplica implements Replica {
     return this.#perform('compacted');
   }
 
-  leave(): Promise<void> {
-    return this.#perform('leave');
+  leave(mode: LeaveMode = 'leave'): Promise<void> {
+    this.#isLeaving = true;
+    return this.#perform(mode).catch((error: unknown) => {
+      // An owner that runs 0.10.0 always waits for a spare.
+      const isUnknown = error instanceof RpcError && error.status === Status.UNIMPLEMENTED;
+      if (!isUnknown || mode === 'leave') throw error;
+      return this.#perform('leave');
+    });
   }
 
   async close(): Promise<void> {
@@ -162,12 +170,15 @@ export class SharedReplica implements Replica {
       if (!connection.isConnected) return false;
       const attempt = { timeoutMs: undefined, signal, metadata: {} };
       for await (const message of connection.serverStream(sharedPaths.attach, emptyMessage, attempt)) {
-        const { settings, status } = decodeOwnerState(message);
+        const { settings, status, isLeaving = false } = decodeOwnerState(message);
         this.#compare(settings);
+        this.#isLeaving ||= isLeaving;
         if (status === undefined) continue;
         this.#status = status;
-        if (!wasServing) this.#serveFrom(connection, 'attached to the owner of the data directory');
+        if (wasServing) continue;
         wasServing = true;
+        this.#serveFrom(connection, 'attached to the owner of the data directory');
+        if (this.#isLeaving && !isLeaving) this.leave().catch(() => {});
       }
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
@@ -183,7 +194,7 @@ export class SharedReplica implements Replica {
   }
 
   async #own(lock: DirectoryLock): Promise<void> {
-    this.#owner = new DirectoryOwner(lock, this.#options);
+    this.#owner = new DirectoryOwner(lock, this.#options, this.#isLeaving);
     const replica = await this.#owner.start(this.#closed.signal);
     this.#serveFrom(replica.channel, 'became the owner of the data directory');
   }
@@ -226,8 +237,7 @@ export class SharedReplica implements Replica {
     const request = { timeoutMs: undefined, signal, metadata: {} };
     for (let attempt = 1; ; attempt++) {
       await this.channel.connect(connectTimeoutMs, signal);
-      const replica = this.#owner?.replica;
-      if (replica !== undefined) return perform(replica, operation);
+      if (this.#owner?.replica !== undefined) return this.#owner.perform(operation);
       try {
         await this.channel.unary(sharedPaths[operation], emptyMessage, request);
         return;

@@ -101,6 +101,7 @@ function admitting(method: ServiceMethod, access: Access): ServiceMethod {
 function clusterMethods({ cluster }: MemberServices): ServiceMethod[] {
   return handlersOf(services.cluster, {
     memberList: (request, _call, reply) => cluster.memberList(request, reply),
+    fleetStatus: (_request, _call, reply) => respond(reply, () => cluster.fleetStatus()),
     memberAdd: (request, _call, reply) => respond(reply, () => cluster.memberAdd(request)),
     memberRemove: (request, _call, reply) => respond(reply, () => cluster.memberRemove(request)),
     memberUpdate: (request, _call, reply) => respond(reply, () => cluster.memberUpdate(request)),

@@ -38,17 +38,11 @@ import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { type FoundIndex, fits, removeIndexFile, takeIndexFile } from '../state/index-file.ts';
+import { checkDirectoryWithoutData, checkMemberDirectory } from './directory-check.ts';
 import { forceNewCluster } from './force-new-cluster.ts';
-import {
-  checkPeersBeforeBootstrap,
-  checkPeersBeforeRestart,
-  checkStillMember,
-  findCluster,
-  mustHaveOwn,
-} from './join.ts';
-import { mustBeOwnData } from './own-data.ts';
+import { checkPeersBeforeBootstrap, findCluster, mustHaveOwn } from './join.ts';
 import { rebuildStore } from './rebuild.ts';
-import { finishRetirement } from './retirement.ts';
+import { finishRetirement, retire } from './retirement.ts';
 
 export const walDirectory = 'wal';
 
@@ -75,14 +69,18 @@ export async function boot(
 ): Promise<Booted> {
   const walOptions = { ...walOptionsOf(config, runtime), onFailure: onWalFailure };
   if (config.discovery?.fleet !== undefined) await finishRetirement(runtime, walDirectory);
-  const booted = (await Wal.exists(walOptions))
-    ? await bootFromData(config, runtime, walOptions)
-    : await createMember(config, runtime, walOptions);
+  const restarted = (await Wal.exists(walOptions)) ? await bootFromData(config, runtime, walOptions) : undefined;
+  const booted = restarted ?? (await createMember(config, runtime, walOptions));
   await removeDiscoveryFile(runtime.disk);
   return booted;
 }
 
-async function bootFromData(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
+/** Resolves with undefined if the data was a copy, and has been set aside. */
+async function bootFromData(
+  config: MemberConfig,
+  runtime: Runtime,
+  walOptions: WalOptions,
+): Promise<Booted | undefined> {
   if (await mustRebuild(config, runtime)) await rebuild(await withPeers(config, runtime), runtime, walOptions);
   const initialMembers = (await readDiscoveryFile(runtime.disk))?.promised?.founding.founders;
   if (initialMembers === undefined) return restartMember(config, runtime, walOptions);
@@ -112,6 +110,7 @@ function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
 }
 
 async function createMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
+  await checkDirectoryWithoutData(config, runtime);
   await refuseOrphanStore(runtime);
   const { identity, founders: initialMembers } = await (config.discovery === undefined ? firstStart : discover)(
     config,
@@ -261,7 +260,11 @@ async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOp
   }
 }
 
-async function restartMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
+async function restartMember(
+  config: MemberConfig,
+  runtime: Runtime,
+  walOptions: WalOptions,
+): Promise<Booted | undefined> {
   const found = await takeIndexFile(runtime);
   const allRows = new IndexRestore(runtime.checksum);
   const reading = found === undefined ? { visitor: allRows } : { wantedFrom: found.index.firstRowToRead };
@@ -303,7 +306,7 @@ async function restartOn(
   store: Backend | undefined,
   known: IndexRestore | FoundIndex,
   { config, runtime, walOptions }: Restart,
-): Promise<Booted> {
+): Promise<Booted | undefined> {
   const stored = store === undefined ? 0 : readConsistentIndex(store).index;
   // This snapshotter receives nothing, so the cluster ID is irrelevant.
   const snapshotter = new Snapshotter({ ...runtime, clusterId: 0n, pause: () => Promise.resolve() });
@@ -312,20 +315,19 @@ async function restartOn(
   if (received === undefined) await snapshotter.discardReceived();
   const { wal, recovery } = await Wal.open(walOptions, { committedAtLeast: stored });
   const { metadata, snapshot } = recovery;
-  if (store !== undefined) {
-    const { version } = runtime.release ?? release;
-    const members = MembershipStore.open(store, version).list();
-    mustBeOwnData(config, members, metadata.memberId);
-    // A replica of a fleet keeps asking the leader instead, and survives its removal.
-    const exitsIfRemoved = config.discovery !== undefined && config.discovery.fleet === undefined;
-    if (exitsIfRemoved && members.some(({ id }) => id === metadata.memberId)) {
-      await checkStillMember(runtime, { ...metadata, appliedIndex: stored });
-    }
-  }
   const clusterId: ClusterId = metadata.clusterId;
-  // Peers need not be consulted if the configuration matches the stored cluster ID.
-  if (!isBootstrappedBy(clusterId, config.initialCluster, config.initialClusterToken)) {
-    await checkPeersBeforeRestart(config, runtime, metadata);
+  const { version } = runtime.release ?? release;
+  const members = store === undefined ? [] : MembershipStore.open(store, version).records();
+  const data = { identity: metadata, members, appliedIndex: stored, entries: recovery.entries };
+  const verdict = await checkMemberDirectory(data, config, runtime).catch(async (error: unknown) => {
+    await wal.close();
+    throw error;
+  });
+  if (verdict === 'retire') {
+    await wal.close();
+    await store?.close();
+    await retire(runtime, walDirectory, { clusterId, retiredData: 'keep' });
+    return undefined;
   }
   const logStart = { index: snapshot?.index ?? 0, term: snapshot?.term ?? 0 };
   const isReplaced = received === logStart.index && stored < logStart.index;

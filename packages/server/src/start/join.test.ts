@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import { checkPeersBeforeBootstrap, checkPeersBeforeRestart, checkStillMember, findCluster } from './join.ts';
+import { checkPeersBeforeBootstrap, checkStillMember, findCluster } from './join.ts';
 
 const config: MemberConfig = {
   ...memberDefaults,
@@ -21,6 +21,7 @@ const all = [peer(1n, 'a', { incarnation: 11n }), peer(2n, 'b', { incarnation: 1
 const info = (more: Partial<RemoteInfo> = {}): RemoteInfo => ({
   clusterId: 7n,
   memberId: 1n,
+  incarnation: 11n,
   members: all,
   leader: 1n,
   appliedIndex: 10,
@@ -36,7 +37,11 @@ function world(responses: Readonly<Record<string, RemoteInfo>>): { runtime: Runt
     const response = responses[url];
     return response === undefined ? Promise.reject(new Error('refused')) : Promise.resolve(response);
   };
-  return { runtime: { logger: silentLogger, peers: { fetchInfo } } as unknown as Runtime, asked };
+  const discovery = {
+    announce: () => {},
+    probe: async (url: string) => ({ at: 'running', info: await fetchInfo(url) }),
+  };
+  return { runtime: { logger: silentLogger, peers: { fetchInfo, discovery } } as unknown as Runtime, asked };
 }
 
 describe('a joining member', () => {
@@ -97,18 +102,6 @@ describe('an initial member', () => {
     await expect(found({ 'http://a:1': known })).rejects.toThrow('already been bootstrapped');
     await expect(found({ 'http://a:1': info({ members: all.slice(0, 2) }) })).rejects.toThrow('permanently removed');
   });
-});
-
-test('refuses to restart if the configured peers all belong to another cluster', async () => {
-  const own = { clusterId: 7n, memberId: 3n };
-  const restart = (responses: Record<string, RemoteInfo>): Promise<void> =>
-    checkPeersBeforeRestart(config, world(responses).runtime, own);
-  await restart({});
-  await restart({ 'http://a:1': info() });
-  await restart({ 'http://a:1': info({ clusterId: 8n }), 'http://b:1': info() });
-  await expect(restart({ 'http://a:1': info({ clusterId: 8n }) })).rejects.toThrow(
-    /the data directory belongs to member 3 of cluster 7, but http:\/\/a:1 belongs to cluster 8; give this member its own --data-dir.*imported from etcd/,
-  );
 });
 
 test('refuses to restart if and only if the cluster has removed the member', async () => {

@@ -1,16 +1,17 @@
 /**
  * Checks the configuration against the peers at startup. A member without data learns whether the
  * cluster is already running, whether its settings match, and its ID. A member with data checks
- * that the peers belong to its cluster. A misconfigured member fails without changing anything.
+ * that it was not removed. A misconfigured member fails without changing anything.
  * Error texts follow etcd where it has them (server/etcdserver/bootstrap.go, cluster_util.go).
  */
 
 import { isAtLeast, release } from '@quorate/apply';
 import { type ClusterId, formatId } from '@quorate/base';
-import type { PeerMember } from '@quorate/proto';
+import { BootstrapPeer, type PeerMember, StartingMember } from '@quorate/proto';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
+import { PeerSearch } from '../discovery/peer-search.ts';
 import { rejectedMemberError } from '../membership/peer-admission.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import { PeerRejection } from '../peers/peer-transport.ts';
@@ -68,7 +69,16 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  */
 export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
-  for (const { url, info } of await fetchPeerInfos(config, runtime)) {
+  const { discovery } = runtime.peers;
+  // Announcing before polling ensures that of two conflicting startups, one sees the other.
+  discovery?.announce(StartingMember.create(own));
+  const others = config.initialCluster.filter(({ name }) => name !== config.name);
+  const search = discovery && new PeerSearch({ own: BootstrapPeer.create(), peers: discovery, findPeers: undefined });
+  const { running = [], starting = [] } = (await search?.look(others)) ?? {};
+  // Two members that bootstrap with different lists conflict only if both get a quorum.
+  const conflicting = starting.find(({ clusterId, members }) => clusterId !== own.clusterId && members.length > 0);
+  if (conflicting !== undefined) throw otherCluster(conflicting.url, conflicting.clusterId, own.clusterId, names);
+  for (const { url, ...info } of running) {
     if (info.clusterId !== own.clusterId) throw otherCluster(url, info.clusterId, own.clusterId, names);
     const record = info.members.find((member) => member.id === own.memberId);
     if (record !== undefined && record.incarnation !== 0n)
@@ -76,23 +86,6 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
     const isFounded = info.appliedIndex > config.initialCluster.length;
     if (record === undefined && isFounded) throw rejectedMemberError(own.memberId, PeerRejection.removed, names);
   }
-}
-
-/**
- * Rejects with StartError if the configured peers belong to another cluster and none to this
- * member's, as when the wrong data directory is used. The settings may be outdated, so only peers
- * that respond are considered.
- */
-export async function checkPeersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
-  const names = settingNamesOf(runtime);
-  const responses = await fetchPeerInfos(config, runtime);
-  const foreign = responses.find(({ info }) => info.clusterId !== own.clusterId);
-  if (foreign === undefined || responses.some(({ info }) => info.clusterId === own.clusterId)) return;
-  throw new StartError(
-    `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
-      `but ${foreign.url} belongs to cluster ${formatId(foreign.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
-      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
-  );
 }
 
 /**

@@ -7,10 +7,10 @@ import { formatId, type MemberId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
+import { standalonePeerUrl } from '../discovery/lineage.ts';
 
-/** The defaults of `--name` and `--initial-advertise-peer-urls` do not identify a member. */
+/** The default of `--name`, like the default peer URL, does not identify a member. */
 const defaultName = 'default';
-const defaultPeerUrl = 'http://localhost:2380';
 
 /**
  * Throws StartError if the settings identify a member other than `memberId`, the owner of the data.
@@ -22,7 +22,7 @@ export function mustBeOwnData(config: MemberConfig, members: readonly Member[], 
   const urls = initialCluster.find((initialMember) => initialMember.name === name)?.peerUrls ?? [];
   const isMeant = (member: Member): boolean =>
     (name !== defaultName && member.name === name) ||
-    member.peerURLs.some((url) => url !== defaultPeerUrl && urls.includes(url));
+    member.peerURLs.some((url) => url !== standalonePeerUrl && urls.includes(url));
   const owner = members.find(({ id }) => id === memberId);
   // Disaster recovery may use any member's data on any host.
   if (owner === undefined || isMeant(owner) || forceNewCluster) return;

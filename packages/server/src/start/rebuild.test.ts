@@ -76,6 +76,7 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
     return {
       clusterId: other.clusterId ?? clusterId,
       memberId: other.id,
+      incarnation: 0n,
       members: this.#others.map(({ id }) => PeerMember.create({ id, peerUrls: [urlOf(id)] })),
       leader: this.#others.find(({ leads }) => leads === true)?.id ?? 0n,
       appliedIndex: other.index,

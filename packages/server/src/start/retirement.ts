@@ -9,18 +9,26 @@
  */
 import { type ClusterId, type Disk, joinPath, randomId } from '@quorate/base';
 import { removeCorruptionMarker } from '../common/corruption-marker.ts';
-import { type RetiredData, readDiscoveryFile, writeDiscoveryFile } from '../discovery/discovery-file.ts';
+import {
+  type DiscoveryRecord,
+  type RetiredData,
+  readDiscoveryFile,
+  writeDiscoveryFile,
+} from '../discovery/discovery-file.ts';
 import type { Runtime } from '../runtime.ts';
 import { nextStoreName, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
 
 const keptSuffix = '.replaced';
 
-/** Clears the directory of a stopped member whose removal a quorum has confirmed. */
+/**
+ * Clears the directory of a stopped member whose removal a quorum has confirmed, or that is a copy.
+ * Without `peerUrls`, the replica counts as new afterward.
+ */
 export async function retire(
   runtime: Runtime,
   walDirectory: string,
-  record: { readonly clusterId: ClusterId; readonly retiredData: RetiredData },
+  record: Pick<DiscoveryRecord, 'peerUrls'> & { readonly clusterId: ClusterId; readonly retiredData: RetiredData },
 ): Promise<void> {
   const { disk, backends, random } = runtime;
   if (record.retiredData === 'keep') {

@@ -1,13 +1,15 @@
 /** Provides the member state that /health, /livez and /readyz report. */
 import { noMember, type Problem, type Problems } from '@quorate/base';
 import { kvService } from '@quorate/proto';
-import { etcdVersion, type Member, storageVersion } from '@quorate/server';
+import { etcdVersion, type Member, type ReplicaHealth, storageVersion } from '@quorate/server';
 import type { DiskSpace } from '../disk-space.ts';
 import type { HostWatch } from '../host-watch.ts';
 
 export interface HealthSource {
   /** Returns the cluster's active alarms as AlarmType values, one per member and type. */
   alarms(): readonly number[];
+  /** True on the client port of a fleet's replica that has no member to serve it. */
+  readonly hasNoSeat?: boolean;
   hasLeader(): boolean;
   isLearner(): boolean;
   /** Performs a local read. Rejects with the error that a client would get. */
@@ -69,6 +71,28 @@ export function waitingHealth(problems: Problems): HealthSource {
     versions: () => ({ server: etcdVersion, cluster: 'not_decided', storage: storageVersion }),
   };
 }
+
+/**
+ * Returns the health of a fleet's replica, whose member has the health `member`. Without a seat, it
+ * is healthy if its calls reach a quorum.
+ */
+export function replicaHealth(replica: ReplicaHealth, member: HealthSource): HealthSource {
+  return {
+    ...member,
+    hasLeader: () => (replica.isVoter() ? member : replica).hasLeader(),
+    isLearner: () => false,
+    serializableRead: () => (replica.isVoter() ? member.serializableRead() : Promise.resolve()),
+    linearizableRead: () => replica.read(),
+  };
+}
+
+/** Returns the health of a client port that cannot serve, because its replica is not a voter. */
+export function seatlessPortHealth(problems: Problems): HealthSource {
+  const linearizableRead = (): Promise<void> => Promise.reject(new Error(noSeatText));
+  return { ...waitingHealth(problems), hasNoSeat: true, linearizableRead };
+}
+
+export const noSeatText = 'this replica is not a running voter, so its client port serves no calls';
 
 /** Returns storage usage. A full disk counts as pressure even if the store is within its quota. */
 function spaceOf(member: Member, disk: DiskSpace | undefined): ReturnType<HealthSource['space']> {

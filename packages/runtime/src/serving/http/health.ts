@@ -60,6 +60,7 @@ export class HealthEndpoint {
 
   /** Returns the first problem in etcd's wording, or an empty string if the member is healthy. */
   async #problem(query: URLSearchParams): Promise<string> {
+    if (this.#source.hasNoSeat === true) return 'NO SEAT';
     const excluded = new Set(query.getAll('exclude'));
     for (const alarm of this.#source.alarms()) {
       const name = alarmNames.get(alarm) ?? 'UNKNOWN';

@@ -104,6 +104,8 @@ export class ReplicaHost {
         clock,
         random,
         logger: silentLogger,
+        notices: silentLogger,
+        meter: silentMeter,
         openChannel: ({ url }) => this.#channelTo(url, host, clock),
         startMember: (context) => this.#startMember(context, host, stop.signal),
         onFatal: host.fail,

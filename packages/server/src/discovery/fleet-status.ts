@@ -1,0 +1,63 @@
+/** Describes a fleet as its leader sees it, and decides whether it can lose a voter. */
+import { type MemberId, noMember } from '@quorate/base';
+import { FleetStatusResponse, type PeerMember, type PeerSeatRequest, ReplicaInfo } from '@quorate/proto';
+import { type SeatView, targetOf } from './seat-rules.ts';
+
+/** A member, and whether its vote can be counted on. */
+export interface Seat extends Pick<PeerMember, 'isLearner'> {
+  readonly isAvailable: boolean;
+}
+
+/**
+ * Whether the cluster would keep its quorum if any one voter were lost now, with no handover to
+ * interrupt.
+ */
+export function canLoseVoter(members: readonly Seat[], seats: number): boolean {
+  const available = members.filter(({ isAvailable }) => isAvailable);
+  return !isInHandover(members, seats) && available.length - 1 > members.length / 2;
+}
+
+export function isInHandover(members: readonly Pick<Seat, 'isLearner'>[], seats: number): boolean {
+  return members.length > seats || members.some(({ isLearner }) => isLearner);
+}
+
+/** Lists the members. `isSilent` tells which connected ones have stopped reporting. */
+export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolean): FleetStatusResponse {
+  const seats = targetOf(view);
+  const replicas = view.members.map(({ id, name, peerUrls, isLearner, absentMs, report }) =>
+    ReplicaInfo.create({
+      name,
+      peerURLs: [...peerUrls],
+      memberID: id,
+      role: isLearner ? 'learner' : 'voter',
+      isLeader: id === view.leader,
+      isLeaving: report?.leaving === true,
+      isDown: absentMs !== undefined || isSilent(id),
+      absentMs: absentMs ?? 0,
+    }),
+  );
+  const members = replicas.map(({ role, isDown, isLeaving }) => ({
+    isLearner: role === 'learner',
+    isAvailable: !isDown && !isLeaving,
+  }));
+  return FleetStatusResponse.create({
+    seats,
+    voters: replicas.filter(({ role, isDown }) => role === 'voter' && !isDown).length,
+    spares: view.candidates.length,
+    handover: isInHandover(members, seats),
+    canLoseVoter: canLoseVoter(members, seats),
+    replicas,
+  });
+}
+
+/** Describes a replica without a seat by its report. */
+export function seatlessInfoOf({ replica, leaving }: PeerSeatRequest): ReplicaInfo {
+  const { name, peerUrls: peerURLs } = replica!;
+  return ReplicaInfo.create({
+    name,
+    peerURLs,
+    memberID: noMember,
+    role: leaving ? 'client' : 'spare',
+    isLeaving: leaving,
+  });
+}

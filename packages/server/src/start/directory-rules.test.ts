@@ -1,0 +1,92 @@
+import { BootstrapPeer, BootstrapState, PeerMember } from '@quorate/proto';
+import { describe, expect, test } from 'vitest';
+import { kvdSettingNames } from '../common/setting-names.ts';
+import { memberDefaults } from '../config.ts';
+import { type Lineage, standalonePeerUrl } from '../discovery/lineage.ts';
+import type { FoundReplica } from '../runtime.ts';
+import { decideStart, dependsOnNeighbors, type Neighbors, noNeighbors, type StartSettings } from './directory-rules.ts';
+
+const urlOf = (id: bigint): string => `http://h${id}:2380`;
+const member = (id: bigint): PeerMember => PeerMember.create({ id, peerUrls: [urlOf(id)], incarnation: 10n + id });
+const voter = { clusterId: 7n, memberId: 1n, incarnation: 11n, members: [1n, 2n, 3n].map(member) };
+const soleVoter = { ...voter, members: [member(1n)] };
+const standalone = { ...voter, members: [{ ...member(1n), peerUrls: [standalonePeerUrl] }] };
+
+function settings(hosts: readonly bigint[], more: Partial<StartSettings> = {}): StartSettings {
+  const initialCluster = hosts.map((id) => ({ name: `h${id}`, peerUrls: [urlOf(id)] }));
+  return { ...memberDefaults, name: `h${hosts[0]}`, initialCluster, ...more };
+}
+
+function fleet(host = 1n, voters = 3): StartSettings {
+  const discovery = { expected: voters, rejoins: true, fleet: { voters, graceMs: 60_000 } };
+  return settings([host], { embedded: 'clustered', discovery });
+}
+
+function running(more: Partial<FoundReplica> = {}): FoundReplica {
+  const identity = { clusterId: 8n, memberId: 5n, incarnation: 15n };
+  const view = { members: [4n, 5n, 6n].map(member), leader: 5n, appliedIndex: 9, neededVersion: '0.1.0' };
+  return { ...identity, ...view, url: urlOf(5n), ...more };
+}
+
+function decide(own: Lineage, given: StartSettings, neighbors: Partial<Neighbors> = {}): string {
+  const found = dependsOnNeighbors(own, given) ? { ...noNeighbors, ...neighbors } : noNeighbors;
+  const decision = decideStart({ kind: 'member', ...own }, given, found, kvdSettingNames);
+  return decision.at === 'reject' ? decision.reason : decision.at;
+}
+
+const secondCluster = /leads to another cluster/;
+
+describe('a standalone store that joins a fleet', () => {
+  const client = (clusterId: bigint): BootstrapState =>
+    BootstrapState.create({ clusterId, own: BootstrapPeer.create({ peerUrls: [urlOf(9n)] }) });
+  const otherStandalone = running({ ...standalone, incarnation: 99n, members: [], leader: 0n });
+
+  test.each<[string, Partial<Neighbors>]>([
+    ['a voter of another cluster', { running: [running()] }],
+    ['one that has no leader', { running: [running({ leader: 0n })] }],
+    ['a replica of another cluster without a seat', { others: [client(8n)] }],
+    ['a fleet that grew from another standalone store', { running: [running({ clusterId: 7n })] }],
+    ['another standalone store that is starting', { starting: [{ ...otherStandalone, startupId: 1n }] }],
+  ])('is rejected if it finds %s', (_name, neighbors) => {
+    expect(decide(standalone, fleet(), neighbors)).toMatch(secondCluster);
+  });
+
+  test('starts next to empty replicas, and to learners that it added before a crash', () => {
+    const learner = running({ clusterId: 7n, members: [] });
+    expect(decide(standalone, fleet(), { others: [client(0n), client(7n)], running: [learner] })).toBe('start');
+  });
+});
+
+test('a restored member starts next to the remains of its old cluster, but not next to one that serves', () => {
+  expect(decide(soleVoter, fleet(), { running: [running({ leader: 0n })] })).toBe('start');
+  expect(decide(soleVoter, fleet(), { running: [running()] })).toMatch(secondCluster);
+});
+
+test('an ordinary restart polls no peer', () => {
+  expect(dependsOnNeighbors(voter, fleet())).toBe(false);
+  expect(dependsOnNeighbors(soleVoter, settings([1n]))).toBe(false);
+});
+
+test('a copy sets its data aside only while the original is in a working cluster of several voters', () => {
+  const original = running({ ...voter, leader: 2n });
+  expect(decide(voter, fleet(9n), { running: [original] })).toBe('retire');
+  expect(decide(voter, fleet(9n), { running: [{ ...original, leader: 0n }] })).toMatch(/is a copy/);
+  expect(decide(soleVoter, fleet(9n, 1), { running: [running(soleVoter)] })).toMatch(/is a copy/);
+  expect(decide(voter, fleet(9n))).toBe('start');
+});
+
+test('kvd starts a single member whatever --initial-cluster lists, as etcd does', () => {
+  expect(decide(standalone, settings([1n, 2n, 3n]))).toBe('start');
+  expect(decide(standalone, settings([1n, 2n, 3n], { embedded: 'clustered' }))).toMatch(
+    /cluster.join and cluster.voters/,
+  );
+});
+
+test('refuses to restart if the configured peers all belong to another cluster', () => {
+  const restart = (...members: FoundReplica[]): string => decide(voter, settings([1n, 2n, 3n]), { running: members });
+  const peer = running({ ...voter, memberId: 2n, incarnation: 12n });
+  expect([restart(), restart(peer), restart(running(), peer)]).toEqual(['start', 'start', 'start']);
+  expect(restart(running())).toMatch(
+    /the data directory belongs to member 1 of cluster 7, but http:\/\/h5:2380 belongs to cluster 8; give this member its own --data-dir.*imported from etcd/,
+  );
+});

@@ -1,0 +1,178 @@
+/**
+ * Decides whether a data directory may start with the given settings, so that it never serves a
+ * second cluster. The table in docs/embedding.md lists the outcomes.
+ */
+import { formatId } from '@quorate/base';
+import type { SettingNames } from '../common/setting-names.ts';
+import type { MemberConfig } from '../config.ts';
+import {
+  canServe,
+  describeMember,
+  isForeign,
+  isSoleVoter,
+  isStandalone,
+  type Lineage,
+  secondClusterText,
+} from '../discovery/lineage.ts';
+import type { FoundMember, SearchResult } from '../discovery/peer-search.ts';
+import { isBootstrappedBy } from '../membership/member-ids.ts';
+
+/** What a data directory holds. */
+export type Directory =
+  | { readonly kind: 'empty' }
+  /** It has no data, but belongs to a cluster or has promised to bootstrap one. */
+  | { readonly kind: 'seatless' }
+  | ({ readonly kind: 'member' } & Lineage);
+
+export type StartSettings = Pick<
+  MemberConfig,
+  | 'name'
+  | 'initialCluster'
+  | 'initialClusterState'
+  | 'initialClusterToken'
+  | 'discovery'
+  | 'embedded'
+  | 'forceNewCluster'
+>;
+
+/** The other processes at the addresses that the settings and the directory name. */
+export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
+
+export type StartDecision =
+  | { readonly at: 'start'; readonly warning?: string }
+  /** The directory is a copy. Its data is set aside, and it continues without a seat. */
+  | { readonly at: 'retire'; readonly warning: string }
+  | { readonly at: 'reject'; readonly reason: string };
+
+export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
+
+const start: StartDecision = { at: 'start' };
+
+/** Whether {@link decideStart} depends on the neighbors. An ordinary restart waits for none. */
+export function dependsOnNeighbors(own: Lineage, settings: StartSettings): boolean {
+  if (settings.embedded === 'standalone') return false;
+  return hasMoved(own, settings) || isReconfigured(own, settings) || (isSoleVoter(own) && isFleet(settings));
+}
+
+export function decideStart(
+  directory: Directory,
+  settings: StartSettings,
+  neighbors: Neighbors,
+  names: SettingNames,
+): StartDecision {
+  if (directory.kind === 'empty') return start;
+  if (directory.kind === 'seatless') {
+    if (settings.discovery !== undefined || settings.initialClusterState === 'existing') return start;
+    return reject(
+      `the data directory belongs to a cluster, and would start a second one with these ${names.settings}. Start it with ` +
+        `${names.join} like the other replicas, or use another ${names.dataDir}`,
+    );
+  }
+  return (
+    checkSettings(directory, settings, names) ??
+    checkCopies(directory, settings, neighbors, names) ??
+    checkOtherClusters(directory, settings, neighbors, names) ??
+    warnOfIgnoredSettings(directory, settings, names)
+  );
+}
+
+function checkSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision | undefined {
+  if (settings.embedded === 'standalone') {
+    // An interrupted first startup leaves no member list.
+    const isNew = own.members.length === 0 && isCreatedWith(own, settings);
+    if (isSoleVoter(own) || isNew) return start;
+    return reject(
+      `the data directory belongs to a member of cluster ${formatId(own.clusterId)}, which cannot run alone. Open it with ` +
+        `the cluster option that the application uses. If the other members are lost, see "Recover a fleet from one voter" ` +
+        'in docs/fleet.md',
+    );
+  }
+  const ignoresPeers = isStandalone(own) && settings.initialCluster.length > 1;
+  if (settings.embedded === undefined || !ignoresPeers) return undefined;
+  return reject(
+    `the data directory holds a standalone store, so the other members in ${names.initialCluster} would bootstrap a ` +
+      `second cluster. ${growthAdvice}`,
+  );
+}
+
+/** Two processes with one member's identity could vote twice, and forget acknowledged writes. */
+function checkCopies(
+  own: Lineage,
+  settings: StartSettings,
+  { running, starting }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const isTwin = (other: FoundMember): boolean => other.memberId === own.memberId && !isForeign(own, other);
+  const twin = running.find(isTwin) ?? starting.find(isTwin);
+  if (twin === undefined || !hasMoved(own, settings)) return undefined;
+  const text = `the data directory is a copy of that of member ${formatId(own.memberId)}, which runs at ${twin.url}`;
+  // The copy of a sole voter may have been written to since.
+  if (isFleet(settings) && !isSoleVoter(own) && canServe(twin)) return { at: 'retire', warning: text };
+  return reject(`${text}. Start only one of them, and give the other an empty ${names.dataDir}`);
+}
+
+function checkOtherClusters(
+  own: Lineage,
+  settings: StartSettings,
+  { running, starting, others }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const members = [...running, ...starting];
+  const foreign = members.filter((member) => isForeign(own, member));
+  if (isFleet(settings)) {
+    // Without a quorum of its own, a member serves nothing. It reports what it finds later.
+    if (!isSoleVoter(own) || (settings.discovery!.fleet!.voters === 1 && !isStandalone(own))) return undefined;
+    // A restored store has not run yet, and may start before the remains of its cluster are gone.
+    const hasRunAlone = isStandalone(own) && own.members[0]!.incarnation !== 0n;
+    const member = foreign.find((one) => hasRunAlone || canServe(one));
+    const client = others.find(({ clusterId }) => hasRunAlone && clusterId !== 0n && clusterId !== own.clusterId);
+    const rival = member === undefined ? client?.own?.peerUrls.join() : describeMember(member);
+    return rival === undefined ? undefined : reject(secondClusterText(rival, names));
+  }
+  // The settings may be outdated, so one member of this cluster outweighs any number of others.
+  const other = foreign.find(({ clusterId }) => clusterId !== own.clusterId);
+  if (other === undefined || !isReconfigured(own, settings) || foreign.length < members.length) return undefined;
+  return reject(
+    `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
+      `but ${other.url} belongs to cluster ${formatId(other.clusterId)}; give this member its own ${names.dataDir}, or the ` +
+      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
+  );
+}
+
+/** A sole voter serves alone until others are added, whatever the settings expect. */
+function warnOfIgnoredSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision {
+  const expected = Math.max(settings.initialCluster.length, settings.discovery?.expected ?? 0);
+  if (isFleet(settings) || own.members.length > 1 || !isSoleVoter(own) || expected === 1) return start;
+  const advice = settings.embedded === undefined ? `Add the others with ${names.memberAdd}` : growthAdvice;
+  return {
+    at: 'start',
+    warning: `the data directory holds a cluster of one member, but the ${names.settings} name ${expected}. ${advice}`,
+  };
+}
+
+const growthAdvice =
+  'To grow it and keep its data, open all replicas with cluster.join and cluster.voters, this one first';
+
+/** Whether the member starts at another address than the one that the cluster knows it by. */
+function hasMoved({ memberId, members }: Lineage, { name, initialCluster, forceNewCluster }: StartSettings): boolean {
+  const listed = members.find(({ id }) => id === memberId)?.peerUrls;
+  const urls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
+  return !forceNewCluster && listed !== undefined && !listed.some((url) => urls.includes(url));
+}
+
+/** Whether the settings list other members, but not those that the cluster was created with. */
+function isReconfigured(own: Lineage, settings: StartSettings): boolean {
+  return settings.initialCluster.length > 1 && !isCreatedWith(own, settings);
+}
+
+function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialClusterToken }: StartSettings): boolean {
+  return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
+}
+
+function isFleet({ discovery }: StartSettings): boolean {
+  return discovery?.fleet !== undefined;
+}
+
+function reject(reason: string): StartDecision {
+  return { at: 'reject', reason };
+}
