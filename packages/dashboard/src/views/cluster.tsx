@@ -10,6 +10,7 @@ import { type Change, current } from '../live/poll.ts';
 import type { Snapshot } from '../live/snapshot.ts';
 import { spaceOf } from '../live/statistics.ts';
 import { clock, count, short, size, span, time } from '../text/format.ts';
+import { FleetSection } from './fleet.tsx';
 import { LargestKeys } from './largest.tsx';
 import { backup, compaction, disarm } from './maintenance-actions.tsx';
 
@@ -33,6 +34,7 @@ export function ClusterView(): VNode {
       <Section title="Members">
         <Table label="Members" columns={columns} rows={members} keyOf={({ id }) => id} />
       </Section>
+      {latest.metrics.value('quorate_fleet_seats') !== undefined && <FleetSection />}
       <div class="columns">
         <SpaceSection snapshot={latest} members={members} />
         <LeadersSection leaders={leaders} members={members} snapshot={latest} />

@@ -11,6 +11,7 @@ import { delCommand } from './del.ts';
 import { downgradeCommand } from './downgrade.ts';
 import { electCommand } from './elect.ts';
 import { endpointCommand } from './endpoint.ts';
+import { fleetCommand } from './fleet.ts';
 import { getCommand } from './get.ts';
 import { importCommand } from './import.ts';
 import { leaseCommand } from './lease.ts';
@@ -35,6 +36,7 @@ export const commandSections = {
   Cluster: [
     endpointCommand,
     memberCommand,
+    fleetCommand,
     moveLeaderCommand,
     alarmCommand,
     defragCommand,

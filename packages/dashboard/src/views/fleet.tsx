@@ -1,0 +1,62 @@
+/** The Cluster view's section on a fleet: its replicas, seats and spares. */
+import type { VNode } from 'preact';
+import { call } from '../api/gateway.ts';
+import { numberOf } from '../api/messages.ts';
+import { usePolling, useRequest } from '../components/hooks.ts';
+import { type Column, Loaded, Section, Stat, Table, Tag } from '../components/layout.tsx';
+import { count, span } from '../text/format.ts';
+
+interface Replica {
+  readonly name?: string;
+  readonly peerURLs?: readonly string[];
+  readonly role: string;
+  readonly isLeader?: boolean;
+  readonly isLeaving?: boolean;
+  readonly isDown?: boolean;
+  readonly absentMs?: string;
+}
+
+interface FleetStatus {
+  readonly seats?: number;
+  readonly voters?: number;
+  readonly spares?: number;
+  readonly handover?: boolean;
+  readonly canLoseVoter?: boolean;
+  readonly replicas?: readonly Replica[];
+}
+
+export function FleetSection(): VNode {
+  const status = useRequest((signal) => call<FleetStatus>('cluster/fleet/status', {}, { signal }), []);
+  usePolling(2_000, status);
+  return (
+    <Section title="Fleet">
+      <Loaded of={status}>
+        {({ seats = 0, voters = 0, spares = 0, handover, canLoseVoter, replicas = [] }) => (
+          <>
+            <dl class="stats">
+              <Stat label="Replicas" value={count(replicas.length)} />
+              <Stat label="Voters running" value={`${voters} of ${seats}`} />
+              <Stat label="Spares" value={count(spares)} />
+              <Stat label="Handover" value={handover ? 'in progress' : 'none'} />
+              <Stat label="Safe to stop a replica" value={canLoseVoter ? 'yes' : 'no'} />
+            </dl>
+            <Table label="Replicas" columns={columns} rows={replicas} keyOf={(one) => `${one.role} ${one.peerURLs}`} />
+          </>
+        )}
+      </Loaded>
+    </Section>
+  );
+}
+
+const columns: readonly Column<Replica>[] = [
+  { title: 'Name', cell: ({ name }) => <b>{name ?? '–'}</b> },
+  { title: 'Role', cell: ({ role, isLeader }) => (isLeader ? <b>leader</b> : role) },
+  { title: 'State', cell: (replica) => <State replica={replica} /> },
+  { title: 'Peer URLs', cell: ({ peerURLs = [] }) => <code>{peerURLs.join(', ')}</code> },
+];
+
+function State({ replica }: { readonly replica: Replica }): VNode {
+  const absentS = Math.round(numberOf(replica.absentMs) / 1_000);
+  if (replica.isDown) return <Tag kind="error">{absentS === 0 ? 'down' : `down for ${span(absentS)}`}</Tag>;
+  return replica.isLeaving ? <Tag>leaving</Tag> : <Tag kind="good">running</Tag>;
+}
