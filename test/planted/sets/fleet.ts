@@ -3,6 +3,7 @@ import type { PlantedBug } from '../planted-bug.ts';
 
 const rules = 'packages/server/src/discovery/seat-rules.ts';
 const origin = 'the design of cluster.voters';
+const deployments = 'the deployment bugs that 0.11.0 fixed';
 
 export const bugs: readonly PlantedBug[] = [
   {
@@ -40,5 +41,41 @@ export const bugs: readonly PlantedBug[] = [
     file: rules,
     from: "mustWait ? undefined : { at: 'transfer' }",
     to: 'undefined',
+  },
+  {
+    id: 'seatless-directory-starts-alone',
+    kind: 'safety',
+    origin: deployments,
+    fault: 'A script without the cluster option turns the directory of a replica without a seat into a second cluster.',
+    file: 'packages/server/src/start/directory-check.ts',
+    from: "isSeatless ? 'seatless' : 'empty'",
+    to: "'empty'",
+  },
+  {
+    id: 'restarted-replica-ready-early',
+    kind: 'safety',
+    origin: deployments,
+    fault: 'An empty replica waits for a healthy cluster only on its first attempt to open.',
+    file: 'packages/server/src/discovery/discover.ts',
+    from: 'if (stored?.peerUrls?.join() === peerUrls.join()) return stored;',
+    to: "if (stored?.peerUrls?.join() === peerUrls.join()) return disk.remove('never-opened').then(() => stored);",
+  },
+  {
+    id: 'ready-while-voter-down',
+    kind: 'safety',
+    origin: deployments,
+    fault: 'An empty replica opens while a voter is missing, so a surge deployment deletes a second disk.',
+    file: 'packages/server/src/fleet/readiness.ts',
+    from: 'missing.length === 0 || canLoseVoter(available, seats)',
+    to: 'available.length > 0',
+  },
+  {
+    id: 'moved-voters-not-dialed',
+    kind: 'liveness',
+    origin: deployments,
+    fault: 'Voters are dialed only at their listed addresses, so they never meet after all of them have moved.',
+    file: 'packages/server/src/discovery/peer-locator.ts',
+    from: 'peers.found?.(member.memberId, member.url)',
+    to: 'void member',
   },
 ];

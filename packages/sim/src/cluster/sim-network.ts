@@ -5,7 +5,7 @@
  */
 import { release } from '@quorate/apply';
 import { formatId, type MemberId, type Random } from '@quorate/base';
-import { Message, MessageType } from '@quorate/proto';
+import { Message, MessageType, type StartingMember } from '@quorate/proto';
 import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
 import type { SimProcess } from './process.ts';
@@ -58,12 +58,12 @@ export interface Endpoint {
   readonly identity: PeerIdentity;
   /** URL of the host that the member runs on. */
   readonly home: string;
+  /** Whether it has `url` among the addresses of member `id`. */
+  knows(id: MemberId, url: string): boolean;
 }
 
-/** A member that has no data and no ID yet. */
-export interface Newcomer extends DiscoveryHandler {
-  readonly process: SimProcess;
-}
+/** A member that has no data and no ID yet, or that is about to start. */
+export type Newcomer = { readonly process: SimProcess } & (DiscoveryHandler | { readonly member: StartingMember });
 
 /** What the Raft checks need to know about the members. */
 type RaftFacts = Pick<RaftCheckerOptions, 'initialVoters' | 'preVote'>;
@@ -194,7 +194,9 @@ export class SimNetwork {
     const sender = this.#endpoints.get(from);
     const receiver = this.#endpoints.get(to);
     if (sender === undefined || receiver === undefined) return false;
-    return inDifferentClusters(sender, receiver) || !this.connects(sender.home, receiver.home);
+    // A member that is dialed learns the caller's address, so one of the two must know the other's.
+    const isDialed = sender.knows(to, receiver.home) || receiver.knows(from, sender.home);
+    return !isDialed || inDifferentClusters(sender, receiver) || !this.connects(sender.home, receiver.home);
   }
 
   isPartitioned(one: string, other: string): boolean {
@@ -306,7 +308,8 @@ export class SimNetwork {
   reconnect(from: MemberId, { id: to, urls }: PeerAddress): void {
     const own = this.#endpoints.get(from);
     for (const url of urls) {
-      if (own !== undefined && !this.isPartitioned(own.home, url)) this.newcomerAt(url)?.calledByCluster(own.home);
+      const newcomer = own === undefined || this.isPartitioned(own.home, url) ? undefined : this.newcomerAt(url);
+      if (newcomer !== undefined && 'calledByCluster' in newcomer) newcomer.calledByCluster(own!.home);
     }
     const target = this.#endpoints.get(to);
     if (target !== undefined && this.reaches(from, to)) this.#isRefused(own, target);
@@ -349,6 +352,11 @@ export class SimNetwork {
 /** All simulated members run the current version. */
 export function speakerOf({ memberId, incarnation }: PeerIdentity): PeerSender {
   return { from: memberId, incarnation, program: release.version };
+}
+
+/** Returns the URL of the host that a peer URL leads to. */
+export function originOf(url: string): string {
+  return url.split('/', 3).join('/');
 }
 
 function inDifferentClusters(one: Endpoint | undefined, other: Endpoint | undefined): boolean {

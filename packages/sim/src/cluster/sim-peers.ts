@@ -12,6 +12,7 @@ import {
   PeerLeaseRequest,
   PeerLeaseResponse,
   PeerPromoteResponse,
+  StartingMember,
 } from '@quorate/proto';
 import {
   type DiscoveryPeers,
@@ -29,7 +30,7 @@ import {
   type SnapshotStream,
 } from '@quorate/server';
 import type { SimProcess } from './process.ts';
-import { type Endpoint, type Newcomer, type SimNetwork, speakerOf } from './sim-network.ts';
+import { type Endpoint, type Newcomer, originOf, type SimNetwork, speakerOf } from './sim-network.ts';
 
 /** Resolves the receiver when a request arrives, and whether the response can get back. */
 interface RequestPath<Target> {
@@ -48,6 +49,8 @@ export class SimPeers implements PeerTransport {
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #listed: readonly PeerAddress[] = [];
+  /** The hosts at which each member has been listed or found. */
+  readonly #addresses = new Map<MemberId, Set<string>>();
   #isStopped = false;
 
   /** `home` is the URL of the host. */
@@ -57,7 +60,8 @@ export class SimPeers implements PeerTransport {
     this.#home = home;
     this.discovery = {
       listen: (party) => network.expect(home, { ...party, process }),
-      probe: (url, _own, timeoutMs) => this.#probe(url, timeoutMs),
+      announce: (member) => network.expect(home, { member, process }),
+      probe: (url, own, timeoutMs) => this.#probe(originOf(url), own, timeoutMs),
       join: (url, { memberId }, request, timeoutMs) => this.#join(url, memberId, request, timeoutMs),
     };
   }
@@ -65,14 +69,19 @@ export class SimPeers implements PeerTransport {
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void> {
     this.#identity = identity;
     this.#handler = handler;
-    this.#network.connect(identity.memberId, { process: this.#process, handler, identity, home: this.#home });
+    const knows = (id: MemberId, url: string): boolean => this.#addresses.get(id)?.has(url) === true;
+    this.#network.connect(identity.memberId, { process: this.#process, handler, identity, home: this.#home, knows });
     this.#reconnectAll();
     return Promise.resolve();
   }
 
-  /** Members are routed by ID. Addresses are used only for members that have no ID yet. */
   setPeers(peers: readonly PeerAddress[]): void {
     this.#listed = peers;
+    for (const { id, urls } of peers) for (const url of urls) this.found(id, url);
+  }
+
+  found(id: MemberId, url: string): void {
+    this.#addresses.set(id, (this.#addresses.get(id) ?? new Set<string>()).add(originOf(url)));
   }
 
   send(messages: readonly Message[]): void {
@@ -178,13 +187,15 @@ export class SimPeers implements PeerTransport {
     );
   }
 
-  #probe(url: string, timeoutMs: number): Promise<DiscoveryResponse> {
+  #probe(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse> {
     const back = (): boolean => !this.#network.isPartitioned(this.#home, url);
     const there = (): Endpoint | Newcomer | undefined =>
       back() ? (this.#memberAt(url) ?? this.#network.newcomerAt(url)) : undefined;
     return this.#request({ there, back }, timeoutMs, async (target): Promise<DiscoveryResponse> => {
       if ('handler' in target) return { at: 'running', info: infoOf(target) };
-      target.calledFrom([this.#home]);
+      if ('member' in target)
+        return { at: 'starting', member: StartingMember.decode(StartingMember.encode(target.member)) };
+      target.calledFrom(own);
       return { at: 'forming', state: BootstrapState.decode(BootstrapState.encode(target.state())) };
     });
   }
@@ -253,7 +264,7 @@ export class SimPeers implements PeerTransport {
 }
 
 function infoOf({ handler, identity }: Endpoint): RemoteInfo {
-  return { clusterId: identity.clusterId, memberId: identity.memberId, ...handler.info() };
+  return { ...identity, ...handler.info() };
 }
 
 /** Copies a stream until it is `closed`. `travel` delays each chunk, and the end. */

@@ -1,6 +1,7 @@
 /** A simulated data directory, and what faults did to it. */
-import { MemoryBackendFactory } from '@quorate/backend';
+import { buckets, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, MemoryDisk, UnsupportedError } from '@quorate/base';
+import { storeName, walDirectory } from '@quorate/server';
 
 export class Volume {
   readonly disk: MemoryDisk = new MemoryDisk();
@@ -14,6 +15,29 @@ export class Volume {
   corruptFile: string | undefined;
   /** A log index by which this directory knew the incarnations of all members. */
   joinedIndex: number | undefined;
+
+  async hasLog(): Promise<boolean> {
+    return (await this.disk.list(walDirectory)).length > 0;
+  }
+
+  /** Returns a copy, such as a machine image contains. No member may be running. */
+  async clone(): Promise<Volume> {
+    const copy = new Volume();
+    for (const [path, bytes] of this.disk.contents()) {
+      const directory = path.includes('/') ? path.slice(0, path.lastIndexOf('/')) : '.';
+      await copy.disk.makeDirectory(directory);
+      await (await copy.disk.create(path)).writeAndSync(0, [Buffer.from(bytes)]);
+      await copy.disk.syncDirectory(directory);
+    }
+    if (!(await this.backends.exists(storeName))) return copy;
+    const [from, to] = [await this.backends.open(storeName), await copy.backends.open(storeName)];
+    for (const bucket of Object.values(buckets)) {
+      for (const { key, value } of from.range(bucket, { from: '' })) to.put(bucket, key, value);
+    }
+    await to.commit().durable;
+    await Promise.all([from.close(), to.close()]);
+    return copy;
+  }
 
   /** Whether the defect justifies `error`. A corrupt WAL must be reported with file and offset. */
   explains(error: unknown): boolean {

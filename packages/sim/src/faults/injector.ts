@@ -86,7 +86,7 @@ export class FaultInjector {
   schedule(plan: readonly PlannedFault[]): void {
     for (const fault of plan) {
       this.#cluster.scheduler.after(fault.atMs, () => {
-        if (fault.trigger === undefined) this.#inject(fault);
+        if (fault.trigger === undefined) this.inject(fault);
         else this.#waiting.push(fault);
       });
     }
@@ -114,7 +114,11 @@ export class FaultInjector {
     this.#end([...this.#conditions.keys()].filter((condition) => condition.members.every(isHealed)));
   }
 
-  #inject({ type, seed, aim }: PlannedFault, among: readonly SimMember[] = this.#cluster.members): void {
+  /** Injects a fault now, unless {@link heal} has been called. */
+  inject(
+    { type, seed, aim }: Pick<PlannedFault, 'type' | 'seed' | 'aim'>,
+    among: readonly SimMember[] = this.#cluster.members,
+  ): void {
     const cluster = this.#cluster;
     if (!this.#isInjecting || among.length === 0) return;
     const random = new SeededRandom(seed);
@@ -144,7 +148,7 @@ export class FaultInjector {
     const ends = members.filter(({ url }) => url === from || url === to);
     // Strikes either before the message arrives or while it is being processed.
     const delayMs = fault!.seed % 2 === 0 ? 0 : (fault!.seed % 4_096) / 512;
-    scheduler.after(delayMs, () => this.#inject(fault!, ends));
+    scheduler.after(delayMs, () => this.inject(fault!, ends));
   }
 
   #end(conditions: readonly Condition[]): void {

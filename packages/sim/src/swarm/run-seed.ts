@@ -122,11 +122,20 @@ class SeedRun {
     const random = cluster.fork('phases');
     const tally = (name: string, count = 1): void => this.#tally(name, count);
     this.#workloads = workloads.map((type) =>
-      type.start({ cluster, scheduler, trace, faultsMs, tally, random: cluster.fork(`workload ${type.name}`) }),
+      type.start({
+        cluster,
+        scheduler,
+        trace,
+        injector: this.#injector,
+        faultsMs,
+        tally,
+        random: cluster.fork(`workload ${type.name}`),
+      }),
     );
     cluster.start();
     this.#injector.schedule(plan);
     await scheduler.sleep(faultsMs);
+    for (const workload of this.#workloads) await workload.finished;
 
     const changesMembers = workloads.some((type) => type.changesMembers === true);
     const quorum = new HealthyQuorum(cluster, this.#injector, random, changesMembers);

@@ -13,6 +13,7 @@ import { sessionWorkload } from './client/sessions.ts';
 import { updateWorkload } from './client/updates.ts';
 import { clientWatchWorkload } from './client/watches.ts';
 import { corruptionWorkload } from './corruption.ts';
+import { deployerWorkload } from './deployer/deployer.ts';
 import { discoveryWorkload } from './discovery.ts';
 import { exactlyOnceWorkload } from './exactly-once.ts';
 import { fleetWorkload } from './fleet/fleet.ts';
@@ -54,4 +55,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   fleetWorkload,
   exactlyOnceWorkload,
   sharedDirectoryWorkload,
+  deployerWorkload,
 ];

@@ -3,7 +3,7 @@ import type { Random } from '@quorate/base';
 import type { SimCluster, SimConfig } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { Trace } from '../cluster/trace.ts';
-import type { FaultType } from '../faults/injector.ts';
+import type { FaultInjector, FaultType } from '../faults/injector.ts';
 import type { Scheduler } from '../scheduler.ts';
 
 export interface WorkloadType {
@@ -41,6 +41,7 @@ export interface WorkloadContext {
   /** This workload's own random stream. */
   readonly random: Random;
   readonly trace: Trace;
+  readonly injector: FaultInjector;
   /** Duration of the fault phase. */
   readonly faultsMs: number;
   /** Adds to a count in the report, such as `leases granted`. */
@@ -52,6 +53,8 @@ export interface WorkloadContext {
  * `scheduler.fail(error)`.
  */
 export interface Workload {
+  /** Extends the fault phase until it resolves. */
+  readonly finished?: Promise<void>;
   /**
    * Announces that `members` are a connected quorum with a stable leader, and will have no more
    * faults. Faults of the other members stay in place.

@@ -1,0 +1,95 @@
+/**
+ * The invariants of a deployment:
+ *
+ * - There is one cluster, and each of its members runs in one process, on one data directory.
+ * - Deleting a disk never leaves the voters without a quorum of theirs.
+ * - Every replica that is ready finds the last acknowledged write, and all are there at the end.
+ */
+import { formatId, type MemberId } from '@quorate/base';
+import type { MemberRecord } from '@quorate/proto';
+import type { Member } from '@quorate/server';
+import type { Quorate } from 'quorate/internal';
+import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import type { Volume } from '../../cluster/volume.ts';
+import type { Container } from './container.ts';
+
+export class DeploymentChecks {
+  readonly #cluster: SimCluster;
+  #clusterId: bigint | undefined;
+  /** The data directory on which each member first started. */
+  readonly #volumes = new Map<MemberId, Volume>();
+  readonly #deleted = new Set<Volume>();
+  /** The most recent member list that any member has applied. */
+  #latest: { readonly index: number; readonly members: readonly MemberRecord[] } = { index: 0, members: [] };
+  readonly #acknowledged: string[] = [];
+  #writeCount = 0;
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+  }
+
+  get members(): readonly MemberRecord[] {
+    return this.#latest.members;
+  }
+
+  votersAmong(containers: readonly Container[]): Container[] {
+    const volumes = this.#voters().map(({ id }) => this.#volumes.get(id));
+    return containers.filter(({ spec }) => volumes.includes(spec.volume));
+  }
+
+  started({ sim, spec }: Container, { identity }: Member): void {
+    const { clusterId, memberId } = identity;
+    this.#clusterId ??= clusterId;
+    if (clusterId !== this.#clusterId) this.#fail(`${sim.name} runs a member of a second cluster`);
+    if (!this.#volumes.has(memberId)) this.#volumes.set(memberId, spec.volume);
+    // A copy of a removed member is harmless, because it only finds out that it was removed.
+    const isListed = this.members.length === 0 || this.members.some(({ id }) => id === memberId);
+    if (isListed && this.#volumes.get(memberId) !== spec.volume) {
+      this.#fail(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
+    }
+  }
+
+  observe(containers: readonly Container[]): void {
+    for (const { sim } of containers) {
+      const member = sim.running;
+      if (member?.isServing !== true || member.appliedIndex <= this.#latest.index) continue;
+      this.#latest = { index: member.appliedIndex, members: member.state.members.records() };
+    }
+  }
+
+  deleted(volume: Volume, remaining: readonly Container[]): void {
+    this.observe(remaining);
+    this.#deleted.add(volume);
+    const voters = this.#voters();
+    const lost = voters.filter(({ id }) => this.#deleted.has(this.#volumes.get(id)!));
+    if (2 * lost.length >= voters.length) this.#fail(`the disks of ${lost.length} of ${voters.length} voters are gone`);
+  }
+
+  /** Rejects if the call fails, which is not a violation. */
+  async read(name: string, db: Quorate): Promise<void> {
+    const last = this.#acknowledged.at(-1);
+    if (last === undefined || (await db.text.get(last)) !== undefined) return;
+    this.#fail(`${name} serves a second cluster, which does not have ${last}`);
+  }
+
+  async write(db: Quorate): Promise<void> {
+    const key = `deployer/${++this.#writeCount}`;
+    await db.text.put(key, 'written');
+    this.#acknowledged.push(key);
+  }
+
+  lostWrites(): string[] {
+    const { truth } = this.#cluster;
+    return this.#acknowledged
+      .filter((key) => truth.at(key, truth.lastRevision) === undefined)
+      .map((key) => `${key} is lost`);
+  }
+
+  #voters(): MemberRecord[] {
+    return this.members.filter(({ isLearner }) => !isLearner);
+  }
+
+  #fail(violation: string): void {
+    this.#cluster.scheduler.fail(new Error(violation));
+  }
+}
