@@ -4,7 +4,13 @@
 #   kubectl create secret generic app-peer --from-literal=peers="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/fleet.yaml
 #
-# Any pod can be a voter, so the limits below apply to all of them. See "Autoscaling" in docs/deploy.md.
+# Any pod can be a voter, so the limits below apply to all of them. See "Deploy a fleet" in docs/fleet.md. The volume
+# can be an emptyDir instead, but the store is then lost if most pods stop at once.
+#
+# Any pod can also save a backup, without a client port:
+#
+#   kubectl exec app-0 -- node_modules/.bin/kvctl --data-dir data snapshot save data/backup.db
+#   kubectl cp app-0:data/backup.db backup.db
 #
 # A headless service for peer discovery. It must list every pod, or new ones could bootstrap a second cluster.
 apiVersion: v1
@@ -65,8 +71,8 @@ spec:
     metadata:
       labels: { app: app }
     spec:
-      # A replica advertises its host name, which the others must be able to resolve.
-      setHostnameAsFQDN: true
+      # On SIGTERM, a voter copies the store to a spare. Raise this, and the timeout in store.ts, for a large store.
+      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -87,10 +93,15 @@ spec:
           imagePullPolicy: IfNotPresent
           env:
             - { name: REPLICAS, value: app-peers }
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # The name at which the other replicas reach this one. In a Deployment, use status.podIP.
+            - { name: PEER_HOST, value: $(POD_NAME).app-peers }
           ports:
             - { name: http, containerPort: 8080 }
             - { name: peer, containerPort: 2380 }
-          # The application listens once open() has resolved.
+          # The application listens once open() has resolved. A new replica waits there until another may be stopped, so
+          # a startup or liveness probe on this port would kill it.
           readinessProbe:
             tcpSocket: { port: http }
           resources:

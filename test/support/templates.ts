@@ -41,10 +41,15 @@ export async function testTemplate(place: string, env: NodeJS.ProcessEnv): Promi
 }
 
 /** Runs a template's replicas with compose-hosts.mjs and returns its report. */
-export async function runReplicas(place: string): Promise<unknown> {
+export function runReplicas(place: string): Promise<unknown> {
   const compose = JSON.stringify(parse(readFileSync(join(place, 'compose.yaml'), 'utf8'), { merge: true }));
+  return runInContainers('compose-hosts.mjs', place, compose);
+}
+
+/** Runs a script that is based on container-hosts.mjs, and returns its report. */
+export async function runInContainers(script: string, place: string, argument: string): Promise<unknown> {
   const volumes = mkdtempSync(join(place, 'volumes-'));
-  const program = [recentNode!, join(root, 'test', 'support', 'compose-hosts.mjs'), compose, place, volumes];
+  const program = [recentNode!, join(root, 'test', 'support', script), place, volumes, argument];
   const namespaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
   const { stdout } = await promisify(execFile)('unshare', [...namespaces, ...program]);
   return JSON.parse(stdout);

@@ -3,7 +3,7 @@ x-replica: &replica
   build: .
   init: true
   restart: unless-stopped
-  stop_grace_period: 15s
+  stop_grace_period: 30s
   depends_on:
     peer-secret: { condition: service_completed_successfully }
   environment:

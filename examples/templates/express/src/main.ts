@@ -1,5 +1,5 @@
 import { buildApp } from './app.ts';
-import { openStore } from './store.ts';
+import { giveUpSeat, openStore } from './store.ts';
 import { countVotes } from './votes.ts';
 
 const db = await openStore();
@@ -7,7 +7,8 @@ const app = await buildApp(db);
 const server = app.listen(Number(process.env.PORT ?? 8080), process.env.HOST ?? 'localhost');
 void countVotes(db, 5_000);
 
-function stop(): void {
-  server.close(() => db.close());
+async function stop(): Promise<void> {
+  await Promise.all([giveUpSeat(db), new Promise((resolve) => server.close(resolve))]);
+  await db.close();
 }
 process.once('SIGINT', stop).once('SIGTERM', stop);

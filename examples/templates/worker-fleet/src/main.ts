@@ -1,12 +1,12 @@
 import { buildApp } from './app.ts';
-import { openStore } from './store.ts';
+import { giveUpSeat, openStore } from './store.ts';
 
 const db = await openStore();
 const app = await buildApp(db, { logger: true });
 await app.listen({ host: process.env.HOST ?? 'localhost', port: Number(process.env.PORT ?? 8080) });
 
 async function stop(): Promise<void> {
-  await app.close();
+  await Promise.all([giveUpSeat(db), app.close()]);
   await db.close();
 }
 process.once('SIGINT', stop).once('SIGTERM', stop);

@@ -1,12 +1,15 @@
 import { open, type Quorate } from 'quorate';
 
+const replicas = process.env.REPLICAS?.split(',');
+/** The name or address at which the other replicas reach this one. Default: the host name. */
+const peerHost = process.env.PEER_HOST;
+
 /**
  * Joins the replicas that REPLICAS names, or opens a single member if it is not set. Workers and
  * scripts on the same host can call it too, and share the data directory.
  */
 export function openStore(): Promise<Quorate> {
   const storage = { dataDir: 'data', shared: process.platform !== 'win32' };
-  const replicas = process.env.REPLICAS?.split(',');
   if (replicas === undefined) return open(storage);
   return open({
     ...storage,
@@ -15,7 +18,18 @@ export function openStore(): Promise<Quorate> {
       // Further replicas are clients, and take over from voters that go away.
       voters: 3,
       listenPeerUrls: ['http://0.0.0.0:2380'],
+      ...(peerHost && { initialAdvertisePeerUrls: [`http://${peerHost}:2380`] }),
       peerSecretFile: 'secret/peers',
     },
   });
+}
+
+/**
+ * Hands this host's seat to a spare replica, if there is one, because its disk may be deleted next.
+ * Call it first when the host shuts down: from then on, new replicas do not count on this one.
+ */
+export async function giveUpSeat(db: Quorate): Promise<void> {
+  if (replicas === undefined) return;
+  // The timeout must be shorter than the termination grace period.
+  await db.leave({ waitForSpare: false, timeoutMs: 25_000 }).catch(console.error);
 }
