@@ -1,76 +1,11 @@
 /** Runs replicas with `cluster.voters` on loopback, with real disks and peer credentials. */
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type ClusterOptions, type OpenOptions, open, type Quorate } from 'quorate';
 import { Client } from 'quorate/client';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { TestCa } from '../support/certificates.ts';
+import { eventually, Fleet, silent } from '../support/fleet.ts';
 import { freePorts } from '../support/ports.ts';
-
-const silent = { debug() {}, info() {}, warn() {}, error() {} };
-const patience = { timeout: 120_000, interval: 50 };
-
-class Fleet {
-  readonly directory = mkdtempSync(join(tmpdir(), 'quorate-fleet-'));
-  readonly replicas = new Map<number, Quorate>();
-  readonly urls: readonly string[];
-  readonly #cluster: ClusterOptions;
-
-  /** Only the first replica is listed in `join`, so the others learn of each other through it. */
-  constructor(ports: readonly number[], cluster: ClusterOptions) {
-    const peerSecretFile = join(this.directory, 'secret');
-    writeFileSync(peerSecretFile, 'a'.repeat(32));
-    this.urls = ports.map((port) => `${cluster.peerCertFile ? 'https' : 'http'}://127.0.0.1:${port}`);
-    this.#cluster = { join: this.urls.slice(0, 1), peerSecretFile, ...cluster };
-    onTestFinished(async () => {
-      await Promise.all([...this.replicas.values()].map((db) => db.close()));
-      rmSync(this.directory, { recursive: true });
-    });
-  }
-
-  get voters(): number[] {
-    return [...this.replicas].filter(([, db]) => db.memberId !== 0n).map(([i]) => i);
-  }
-
-  dataDir(i: number): string {
-    return join(this.directory, `r${i}`);
-  }
-
-  async start(
-    i: number,
-    { cluster, ...options }: Pick<OpenOptions, 'cluster' | 'logger' | 'signal'> = {},
-  ): Promise<Quorate> {
-    const db = await open({
-      name: `r${i}`,
-      dataDir: this.dataDir(i),
-      logger: silent,
-      ...options,
-      cluster: { ...this.#cluster, listenPeerUrls: [this.urls[i]!], ...cluster },
-    });
-    this.replicas.set(i, db);
-    return db;
-  }
-
-  async stop(i: number): Promise<void> {
-    await this.replicas.get(i)!.close();
-    this.replicas.delete(i);
-  }
-
-  hasData(i: number): boolean {
-    const wal = join(this.dataDir(i), 'wal');
-    return existsSync(join(this.dataDir(i), 'db')) || (existsSync(wal) && readdirSync(wal).length > 0);
-  }
-
-  /** Resolves when the member list consists of `count` voters, all of which are running. */
-  async settled(count: number): Promise<void> {
-    await vi.waitFor(async () => {
-      const { members } = await this.replicas.get(this.voters[0]!)!.cluster.memberList();
-      expect(members.map(({ name }) => name).sort()).toEqual(this.voters.map((i) => `r${i}`).sort());
-      expect(members).toHaveLength(count);
-    }, patience);
-  }
-}
 
 test('four replicas share three seats through a restart, a handover and a replacement', async () => {
   const ca = new TestCa();
@@ -97,7 +32,7 @@ test('four replicas share three seats through a restart, a handover and a replac
   expect((await fleet.start(restarted)).memberId).toBe(memberId);
   expect(fleet.hasData(spare)).toBe(false);
 
-  await all[leaving]!.leave({ timeoutMs: patience.timeout });
+  await all[leaving]!.leave({ timeoutMs: eventually.timeout });
   expect(fleet.hasData(leaving)).toBe(false);
   await all[leaving]!.kv.put('step', 'handover');
   await fleet.settled(3);
@@ -112,7 +47,7 @@ test('four replicas share three seats through a restart, a handover and a replac
   await fleet.settled(3);
   const returned = await fleet.start(staying, { cluster });
   expect(await returned.text.get('step')).toBe('handover');
-  await vi.waitFor(() => expect(fleet.hasData(staying)).toBe(false), patience);
+  await vi.waitFor(() => expect(fleet.hasData(staying)).toBe(false), eventually);
   expect(existsSync(join(fleet.dataDir(staying), 'db.replaced'))).toBe(true);
 });
 
@@ -148,7 +83,7 @@ test('the last voter keeps its seat until a successor starts, and its peer port 
   await expect(outsider.kv.get('k')).rejects.toThrow('requires the peer secret');
 
   const second = await fleet.start(1);
-  await first.leave({ timeoutMs: patience.timeout });
+  await first.leave({ timeoutMs: eventually.timeout });
   await fleet.stop(0);
   expect(await second.text.get('k')).toBe('v');
   await fleet.settled(1);
@@ -166,4 +101,25 @@ test('a replica explains that a leader without cluster.voters gives it no seat',
     reason: expect.stringContaining('all members must run quorate 0.10.0 or later with cluster.voters'),
   });
   expect((await leader.cluster.memberList()).members).toHaveLength(1);
+});
+
+test('a pending leave() rejects with the fatal error that ends the replica', async () => {
+  const fleet = new Fleet(await freePorts(1), { voters: 1 });
+  const onFatal = vi.fn();
+  const leaving = (await fleet.start(0, { onFatal })).leave({ timeoutMs: eventually.timeout });
+  renameSync(fleet.dataDir(0), fleet.dataDir(1));
+  mkdirSync(fleet.dataDir(0));
+  expect([[await leaving.catch((error: unknown) => error)]]).toEqual(onFatal.mock.calls);
+});
+
+test("a replica with a running voter's URL says so, in a warning and in its timeout", async () => {
+  const fleet = new Fleet(await freePorts(2), { voters: 1 });
+  await fleet.start(0);
+  const warn = vi.fn();
+  const cluster = { initialAdvertisePeerUrls: [fleet.urls[0]!] };
+  const reason = expect.stringContaining('the peer URL of the running voter r0');
+  await expect(fleet.start(1, { cluster, logger: { ...silent, warn }, timeoutMs: 8_000 })).rejects.toMatchObject({
+    message: reason,
+  });
+  expect(warn).toHaveBeenCalledWith('waiting for the cluster', { reason });
 });
