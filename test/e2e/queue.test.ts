@@ -92,8 +92,11 @@ async function administration(db: ValueSpace): Promise<void> {
   };
   await queue.add({ n: 1 }, { id: 'lost', ifExists: 'reject', timeoutMs: 60_000 });
   const { ops } = queue.prepare({ n: 2 });
-  for (let i = 0; i < 2; i++) {
-    await db.kv.txn({ success: [op.put('order', 'paid'), ...ops] });
+  // The second commit fills the transaction to the server's limit.
+  for (const count of [1, 128 - ops.length]) {
+    const puts = Array.from({ length: count - 1 }, (_, i) => op.put(`order/${i}`, 'paid'));
+    const { responses } = await db.kv.txn({ success: [...puts, ...ops, op.get('order/', { prefix: true })] });
+    expect([responses.length, responses.at(-1)!.responseRange!.count]).toEqual([count + 1, count - 1]);
     await idle(queue);
   }
   await queue.pause();
@@ -103,7 +106,7 @@ async function administration(db: ValueSpace): Promise<void> {
   await queue.resume();
   expect(await result).toBe(6);
   await worker.close();
-  expect(done).toEqual([1, 2, 3]);
+  expect(done).toEqual([1, 2, 2, 3]);
   await queue.addAll([{ n: 4 }, { n: 5 }], { optionsFor: ({ n }) => ({ delayMs: n === 4 ? 0 : 60_000 }) });
   expect(await queue.clear()).toBe(2);
 }

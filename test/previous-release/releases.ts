@@ -63,6 +63,12 @@ export const releases: readonly Release[] = [
         reason: '`remove(undefined)` returns false as in 0.9.0, with a warning',
       },
       {
+        test: 'prepare adds nothing when its transaction is resent after the job has completed',
+        failure: "expected [ 'a', 'a' ] to deeply equal [ 'a' ]",
+        kind: 'conflict',
+        reason: 'a commit after a known success adds a new job as in 0.9.0, because dropping it loses work',
+      },
+      {
         test: 'failures fails an attempt that times out, even if the handler ignores its signal',
         failure: 'expected [ Array(1) ] to match object [ Array(2) ]',
         kind: 'corrected result',
@@ -75,7 +81,7 @@ export const releases: readonly Release[] = [
         reason: keepsSlot,
       },
     ],
-    passed: 516,
+    passed: 515,
   },
   {
     // Its client tests compare the wording of many messages, and 0.10.0 has the same cases.

@@ -24,6 +24,7 @@ export { randomFraction, replaceSystem, type System, system, systemClock, system
 export { limitNames, within } from './common/time-limits.ts';
 export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './common/tracing.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
+export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export type { Contender } from './locks/session.ts';
 export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';

@@ -1,5 +1,5 @@
 import { getEventListeners } from 'node:events';
-import { KvError, op, StatusCode } from '@quorate/client';
+import { compare, KvError, op, StatusCode, type Transaction } from '@quorate/client';
 import type { Fault } from '@quorate/client/testing';
 import { describe, expect, test } from 'vitest';
 import { captureWarnings, collect, QueueCluster } from './queue/testing/queue-cluster.ts';
@@ -189,17 +189,39 @@ describe('prepare', () => {
     expect(await collect(queue.list('ready'))).toMatchObject([{ id: 'a', data: 'first' }]);
   });
 
-  test('adds nothing when its transaction is resent after the job has completed', async () => {
-    const { cluster, clock, db, queue, done, record } = setUp();
+  test.each(['by the client', 'by the caller'])('adds one job when it is retried %s after it has run', async (who) => {
+    const { cluster, clock, db, queue, done, record, failNextWrite } = setUp();
     cluster.work(record);
-    const { ops } = queue.prepare('a');
-    for (let i = 0; i < 2; i++) {
-      await db.kv.txn({ success: ops });
+    await clock.run(100);
+    const txn = { success: queue.prepare('a').ops };
+    failNextWrite('after');
+    if (who === 'by the caller') {
+      await expect(cluster.settle(db.kv.txn(txn))).rejects.toMatchObject({ status: StatusCode.UNAVAILABLE });
       await clock.run(120_000);
     }
-    expect(done).toEqual(['a']);
-    await clock.run(500_000);
-    expect(cluster.queueKeys).toEqual([expect.stringMatching(/^worker\//)]);
+    await cluster.settle(db.kv.txn(txn, { retry: 'always' }));
+    await clock.run(700_000);
+    expect([done, cluster.queueKeys]).toEqual([['a'], [expect.stringMatching(/^worker\//)]]);
+  });
+
+  test('adds a new job for each commit that follows a known success, at any depth', async () => {
+    const { cluster, clock, db, queue, done, record, failNextWrite } = setUp();
+    cluster.work(record);
+    const { ops } = queue.prepare('a');
+    const isFalse = [compare.version('missing', '>', 0)];
+    const commit = async (txn: Transaction): Promise<number> => {
+      await cluster.settle(db.kv.txn(txn).catch(() => undefined));
+      await clock.run(1_000);
+      return done.length;
+    };
+    expect(await commit({ success: ops })).toBe(1);
+    expect(await commit({ success: [op.txn({ compare: isFalse, failure: ops })] })).toBe(2);
+    failNextWrite('after');
+    expect(await commit({ success: ops })).toBe(3);
+    // A branch that does not run leaves the outcome unknown.
+    expect(await commit({ compare: isFalse, success: ops })).toBe(3);
+    expect(await commit({ success: ops })).toBe(3);
+    expect(await commit({ success: ops })).toBe(4);
   });
 });
 

@@ -159,7 +159,8 @@ export class Queue<Data = any> {
 
   /**
    * Returns the operations that add a job, to commit atomically with other writes (a transactional
-   * outbox). They do nothing if the id is in use, or if they committed in the last ten minutes.
+   * outbox). They do nothing if the id is in use. Retrying them within ten minutes after an unknown
+   * outcome adds no second job; committing them again after `kv.txn` has succeeded does.
    *
    * @example
    * ```ts
@@ -174,7 +175,8 @@ export class Queue<Data = any> {
     const id = this.#newJobId(options);
     const event = this.#traceEvent(id);
     const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
-    return { id, ops: [this.#producer.toOp(event === undefined ? build() : traceSync(addChannel, event, build))] };
+    const job = event === undefined ? build() : traceSync(addChannel, event, build);
+    return { id, ops: [this.#producer.prepare(job, options)] };
   }
 
   /**

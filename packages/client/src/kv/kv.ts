@@ -24,6 +24,7 @@ import {
   rangeRequest,
 } from './ranges.ts';
 import { BuiltTransaction, type Transaction } from './txn.ts';
+import { interceptorOf } from './txn-interceptors.ts';
 
 const { range, put, deleteRange, txn, compact } = kvService.methods;
 
@@ -103,8 +104,10 @@ export class Kv {
    */
   async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
-    const given = request as Partial<TxnRequest>;
-    return invoke(this.#caller, txn, request instanceof BuiltTransaction ? given : requestOf(txn.request, given), call);
+    if (request instanceof BuiltTransaction) return invoke(this.#caller, txn, request as Partial<TxnRequest>, call);
+    const send = (given: Transaction): Promise<ResponseWithHeader<TxnResponse>> =>
+      invoke(this.#caller, txn, requestOf(txn.request, given as Partial<TxnRequest>), call);
+    return interceptorOf(request)?.(request, send) ?? send(request);
   }
 
   /**

@@ -11,6 +11,7 @@ import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type V
 import { isTimeout, isTooLarge, isTransient, pause, system, TxnBatcher, warn, within } from '@quorate/client/internal';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
+import { preparedOp } from './prepared-op.ts';
 import { SpaceGuard } from './space-guard.ts';
 import type { JobOptions, StoredJob } from './stored-job.ts';
 
@@ -20,7 +21,7 @@ export interface NewJob {
   /** Its index key, which is unique to this call. */
   readonly place: string;
   readonly txn: JobTxn;
-  readonly recordLength: number;
+  readonly record: string;
 }
 
 /** The state of one call. */
@@ -92,14 +93,20 @@ export class Producer {
     const success = [op.put(keys.job(id), record), op.put(place, '')];
     // An earlier job may have left a result, unless the id was just generated.
     if (options.id !== undefined && options.id !== null) success.push(op.delete(keys.result(id)));
-    return { id, place, txn: { compare: conditions, success }, recordLength: record.length };
+    return { id, place, txn: { compare: conditions, success }, record };
   }
 
-  /**
-   * Returns an operation that adds the job as part of another transaction. The caller may resend
-   * that transaction, so the operation leaves a receipt that disables any repetition.
-   */
-  toOp({ txn }: NewJob): RequestOp {
+  /** Returns an operation that adds the job as part of the application's transaction. */
+  prepare(job: NewJob, options: JobOptions): RequestOp {
+    const again = { ...options, id: job.id };
+    return preparedOp(this.#toOp(job), () => {
+      const { data, traceContext }: StoredJob<unknown> = JSON.parse(job.record);
+      return this.#toOp(this.build(job.id, data, again, traceContext));
+    });
+  }
+
+  /** The transaction may be resent, so the operation leaves a receipt that disables repetitions. */
+  #toOp({ txn }: NewJob): RequestOp {
     const receipt = newExpiringKey(this.#db, this.#keys);
     const putReceipt = op.put(receipt, '');
     const conditions = [compare.version(receipt, '=', 0), ...txn.compare];
@@ -145,8 +152,8 @@ export class Producer {
   }
 
   async #write(call: AddCall, signal: AbortSignal | undefined): Promise<boolean> {
-    const { id, place, txn, recordLength } = call.job;
-    const isPadded = recordLength >= paddedLengthMin && call.isUnpadded !== true;
+    const { id, place, txn, record } = call.job;
+    const isPadded = record.length >= paddedLengthMin && call.isUnpadded !== true;
     if (call.unresolved !== undefined) {
       if (await call.unresolved.fence.wasWritten(place)) return true;
       call.unresolved = undefined;
