@@ -10,6 +10,7 @@ import { type Run, schedule } from '@quorate/recipes/scheduler';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import { Client, compare, open, type ValueSpace } from 'quorate';
 import { afterAll, describe, expect, test } from 'vitest';
+import { runModule } from '../support/kvctl.ts';
 
 const member = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
 const client = new Client({ endpoints: [`127.0.0.1:${member.clientPorts[0]}`] });
@@ -122,6 +123,27 @@ test.each([
     cache.close();
   },
 );
+
+test('a ttl that was meant as milliseconds causes one warning', async () => {
+  // Warnings are emitted once per process, so this needs a new one.
+  const { stderr } = await runModule(`
+    import { open } from 'quorate';
+    import { Cache } from 'quorate/cache';
+    import { SessionStore } from 'quorate/fastify-session';
+    import { Queue } from 'quorate/queue';
+    import { quorateDriver } from 'quorate/unstorage';
+    const db = await open({ inMemory: true });
+    await new Cache(db, 'a', { ttl: 60_000 }).set('key', 1);
+    new SessionStore(db, { ttl: 1_800_000 });
+    await quorateDriver(db, { ttl: 5_000 }).setItem('key', 'value');
+    const queue = new Queue(db, 'a');
+    const worker = queue.work(() => {}, { ttl: 30_000 });
+    await queue.result(await queue.add(1, { keepResultMs: 1_000 }));
+    await worker.close();
+    await db.close();
+  `);
+  expect(stderr.match(/(?<=did you mean ttl: )\d+/g)).toEqual(['60', '1800', '5', '30']);
+});
 
 test('the types accept collection callbacks, and hand-written jobs and runs of every release', async () => {
   const queue = new Queue<string>(member, 'types');

@@ -9,7 +9,7 @@ export { Calls } from './calls/calls.ts';
 export { Turns } from './calls/conflict-turns.ts';
 export { RetriableWrite } from './calls/retriable-write.ts';
 export { stubsOf } from './calls/stubs.ts';
-export { checkTtl, SharedLeases, withTtlLeases } from './calls/ttl-leases.ts';
+export { checkTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';
 export { WriteSession } from './calls/write-session.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';

@@ -16,6 +16,7 @@ import {
   limitNames,
   type OptionTable,
   warn,
+  warnOfMilliseconds,
   within,
 } from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
@@ -107,7 +108,7 @@ export class Cache<Value = unknown> {
     checkSpace('a cache', db);
     checkOnly('a cache', options, optionNames);
     const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs, onStoreError } = options;
-    checkTtl(ttl);
+    checkEntryTtl(ttl);
     checkLoaderTimeout(loaderTimeoutMs);
     if (onStoreError !== undefined && typeof onStoreError !== 'function')
       throw new TypeError(`onStoreError must be a function, not ${inspect(onStoreError)}`);
@@ -164,7 +165,7 @@ export class Cache<Value = unknown> {
     checkOnly('set', options, setNames);
     const key = keyText(cacheKey);
     const { ttl = this.#options.ttl, ...limits } = options;
-    checkTtl(ttl);
+    checkEntryTtl(ttl);
     this.#invalidate(key, await this.#stored.put(key, value, ttl, limits));
   }
 
@@ -196,7 +197,7 @@ export class Cache<Value = unknown> {
 
   #startLoad(key: string, load: Loader<Value>, options: CacheLoadOptions | undefined): Promise<Found<Value>> {
     const { ttl = this.#options.ttl, loaderTimeoutMs: timeoutMs = this.#options.loaderTimeoutMs } = options ?? {};
-    checkTtl(ttl);
+    checkEntryTtl(ttl);
     checkLoaderTimeout(timeoutMs);
     const timeoutError = (): unknown =>
       new DOMException(`the loader of ${this.#describe(key)} timed out after ${timeoutMs} ms`, 'TimeoutError');
@@ -262,6 +263,11 @@ function keyText(key: unknown): string {
   const text = key === undefined || key === null || typeof key === 'function' ? undefined : String(key);
   if (text !== undefined && !text.startsWith('[object ')) return text;
   throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
+}
+
+function checkEntryTtl(ttl: number): void {
+  checkTtl(ttl);
+  warnOfMilliseconds('a cache entry', ttl);
 }
 
 function checkLoaderTimeout(timeoutMs: number | undefined): void {

@@ -17,6 +17,7 @@ import {
   checkTtl,
   type OptionTable,
   putMany,
+  warnOfMilliseconds,
   within,
   withTtlLeases,
 } from '@quorate/client/internal';
@@ -83,6 +84,7 @@ export class SessionRecords {
     checkOnly('a session store', options, optionNames);
     const { ttl = ttlDefault, userOf, ...call } = options;
     checkTtl(ttl);
+    warnOfMilliseconds('a session store', ttl);
     if (userOf !== undefined && typeof userOf !== 'function')
       throw new TypeError(`userOf must be a function that returns the user of a session, not ${inspect(userOf)}`);
     this.#db = db;
