@@ -39,6 +39,14 @@ export interface FieldInfo {
   readonly enumeration?: () => EnumTable;
 }
 
+/**
+ * Returns true for a field that quorate adds to one of etcd's messages. JSON output omits it,
+ * because strict JSON decoders reject unknown fields, while protobuf decoders skip them.
+ */
+export function isExtension(field: FieldInfo): boolean {
+  return field.number >= 2000;
+}
+
 /** Encoder, decoder and description of one message type. Methods do not use `this`. */
 export interface Codec<T> {
   /** Fully qualified protobuf name, such as `etcdserverpb.PutRequest`. */

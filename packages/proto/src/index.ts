@@ -1,4 +1,4 @@
-export type { Codec, EnumTable, FieldInfo, FieldKind } from './codec.ts';
+export { type Codec, type EnumTable, type FieldInfo, type FieldKind, isExtension } from './codec.ts';
 export { DecodeError } from './decode-error.ts';
 export { KvError, type KvErrorCode, type KvErrorSpec, kvErrorCodeOf, kvErrors, watchCancelReasons } from './errors.ts';
 export {

@@ -59,6 +59,10 @@ describe('messageJson', () => {
       '{"dbSize":1,"raftIndex":2,"errors":["x"],"isLearner":true,"storageVersion":"3.6.0"}',
     );
   });
+
+  test('omits the fields that etcd does not have', () => {
+    expect(messageJson(StatusResponse, StatusResponse.create({ dbSize: 2, dbSizeLive: 1 }))).toBe('{"dbSize":2}');
+  });
 });
 
 describe('stringJson', () => {

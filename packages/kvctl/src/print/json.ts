@@ -10,6 +10,7 @@ import {
   Event,
   type FieldInfo,
   HashKVResponse,
+  isExtension,
   LeaseGrantResponse,
   LeaseKeepAliveResponse,
   LeaseLeasesResponse,
@@ -90,6 +91,7 @@ export function messageJson<T>(codec: Codec<T>, message: T): ByteString {
   const members: ByteString[] = [];
   const oneofs = new Set<string>();
   for (const field of codec.fields) {
+    if (isExtension(field)) continue;
     if (field.oneof === undefined) {
       const json = fieldJson(field, values[field.property]);
       if (json !== undefined) members.push(`"${field.name}":${json}`);

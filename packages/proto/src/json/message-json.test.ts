@@ -4,6 +4,7 @@ import protojson from 'protobufjs/ext/protojson.js';
 import { describe, expect, test } from 'vitest';
 import {
   type Codec,
+  isExtension,
   JsonError,
   LeaseGrantRequest,
   MemberListResponse,
@@ -13,6 +14,7 @@ import {
   PutRequest,
   RangeRequest,
   RangeResponse,
+  StatusResponse,
   TxnRequest,
   TxnResponse,
   WatchResponse,
@@ -24,8 +26,10 @@ const ofClients = codecs.filter(({ name }) => /^(?:etcdserverpb|mvccpb|authpb|v3
 
 test.each(ofClients)('$name JSON interoperates with protobufjs in both directions', (codec) => {
   const type = reflection.lookupType(codec.name);
+  const unset = Object.fromEntries(codec.fields.filter(isExtension).map(({ property }) => [property, undefined]));
   fc.assert(
-    fc.property(anyMessage(codec), (message) => {
+    fc.property(anyMessage(codec), (any) => {
+      const message = codec.create({ ...(any as object), ...unset });
       const bytes = codec.encode(message);
       const text = messageText(codec, message);
       expect(Buffer.from(type.encode(protojson.fromJsonString(type, text)).finish())).toEqual(bytes);
@@ -54,6 +58,10 @@ const written: readonly [Codec<never>, string][] = [
 
 test.each(written)('serializes %o as etcd does', (codec, text) => {
   expect(messageText(codec, reader.read(codec, text))).toBe(text);
+});
+
+test('omits the fields that etcd does not have', () => {
+  expect(messageText(StatusResponse, StatusResponse.create({ dbSize: 2, dbSizeLive: 1 }))).toBe('{"dbSize":"2"}');
 });
 
 describe('requests', () => {

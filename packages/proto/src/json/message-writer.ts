@@ -2,7 +2,7 @@
  * Serializes messages to compact JSON as etcd's gateway does: original field names, no default
  * values, 64-bit integers as strings, and bytes as base64.
  */
-import type { Codec, FieldInfo } from '../codec.ts';
+import { type Codec, type FieldInfo, isExtension } from '../codec.ts';
 import { Reader } from '../reader.ts';
 
 type AnyMessage = Record<string, unknown>;
@@ -84,8 +84,9 @@ function object(parts: readonly string[]): string {
   return `{${parts.join(',')}}`;
 }
 
-/** Returns `"name":value`, or nothing if the field has its default value. */
+/** Returns `"name":value`, or nothing if the field has its default value or is not etcd's. */
 function fieldText(field: FieldInfo, value: unknown): string[] {
+  if (isExtension(field)) return [];
   if (field.repeated) {
     const items = value as readonly unknown[];
     return items.length === 0 ? [] : [`"${field.name}":[${items.map((item) => valueText(field, item)).join(',')}]`];
