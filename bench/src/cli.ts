@@ -12,6 +12,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)', module: 'main' }],
   ['goals', { summary: 'light load, locks, watches and memory, compared with etcd and with their goals' }],
   ['compare', { summary: 'this checkout, compared with another build of kvd' }],
+  ['compare-embedded', { summary: 'the embedded library of this checkout, compared with another build' }],
   ['transports', { summary: 'the built-in gRPC server, compared with grpc-js and etcd' }],
   ['embedded', { summary: 'the embedded library, compared with etcd and the etcd3 client' }],
   ['clients', { summary: 'quorate/client, compared with the etcd3 client', module: 'node-clients' }],
@@ -57,7 +58,7 @@ if (benchmark === undefined) {
 }
 
 function overview(): string {
-  const lines = [...benchmarks].map(([each, { summary }]) => `  ${each.padEnd(17)}${summary}\n`);
+  const lines = [...benchmarks].map(([each, { summary }]) => `  ${each.padEnd(18)}${summary}\n`);
   return `Usage: npm run bench -- [<name>] [options]
 
 ${lines.join('')}
