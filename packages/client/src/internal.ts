@@ -2,15 +2,14 @@
 
 export { type ReceivedSnapshot, receiveSnapshot } from './admin/received-snapshot.ts';
 export { type SavedSnapshot, saveSnapshot } from './admin/snapshot-file.ts';
+export { decodeResponse } from './calls/call.ts';
 export { callNames } from './calls/call-options.ts';
-export { isRead, isRetryable, reachMaxMs } from './calls/call-retry.ts';
+export { isRead } from './calls/call-retry.ts';
 export type { BidiCall, Caller } from './calls/caller.ts';
-export { Calls } from './calls/calls.ts';
+export { Calls, embeddedEndpoint } from './calls/calls.ts';
 export { Turns } from './calls/conflict-turns.ts';
-export { RetriableWrite } from './calls/retriable-write.ts';
 export { stubsOf } from './calls/stubs.ts';
 export { checkTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';
-export { WriteSession } from './calls/write-session.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
 export { checkArgumentCount, checkNames, checkOnly, isCollection, type OptionTable } from './common/check-options.ts';
@@ -22,7 +21,7 @@ export { Mailbox } from './common/mailbox.ts';
 export { pause, retryDelayMs } from './common/pause.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './common/system.ts';
 export { limitNames, within } from './common/time-limits.ts';
-export { callChannel, type TraceChannel, trace, traceCall, traceSync } from './common/tracing.ts';
+export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export type { Contender } from './locks/session.ts';
@@ -30,7 +29,14 @@ export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';
 export { isCompacted, type RangeConsumer, RangeFollower } from './space/range-follower.ts';
 export { type BatchedTxnResult, TxnBatcher } from './space/txn-batcher.ts';
-export type { Attempt, BidiStream, Channel, OpenChannel } from './transport/channel.ts';
+export type {
+  Attempt,
+  AttemptListener,
+  BidiStream,
+  Channel,
+  InProcessChannel,
+  OpenChannel,
+} from './transport/channel.ts';
 export { type Endpoint, parseEndpoint, type Security } from './transport/endpoint.ts';
 export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './transport/http2-channel.ts';
 export { ReadAhead } from './transport/read-ahead.ts';

@@ -107,11 +107,13 @@ export class EmbeddedMember implements Replica {
 
   private constructor(parts: Parts) {
     const { member, runtime, broken } = parts;
-    const { clock, meter } = runtime;
+    const { clock, logger, meter } = runtime;
     this.member = member;
     this.#parts = parts;
     this.#calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
-    this.channel = new MemberChannel(this.#calls.methods, runtime);
+    // A standalone member cannot lose the response to a write.
+    const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
+    this.channel = new MemberChannel(this.#calls.methods, { clock, logger, usesRequestIds });
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', this.#fail);
   }
@@ -123,11 +125,6 @@ export class EmbeddedMember implements Replica {
   /** The RPC methods for in-process calls. */
   get methods(): readonly ServiceMethod[] {
     return this.#calls.methods;
-  }
-
-  /** Whether in-process writes get request IDs. A standalone member cannot lose their responses. */
-  get usesRequestIds(): boolean {
-    return !this.#parts.isStandalone && this.member.config.exactlyOnce !== 'off';
   }
 
   /** The settings for serving {@link methods} on another server. */

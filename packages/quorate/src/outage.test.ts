@@ -38,7 +38,7 @@ test('locks, elections and sessions wait for a quorum, while other writes are at
   await clock.advance(60_000);
   await rejected;
   expect(await late).toBeInstanceOf(RpcError);
-  expect((await late).message).toMatch(/^context deadline exceeded: etcdserver: request timed out/);
+  expect((await late).message).toMatch(/^context deadline exceeded: .*(?:no leader|request timed out)/);
   expect(outcomes).toEqual([]);
 
   members.push(await open({ name: 'b', inMemory: true, cluster: { members: { a, b }, state: 'existing' } }));

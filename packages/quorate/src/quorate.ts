@@ -4,12 +4,11 @@
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { type CallOptions, ClosedError, KvError } from '@quorate/client';
-import { checkNames, deadlineError, limitNames, Services } from '@quorate/client/internal';
+import { Calls, checkNames, deadlineError, limitNames, Services } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
-import { type Replica, ReplicaCaller, SharedReplica } from '@quorate/server';
+import { type Replica, SharedReplica } from '@quorate/server';
 import { EmbeddedMember } from './embedded-member.ts';
 import type { ExclusiveStorage, Platform } from './platform.ts';
-import { RetryingCaller } from './retrying-caller.ts';
 
 /** Serves the member's methods on a server that the application owns. */
 interface ExternalServer {
@@ -46,20 +45,19 @@ const leaveTimeoutMs = 30_000;
  */
 export class Quorate extends Services {
   readonly #parts: Parts;
-  readonly #caller: RetryingCaller | ReplicaCaller;
+  readonly #calls: Calls;
   readonly #externalServers: ExternalServer[] = [];
   #closing: Promise<void> | undefined;
 
   /** @internal Use {@link open}. */
   constructor(parts: Parts) {
     const { platform, replica, broken } = parts;
-    const caller =
-      replica instanceof EmbeddedMember
-        ? new RetryingCaller(replica.clock, replica.methods, replica.usesRequestIds)
-        : new ReplicaCaller(replica.channel, { clock: platform.clock, random: platform.random });
-    super(caller);
+    // An in-memory member may have a clock of its own.
+    const clock = replica instanceof EmbeddedMember ? replica.clock : platform.clock;
+    const calls = Calls.embedded(replica.channel, { clock, random: platform.random });
+    super(calls);
     this.#parts = parts;
-    this.#caller = caller;
+    this.#calls = calls;
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', () => this.#fail());
   }
@@ -113,11 +111,11 @@ export class Quorate extends Services {
    * there is no history.
    */
   async compact(): Promise<void> {
-    const { header } = await this.maintenance.status();
+    // This read rejects without a quorum, for which the compaction would wait indefinitely.
+    const { header } = await this.kv.get('\0', { countOnly: true });
     try {
-      // A second compaction is harmless, and a handle that can move must survive doing so.
-      const retry = this.#caller instanceof ReplicaCaller ? 'always' : 'safe';
-      await this.kv.compact(header!.revision, { physical: true }, { retry });
+      // A second compaction is harmless, so it is retried across a takeover.
+      await this.kv.compact(header.revision, { physical: true }, { retry: 'always' });
     } catch (error) {
       if (!(error instanceof KvError) || error.code !== 'compacted') throw error;
     }
@@ -138,7 +136,7 @@ export class Quorate extends Services {
     checkNames('leave', options, { ...limitNames, waitForSpare: 'flag' });
     const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
-    if (this.#closing !== undefined) throw new ClosedError({ details: 'the member is closed' });
+    if (this.#closing !== undefined) throw closedError();
     if (!this.#parts.canLeave)
       throw new TypeError('leave() needs cluster.voters; without it, use db.cluster.memberRemove()');
     const { signal, timeoutMs = leaveTimeoutMs, waitForSpare = true } = options;
@@ -173,7 +171,7 @@ export class Quorate extends Services {
   /** @internal Passes the member's methods to `serve`, and stops the result with the member. */
   serveThrough(serve: (methods: readonly ServiceMethod[], settings: CallSettings) => ExternalServer): void {
     const { replica, broken } = this.#parts;
-    if (this.#closing !== undefined || broken.aborted) throw new ClosedError({ details: 'the member is closed' });
+    if (this.#closing !== undefined || broken.aborted) throw closedError();
     if (!(replica instanceof EmbeddedMember))
       throw new TypeError(
         'addServices needs a member that always runs in this process, so it cannot be combined with shared or ' +
@@ -184,17 +182,20 @@ export class Quorate extends Services {
 
   /** Stops serving after a fatal error. */
   #fail(): void {
-    this.#caller.end(this.#parts.broken.reason);
+    this.#calls.close(() => this.#parts.broken.reason);
     for (const external of this.#externalServers) external.stop();
   }
 
   async #close(): Promise<void> {
     const { replica, storage, broken } = this.#parts;
     if (broken.aborted) return;
-    this.#caller.close();
+    this.#calls.close(closedError);
     for (const external of this.#externalServers) external.stop();
     await replica.close();
-    if (this.#caller instanceof RetryingCaller) this.#caller.closed();
     await storage?.release();
   }
+}
+
+function closedError(): ClosedError {
+  return new ClosedError({ details: 'the member is closed' });
 }

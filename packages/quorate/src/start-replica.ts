@@ -7,10 +7,7 @@ import { EmbeddedMember, type ReplicaContext } from './embedded-member.ts';
 import { memberConfigOf, type OpenOptions } from './options.ts';
 import { hasPorts } from './ports.ts';
 
-/**
- * Starts the replica of a locked directory. A handle calls an EmbeddedMember directly, and any
- * other replica through its channel.
- */
+/** Starts the replica of a locked directory. */
 export function startReplica(options: OpenOptions, context: ReplicaContext): Promise<Replica> {
   const fleet = discoverySettingsOf(options.cluster)?.fleet;
   return fleet === undefined ? EmbeddedMember.start(options, context) : startFleetReplica(options, fleet, context);

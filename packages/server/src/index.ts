@@ -46,18 +46,14 @@ export type {
 export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
 export type { DirectoryLock, DirectorySocket } from './replica/directory-owner.ts';
 export { Forwarder, rawMethod } from './replica/forwarder.ts';
-export { MemberChannel } from './replica/member-channel.ts';
 export { MovableChannel } from './replica/movable-channel.ts';
 export type { Replica, ReplicaStatus } from './replica/replica.ts';
-export { ReplicaCaller } from './replica/replica-caller.ts';
 export type { Settings } from './replica/shared-protocol.ts';
 export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replica/shared-replica.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
-
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
+export { MemberChannel } from './services/member-channel.ts';
 
-export type { WriteAttempt } from './services/local-call.ts';
-export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';

@@ -6,6 +6,7 @@
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
 import { Deferred, type MemberId, Problems } from '@quorate/base';
+import { Calls } from '@quorate/client/internal';
 import {
   AlarmType,
   type InternalRaftRequest,
@@ -50,9 +51,9 @@ import type { Runtime } from './runtime.ts';
 import { AuthServer } from './services/auth-server.ts';
 import { ElectionServer } from './services/election-server.ts';
 import { KvServer } from './services/kv-server.ts';
-import { LocalCaller } from './services/local-caller.ts';
 import { LockServer } from './services/lock-server.ts';
 import { MaintenanceServer } from './services/maintenance-server.ts';
+import { MemberChannel } from './services/member-channel.ts';
 import { PeerEvents } from './services/peer-events.ts';
 import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
@@ -91,7 +92,7 @@ export class Member implements MemberServices {
   readonly leases: LeaseServer;
   readonly watch: WatchServer;
   /** In-process access to the KV, Lease and Watch services. */
-  readonly local: LocalCaller;
+  readonly local: Calls;
   readonly locks: LockServer;
   readonly elections: ElectionServer;
   readonly cluster: ClusterServer;
@@ -230,8 +231,10 @@ export class Member implements MemberServices {
     const { watchProgressIntervalMs: progressIntervalMs } = config;
     this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });
     const keys = keyServices({ kv: this.kv, leases: this.leases, watch: this.watch });
-    this.local = new LocalCaller(clock, keys);
-    const callerFor = (call: ServerCall) => (access.isOn ? new LocalCaller(clock, keys, call) : undefined);
+    const connect = (credentials?: ServerCall): Calls =>
+      Calls.embedded(new MemberChannel(keys, { clock, logger, credentials }), { clock, random, isInternal: true });
+    this.local = connect();
+    const callerFor = (call: ServerCall) => (access.isOn ? connect(call) : undefined);
     this.#recipes = new RecipeClient(this.local, callerFor);
     this.locks = new LockServer(this.#recipes);
     this.elections = new ElectionServer(this.#recipes);

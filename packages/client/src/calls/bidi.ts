@@ -5,7 +5,7 @@
  */
 import { type MethodInfo, Status } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
-import { ClosedError, isTimeout, publicError, RpcError } from '../common/errors.ts';
+import { isTimeout, publicError, RpcError } from '../common/errors.ts';
 import type { BidiStream } from '../transport/channel.ts';
 import type { BidiCall } from './caller.ts';
 import type { EndpointPool, Slot } from './endpoint-pool.ts';
@@ -27,7 +27,6 @@ export class BidiStreams {
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
   readonly #open = new Set<BidiStream>();
-  #closed = false;
 
   constructor(pool: EndpointPool, identity: Identity) {
     this.#pool = pool;
@@ -66,9 +65,8 @@ export class BidiStreams {
     };
   }
 
-  /** Cancels all streams. Their readers get a ClosedError. */
+  /** Cancels all streams. Their readers get the error of the closed pool. */
   close(): void {
-    this.#closed = true;
     for (const stream of [...this.#open]) stream.cancel();
   }
 
@@ -94,7 +92,7 @@ export class BidiStreams {
     } finally {
       this.#forget(opened);
     }
-    if (this.#closed) throw new ClosedError();
+    if (this.#pool.isClosed) throw this.#pool.closedError();
     if (opened.brokenBy !== undefined) throw publicError(opened.brokenBy);
   }
 

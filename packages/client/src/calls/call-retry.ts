@@ -6,6 +6,7 @@
 import {
   type AnyMethod,
   KvError,
+  type KvErrorCode,
   kvErrorCodeOf,
   type RequestOp,
   Status,
@@ -28,6 +29,13 @@ export const reachMaxMs = 10_000;
 
 const alarmGet = 0;
 
+const noQuorumCodes: ReadonlySet<KvErrorCode | undefined> = new Set<KvErrorCode>([
+  'noLeader',
+  'timeout',
+  'timeoutConnectionLost',
+  'timeoutLeaderFail',
+]);
+
 /** Returns true if the request changes nothing and is therefore safe to retry. */
 export function isRead({ effect, path }: AnyMethod, request: unknown): boolean {
   if (effect !== 'byRequest') return effect === 'read';
@@ -37,10 +45,8 @@ export function isRead({ effect, path }: AnyMethod, request: unknown): boolean {
 
 /** Returns true if the call may be retried. Only UNAVAILABLE errors are retryable. */
 export function isRetryable(failure: unknown, call: { mode: RetryMode; isRead: boolean }): boolean {
-  // An embedded member fails with a KvError, and a remote one with an RpcError.
-  if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
-  if (failure.status !== Status.UNAVAILABLE || call.mode === 'never') return false;
-  const isUnsent = failure instanceof RpcError && !failure.sent;
+  if (!(failure instanceof RpcError) || failure.status !== Status.UNAVAILABLE || call.mode === 'never') return false;
+  const isUnsent = !failure.sent;
   return isUnsent || call.isRead || call.mode === 'always';
 }
 
@@ -49,6 +55,11 @@ export function isUnavailable(failure: unknown): boolean {
   if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
   if (failure.status === Status.UNAVAILABLE || kvCodeOf(failure) === 'proposalDropped') return true;
   return failure.status === Status.INTERNAL && failure.message.includes('RST_STREAM');
+}
+
+/** Returns true if a member is running, but could not reach a quorum. */
+export function lacksQuorum(failure: unknown): boolean {
+  return noQuorumCodes.has(kvCodeOf(failure));
 }
 
 /** A learner rejects requests for voters without executing them, so another member can be tried. */

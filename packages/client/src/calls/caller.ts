@@ -28,7 +28,7 @@ export interface BidiCall<Request, Response> {
   refused?(rejection: KvError): boolean;
 }
 
-/** Sends RPCs. Implemented by the client, embedded members and test doubles. */
+/** Sends RPCs. Implemented by `Calls`, and by the wrappers of a client or a namespace. */
 export interface Caller {
   /** Clock for timeouts and backoff. */
   readonly clock: Clock;

@@ -1,28 +1,22 @@
-/** Runs a client's calls: endpoint selection, login, retries and deadlines. */
-import type { Clock } from '@quorate/base';
+/**
+ * Runs the calls of a `Client` or an embedded handle over its channels: endpoint selection, login,
+ * retries and deadlines. A request is encoded once, before the call returns.
+ */
+import type { Clock, Random } from '@quorate/base';
 import {
+  type AnyMethod,
   emptyBytes,
-  encodeIdentifiedWrite,
   identifiedMethods,
   KvError,
   type MethodInfo,
   openSessionMethod,
-  ResponseHeader,
   Status,
   services,
 } from '@quorate/proto';
-import { withStack } from '../common/caller-stack.ts';
-import { checkNames } from '../common/check-options.ts';
-import {
-  ClosedError,
-  deadlineError,
-  endedByMember,
-  errorText,
-  isTimeout,
-  kvCodeOf,
-  publicError,
-  RpcError,
-} from '../common/errors.ts';
+import { copyByteFields } from '../common/bytes.ts';
+import { failedCall, withStack } from '../common/caller-stack.ts';
+import { checkNames, rejectCondition } from '../common/check-options.ts';
+import { ClosedError, deadlineError, errorText, isTimeout, kvCodeOf, publicError, RpcError } from '../common/errors.ts';
 import { messageFirst } from '../common/logger.ts';
 import { systemClock, systemRandom } from '../common/system.ts';
 import type { Limits } from '../common/time-limits.ts';
@@ -32,45 +26,48 @@ import { parseEndpoint } from '../transport/endpoint.ts';
 import { defaultTransport } from '../transport/transport.ts';
 import { grpcBytesMax } from '../transport/transport-options.ts';
 import { BidiStreams, isConnectionLost } from './bidi.ts';
+import { Call, type Exchange, firstResponseExchange, type Resume, streamExchange, unaryExchange } from './call.ts';
 import { type CallOptions, callNames } from './call-options.ts';
-import { isRead, isRejectedByLearner, isRetryable, type RetryMode, reachMaxMs } from './call-retry.ts';
+import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, reachMaxMs } from './call-retry.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import type { ClientOptions } from './client-options.ts';
 import { Turns } from './conflict-turns.ts';
-import { EndpointPool, type Slot, type WaitLimits } from './endpoint-pool.ts';
+import { EndpointPool, type Slot } from './endpoint-pool.ts';
 import { anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
 import { SharedLeases } from './ttl-leases.ts';
 import { type OpenSession, WriteSession } from './write-session.ts';
 
+/** Options of {@link Calls.embedded}. */
+export interface EmbeddedOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Set for the calls that a member makes to itself, which are neither retried nor traced. */
+  readonly isInternal?: boolean;
+}
+
+/** The name of an embedded handle's only endpoint. */
+export const embeddedEndpoint = 'embedded';
+
+/** Maximum attempts of a Client's call. Those of an embedded handle are limited only by time. */
 const attemptsMax = 100;
 /** Maximum time spent diagnosing a timeout. */
 const explainMaxMs = 250;
+/** An embedded handle's channel reconnects itself, and there is no other endpoint to try. */
+const embeddedDialTimeoutMs = 3_600_000;
+const noOptions: CallOptions = {};
 const { authenticate } = services.auth.methods;
 const memberStatus = services.maintenance.methods.status;
 
-/** State shared by all attempts of a call. */
-interface Call {
-  readonly path: string;
-  readonly bytes: Buffer;
-  readonly options: CallOptions;
-  waitLimits: WaitLimits;
-  readonly only: Slot | undefined;
-  readonly mode: RetryMode;
-  readonly isRead: boolean;
-  /** Set for a write that may get a request ID. */
-  readonly write: RetriableWrite | undefined;
-}
-
-/** Makes one attempt of a call. */
-type SendAttempt<Reply> = (slot: Slot, call: Call, attempt: Attempt) => Promise<Reply>;
-
-/** Runs the calls of one client. */
+/** Runs the calls of one client or embedded handle. */
 export class Calls implements Caller {
   readonly clock: Clock;
   readonly turns: Turns = new Turns();
   readonly sharedLeases: SharedLeases;
   readonly acceptsLargeResponses: boolean;
+  /** The only channel of an embedded handle. Undefined for a Client. */
+  readonly #embedded: Channel | undefined;
+  readonly #isInternal: boolean;
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
   readonly #streams: BidiStreams;
@@ -78,19 +75,31 @@ export class Calls implements Caller {
   readonly #timeoutMs: number | undefined;
   readonly #requestBytesMax: number;
   /** The diagnosis in progress, shared by calls that time out together. */
-  #explanation: Promise<string> | undefined;
+  #explanation: Promise<string | undefined> | undefined;
 
-  constructor(options: ClientOptions) {
+  /** Creates the calls of an embedded handle, whose channel leads to its member. */
+  static embedded(channel: Channel, { clock, random, isInternal = false }: EmbeddedOptions): Calls {
+    const limits = { dialTimeoutMs: embeddedDialTimeoutMs, requestBytesMax: Number.POSITIVE_INFINITY };
+    return new Calls({ ...limits, clock, random, endpoints: [], transport: () => channel }, channel, isInternal);
+  }
+
+  constructor(options: ClientOptions, embedded?: Channel, isInternal = false) {
     this.clock = options.clock ?? systemClock;
     this.sharedLeases = new SharedLeases(this.clock);
     // A custom transport has its own size limit, which is unknown here.
     this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
+    this.#embedded = embedded;
+    this.#isInternal = isInternal;
     this.#logger = messageFirst(options.logger);
     // JavaScript callers may pass null.
     this.#timeoutMs = options.timeoutMs ?? undefined;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
     this.#pool = new EndpointPool({
-      endpoints: options.endpoints.map(parseEndpoint),
+      endpoints:
+        embedded === undefined
+          ? options.endpoints.map(parseEndpoint)
+          : [{ text: embeddedEndpoint, host: '', port: 0, security: 'plain' }],
+      isEmbedded: embedded !== undefined,
       open: options.transport ?? defaultTransport(options),
       clock: this.clock,
       random: options.random ?? systemRandom,
@@ -118,116 +127,89 @@ export class Calls implements Caller {
   unary<Request, Response>(
     method: MethodInfo<Request, Response, boolean, boolean>,
     request: Partial<Request>,
-    options: CallOptions = {},
+    options: CallOptions = noOptions,
   ): Promise<Response> {
-    const send = method.requestStream ? sendStreaming : sendUnary;
-    const read = (bytes: Buffer): Response => withHeader(method.response.decode(bytes));
-    const start = (): Call => this.#start(method, request, options);
-    if (!callChannel.hasSubscribers) return this.#withRetries(start, send, read);
-    return traceCall(method.path, false, () => this.#withRetries(start, send, read));
+    const isTraced = callChannel.hasSubscribers && !this.#isInternal;
+    return isTraced ? this.#traced(method, request, options) : this.#unary(method, request, options);
   }
 
-  async *serverStream<Request, Response>(
+  serverStream<Request, Response>(
     method: MethodInfo<Request, Response, false, true>,
     request: Partial<Request>,
-    options: CallOptions = {},
+    options: CallOptions = noOptions,
   ): AsyncGenerator<Response, void, undefined> {
-    const start = (): Call => this.#start(method, request, options);
-    const { messages, first } = await this.#withRetries(start, beginStream, (begun) => begun);
+    // A generator runs only when it is first read.
+    return this.#serverStream(method, copyByteFields(request), options);
+  }
+
+  async bidiStream<Request, Response>(
+    method: MethodInfo<Request, Response, true, true>,
+    options: CallOptions = noOptions,
+  ): Promise<BidiCall<Request, Response>> {
+    // The default timeout does not apply: only the stream's owner knows how long to wait.
+    const call = this.#begin(method, options, Number.POSITIVE_INFINITY);
+    const credentials = this.#identity.credentials ?? (await this.#logIn(call));
+    const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
+    const stream = slot.channel!.bidiStream(method.path, this.#attempt(call, credentials));
+    return this.#streams.adopt(method, { slot, credentials, stream });
+  }
+
+  /**
+   * Ends the streams, and rejects new and waiting calls with the result of `reason`. On an embedded
+   * handle, so do the calls in flight that its member fails as it stops.
+   */
+  close(reason: () => unknown = () => new ClosedError()): void {
+    this.#pool.close(reason);
+    this.#streams.close();
+  }
+
+  // A separate method, because a closure would make every call allocate its scope.
+  #traced<Request, Response>(
+    method: MethodInfo<Request, Response, boolean, boolean>,
+    request: Partial<Request>,
+    options: CallOptions,
+  ): Promise<Response> {
+    return traceCall(method.path, this.#embedded?.inProcess !== undefined, () => this.#unary(method, request, options));
+  }
+
+  #unary<Request, Response>(
+    method: MethodInfo<Request, Response, boolean, boolean>,
+    request: Partial<Request>,
+    options: CallOptions,
+  ): Promise<Response> {
+    try {
+      const call = this.#start(method, request, options);
+      if (method.requestStream) return this.#withRetries(call, firstResponseExchange) as Promise<Response>;
+      return (this.#sendInProcess(call) ?? this.#withRetries(call, unaryExchange)) as Promise<Response>;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async *#serverStream<Request, Response>(
+    method: MethodInfo<Request, Response, false, true>,
+    request: Partial<Request>,
+    options: CallOptions,
+  ): AsyncGenerator<Response, void, undefined> {
+    const { messages, first } = await this.#withRetries(this.#start(method, request, options), streamExchange);
     try {
       for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);
     } catch (failure) {
-      throw withStack(publicError(failure));
+      throw withStack(this.#errorOf(failure));
     } finally {
       await messages.return?.();
     }
   }
 
-  async bidiStream<Request, Response>(
-    method: MethodInfo<Request, Response, true, true>,
-    options: CallOptions = {},
-  ): Promise<BidiCall<Request, Response>> {
-    // The default timeout does not apply: only the stream's owner knows how long to wait.
-    const { waitLimits, only } = this.#routing(options, options.timeoutMs ?? Number.POSITIVE_INFINITY);
+  /** Validates the options and starts the clock of a call. */
+  #begin(method: AnyMethod, options: CallOptions, defaultTimeoutMs: number | undefined): Call {
+    if (options !== noOptions) checkNames('a call', options, callNames);
+    const call = new Call(method, options, options.timeoutMs ?? defaultTimeoutMs, this.clock.nowMs());
+    // For an embedded handle, every endpoint means its own member.
+    if (options.endpoint !== undefined && this.#embedded === undefined)
+      call.only = this.#pool.slotOf(parseEndpoint(options.endpoint));
     options.signal?.throwIfAborted();
-    const credentials = this.#identity.credentials ?? (await this.#logIn({ waitLimits }));
-    const slot = this.#pool.ready(only) ?? (await this.#acquire({ waitLimits, only }));
-    const stream = slot.channel!.bidiStream(method.path, this.#attempt({ options, waitLimits }, credentials));
-    return this.#streams.adopt(method, { slot, credentials, stream });
-  }
-
-  close(): void {
-    this.#pool.close();
-    this.#streams.close();
-  }
-
-  /** Makes attempts until one succeeds or the failure is not retryable. */
-  async #withRetries<Reply, Result>(
-    start: () => Call,
-    send: SendAttempt<Reply>,
-    read: (reply: Reply) => Result,
-  ): Promise<Result> {
-    const call = start();
-    let wasSent = false;
-    try {
-      for (let attempt = 1; ; attempt += 1) {
-        const credentials = this.#credentialsOf(call) ?? (await this.#logIn(call));
-        const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
-        const sentMs = this.clock.nowMs();
-        try {
-          const opening = this.#openSession(slot, call, credentials, sentMs);
-          if (opening !== undefined) await opening;
-          const reply = await send(slot, call, this.#attempt(call, credentials));
-          this.#pool.succeeded(slot);
-          this.#identity.accepted(credentials);
-          call.write?.succeeded(sentMs);
-          return read(reply);
-        } catch (failure) {
-          if (isTimeout(failure)) {
-            if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.#pool.unresponsive(slot);
-            throw withStack(await this.#explain(failure as RpcError, { call, tookMs: this.clock.nowMs() - sentMs }));
-          }
-          if (isErrorResponse(failure)) this.#pool.succeeded(slot);
-          if (attempt < attemptsMax && this.#identity.isStale(credentials, failure)) continue;
-          if (isLostInFlight(failure)) this.#extendReach(call, sentMs);
-          const verdict = call.write?.failed(
-            failure,
-            this.clock.nowMs() < (call.waitLimits.reachByMs ?? Number.POSITIVE_INFINITY),
-          );
-          if (verdict === 'resend') continue;
-          const isLast = attempt >= attemptsMax && call.waitLimits.isUnbounded !== true;
-          const needsVoter = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
-          const mayRetry = verdict === undefined ? isRetryable(failure, call) : verdict === 'retry';
-          if (isLast || !(needsVoter || mayRetry)) throw withStack(publicError(failure));
-          const isUnsent = call.write?.isSent === false || (failure instanceof RpcError && !failure.sent);
-          wasSent ||= !call.isRead && !needsVoter && !isUnsent;
-          this.#pool.failed(slot, failure);
-          this.#logger?.debug('retrying a call', { path: call.path, endpoint: slot.endpoint.text, attempt });
-        }
-      }
-    } catch (error) {
-      const reported = call.write?.errorOf(error) ?? error;
-      if (reported !== error) throw withStack(reported);
-      throw wasSent ? asSent(error) : error;
-    } finally {
-      call.write?.end();
-    }
-  }
-
-  /** Returns the promise, if any, that a write must await before it is sent. */
-  #openSession(slot: Slot, call: Call, credentials: Credentials, nowMs: number): Promise<void> | undefined {
-    if (call.write === undefined) return undefined;
-    slot.session ??= new WriteSession(this.clock, slot.endpoint.text);
-    if (!call.write.begin(slot.session, nowMs) || slot.channel!.carriesAnyPath !== true) return undefined;
-    const attempt = this.#attempt(call, credentials);
-    return slot.session.open(slot.channel, sessionOpener(slot.channel!, attempt), attempt);
-  }
-
-  /** Refunds the time that a call has waited on a connection that was then lost. */
-  #extendReach(call: Call, sentMs: number): void {
-    const { reachByMs } = call.waitLimits;
-    if (reachByMs === undefined) return;
-    call.waitLimits = { ...call.waitLimits, reachByMs: reachByMs + this.clock.nowMs() - sentMs };
+    return call;
   }
 
   #start<Request, Response>(
@@ -235,46 +217,132 @@ export class Calls implements Caller {
     request: Partial<Request>,
     options: CallOptions,
   ): Call {
-    const routing = this.#routing(options, options.timeoutMs ?? this.#timeoutMs);
-    options.signal?.throwIfAborted();
     const message = method.request.create(request);
-    const bytes = method.request.encode(message);
-    if (bytes.length > this.#requestBytesMax) throw tooLarge(bytes.length, this.#requestBytesMax);
-    const mode = options.retry ?? 'safe';
     const isReadOnly = isRead(method, message);
-    const mayHaveId = !isReadOnly && mode !== 'never' && identifiedMethods.has(method.path);
-    return {
-      path: method.path,
-      bytes,
-      options,
-      ...routing,
-      mode,
-      isRead: isReadOnly,
-      write: mayHaveId ? new RetriableWrite(options) : undefined,
-    };
+    if (!isReadOnly && options) rejectCondition('a call', options);
+    const call = this.#begin(method, options, this.#timeoutMs);
+    call.bytes = method.request.encode(message);
+    if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
+    call.mode = this.#isInternal ? 'never' : (options.retry ?? 'safe');
+    call.isRead = isReadOnly;
+    return call;
   }
 
-  #routing(options: CallOptions, timeoutMs: number | undefined): Pick<Call, 'waitLimits' | 'only'> {
-    checkNames('a call', options, callNames);
-    const now = this.clock.nowMs();
-    return {
-      waitLimits: {
-        deadlineMs:
-          timeoutMs === undefined || timeoutMs === Number.POSITIVE_INFINITY ? undefined : now + Number(timeoutMs),
-        reachByMs: timeoutMs === undefined ? now + reachMaxMs : undefined,
-        isUnbounded: options.timeoutMs === Number.POSITIVE_INFINITY,
-        signal: options.signal,
-      },
-      only: options.endpoint === undefined ? undefined : this.#pool.slotOf(parseEndpoint(options.endpoint)),
-    };
+  /** Makes the first attempt through the shortcut of an in-process channel, if that is possible. */
+  #sendInProcess(call: Call): Promise<unknown> | undefined {
+    const channel = this.#embedded?.inProcess;
+    if (channel === undefined) return undefined;
+    call.credentials = anonymous;
+    call.slot = this.#pool.ready(undefined, true);
+    // After a failure, the pool has to learn of the next success.
+    if (call.slot?.failures !== 0 || this.#needsSession(call)) return undefined;
+    call.resume = this.#resume;
+    const id = call.takeId();
+    return channel.call(call.pathWith(id), call.requestWith(id), this.#attempt(call, anonymous), call);
+  }
+
+  readonly #resume: Resume = (call, failure) => this.#withRetries(call, unaryExchange, Promise.reject(failure));
+
+  /**
+   * Makes attempts until one succeeds or the failure is not retryable. `sent` is the first one, if
+   * it has been made.
+   */
+  async #withRetries<Reply, Result>(
+    call: Call,
+    exchange: Exchange<Reply, Result>,
+    sent?: Promise<Reply>,
+  ): Promise<Result> {
+    try {
+      for (; ; call.attempt++) {
+        const first = call.attempt === 1 ? sent : undefined;
+        if (first === undefined) {
+          call.credentials = this.#credentialsOf(call) ?? (await this.#logIn(call));
+          call.slot = this.#pool.ready(call.only, call.attempt === 1) ?? (await this.#acquire(call));
+          call.sentMs = this.clock.nowMs();
+        }
+        try {
+          if (first === undefined && this.#needsSession(call)) await this.#openSession(call);
+          const reply = await (first ?? exchange.send(call, this.#attempt(call, call.credentials!)));
+          this.#pool.succeeded(call.slot!);
+          this.#identity.accepted(call.credentials!);
+          call.succeeded();
+          return exchange.read(reply, call.method.response);
+        } catch (failure) {
+          if (isTimeout(failure)) throw await this.#timedOut(call, failure as RpcError);
+          if (!this.#failed(call, failure)) throw this.#errorOf(failure);
+        }
+      }
+    } catch (error) {
+      const reported = call.write?.errorOf(error) ?? error;
+      call.write?.end();
+      return failedCall(reported === error && call.wasSent ? asSent(error) : reported);
+    }
+  }
+
+  /** Records a failed attempt. Returns true if the call is to be retried. */
+  #failed(call: Call, failure: unknown): boolean {
+    const slot = call.slot!;
+    if (isErrorResponse(failure)) this.#pool.succeeded(slot);
+    if (call.attempt < attemptsMax && this.#identity.isStale(call.credentials!, failure)) return true;
+    const nowMs = this.clock.nowMs();
+    const isEmbedded = this.#embedded !== undefined;
+    if (call.reachByMs !== undefined) {
+      // The time spent on a connection that was then lost does not count.
+      if (isLostInFlight(failure)) call.reachByMs += nowMs - call.sentMs;
+      // An embedded handle waits for a quorum on request.
+      else if (isEmbedded && call.mode === 'always' && kvCodeOf(failure)) call.reachByMs = nowMs + reachMaxMs;
+      // A member in this process has already waited, and the read has no other member to try.
+      else if (this.#embedded?.inProcess !== undefined && call.isRead && lacksQuorum(failure)) return false;
+    }
+    const verdict = call.write?.failed(failure, nowMs < (call.reachByMs ?? Number.POSITIVE_INFINITY));
+    if (verdict === 'resend') return true;
+    const isLast = call.attempt >= attemptsMax && !call.isUnbounded && !isEmbedded;
+    const needsVoter = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
+    const mayRetry = verdict === undefined ? isRetryable(failure, call) : verdict === 'retry';
+    if (isLast || !(needsVoter || mayRetry)) return false;
+    const isUnsent = call.write?.isSent === false || (failure instanceof RpcError && !failure.sent);
+    call.wasSent ||= !call.isRead && !needsVoter && !isUnsent;
+    this.#pool.failed(slot, failure);
+    this.#logger?.debug('retrying a call', {
+      path: call.method.path,
+      endpoint: slot.endpoint.text,
+      attempt: call.attempt,
+    });
+    return true;
+  }
+
+  /** Returns the error for the caller, given the failure of the last attempt. */
+  #errorOf(failure: unknown): unknown {
+    if (this.#embedded === undefined || !this.#pool.isClosed || !(failure instanceof RpcError))
+      return publicError(failure);
+    // Closing an embedded handle stops its member or drops its connection.
+    const isInterrupted = isUnavailable(failure) || (kvCodeOf(failure) ?? 'stopped') === 'stopped';
+    return isInterrupted ? asSent(this.#pool.closedError()) : publicError(failure);
+  }
+
+  /** Prepares the request ID of a write. Returns true if it has to wait for a write session. */
+  #needsSession(call: Call): boolean {
+    const slot = call.slot!;
+    if (call.isRead || slot.channel!.carriesAnyPath !== true || !identifiedMethods.has(call.method.path)) return false;
+    slot.session ??= new WriteSession(this.clock, slot.endpoint.text);
+    // A write without a request ID must not overtake earlier ones that wait for the session.
+    if (call.mode === 'never') return slot.session.isOpening(slot.channel);
+    call.write ??= new RetriableWrite(call.options);
+    return call.write.begin(slot.session, call.sentMs);
+  }
+
+  #openSession(call: Call): Promise<void> {
+    const { channel, session } = call.slot!;
+    const attempt = this.#attempt(call, call.credentials!);
+    return session!.open(channel, call.write && sessionOpener(channel!, attempt), attempt);
   }
 
   /** Returns the credentials for the call, or undefined if the client has to log in first. */
-  #credentialsOf({ path }: Call): Credentials | undefined {
-    return path === authenticate.path ? anonymous : this.#identity.credentials;
+  #credentialsOf({ method }: Call): Credentials | undefined {
+    return method.path === authenticate.path ? anonymous : this.#identity.credentials;
   }
 
-  #logIn({ waitLimits: { deadlineMs, reachByMs, signal } }: Pick<Call, 'waitLimits'>): Promise<Credentials> {
+  #logIn({ deadlineMs, reachByMs, signal }: Call): Promise<Credentials> {
     const unbounded = reachByMs === undefined ? Number.POSITIVE_INFINITY : undefined;
     const timeoutMs = deadlineMs === undefined ? unbounded : Math.max(deadlineMs - this.clock.nowMs(), 0);
     return this.#identity.find({ timeoutMs, signal });
@@ -290,31 +358,35 @@ export class Calls implements Caller {
     }
   }
 
-  async #acquire({ only, waitLimits }: Pick<Call, 'waitLimits' | 'only'>): Promise<Slot> {
+  async #acquire(call: Call): Promise<Slot> {
     try {
-      return await this.#pool.acquire(only, waitLimits);
+      return await this.#pool.acquire(call.only, call);
     } catch (error) {
       throw withStack(publicError(error));
     }
   }
 
   /**
-   * Adds the status of the members to a timeout error, spending at most 10% of the call's duration.
+   * Handles a timeout. Returns its error with the status of the members, on which it spends at most
+   * 10% of the attempt's duration.
    */
-  async #explain(failure: RpcError, { call, tookMs }: { call: Call; tookMs: number }): Promise<RpcError> {
+  async #timedOut(call: Call, failure: RpcError): Promise<RpcError> {
+    const { sentMs } = call;
+    const slot = call.slot!;
+    if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.#pool.unresponsive(slot);
     // Status requests need a login.
-    if (call.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
-    const timeoutMs = Math.min(tookMs / 10, explainMaxMs);
+    if (call.method.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
+    const timeoutMs = Math.min((this.clock.nowMs() - sentMs) / 10, explainMaxMs);
     const endpoints = call.only === undefined ? this.endpoints : [call.only.endpoint.text];
     this.#explanation ??= explainOutage(this, endpoints, timeoutMs).finally(() => {
       this.#explanation = undefined;
     });
-    const { endpoint, sent } = failure;
-    return deadlineError({ endpoint, sent, cause: failure.cause, explanation: await this.#explanation });
+    const explanation = await this.#explanation;
+    const { endpoint, sent, cause } = failure;
+    return explanation === undefined ? failure : deadlineError({ endpoint, sent, cause, explanation });
   }
 
-  #attempt({ options, waitLimits }: Pick<Call, 'options' | 'waitLimits'>, credentials: Credentials): Attempt {
-    const { deadlineMs } = waitLimits;
+  #attempt({ options, deadlineMs }: Call, credentials: Credentials): Attempt {
     return {
       timeoutMs: deadlineMs === undefined ? undefined : Math.max(deadlineMs - this.clock.nowMs(), 0),
       signal: options.signal,
@@ -323,46 +395,11 @@ export class Calls implements Caller {
   }
 }
 
-/** Fills in a missing header with default values, as protobuf does for other missing fields. */
-function withHeader<Response>(response: Response): Response {
-  const reply = response as { header?: ResponseHeader | undefined };
-  if (reply.header === undefined && 'header' in reply) reply.header = ResponseHeader.create();
-  return response;
-}
-
-/** Sends a unary request. A write gets a request ID if the endpoint's session provides one. */
-const sendUnary: SendAttempt<Buffer> = ({ channel, session }, { path, bytes, write }, attempt) => {
-  const id = write?.send(session!);
-  if (id === undefined) return channel!.unary(path, bytes, attempt);
-  const method = identifiedMethods.get(path)!;
-  return channel!.unary(method.path, encodeIdentifiedWrite(method, id, bytes), attempt);
-};
-
 function sessionOpener(channel: Channel, { metadata }: Attempt): OpenSession {
   const { path, response } = openSessionMethod;
   return async (signal) =>
     response.decode(await channel.unary(path, emptyBytes, { timeoutMs: undefined, signal, metadata }));
 }
-
-/** Sends one request on a bidirectional stream and returns the first response. */
-const sendStreaming: SendAttempt<Buffer> = async ({ channel, endpoint }, { path, bytes }, attempt) => {
-  const stream = channel!.bidiStream(path, attempt);
-  stream.send(bytes);
-  for await (const reply of stream.responses) return reply;
-  throw endedByMember(endpoint.text);
-};
-
-/**
- * Resolves with the first message. Until it arrives, the stream can be retried on another endpoint.
- */
-const beginStream: SendAttempt<{ messages: AsyncIterator<Buffer>; first: IteratorResult<Buffer> }> = async (
-  { channel },
-  { path, bytes },
-  attempt,
-) => {
-  const messages = channel!.serverStream(path, bytes, attempt)[Symbol.asyncIterator]();
-  return { messages, first: await messages.next() };
-};
 
 /** Returns true for an error response, which shows that the member is reachable. */
 function isErrorResponse(failure: unknown): boolean {
@@ -379,7 +416,7 @@ function asSent(error: unknown): unknown {
   if (!(error instanceof RpcError) || error.sent) return error;
   if (error instanceof ClosedError) return new ClosedError({ details: error.details, sent: true });
   const { status, details, endpoint, message, cause } = error;
-  return withStack(Object.assign(new RpcError({ status, details, endpoint, sent: true }, { cause }), { message }));
+  return Object.assign(new RpcError({ status, details, endpoint, sent: true }, { cause }), { message });
 }
 
 function tooLarge(sizeBytes: number, maxBytes: number): RpcError {
@@ -388,7 +425,11 @@ function tooLarge(sizeBytes: number, maxBytes: number): RpcError {
 }
 
 /** Queries the status of each endpoint and returns a one-line summary. Never rejects. */
-async function explainOutage(caller: Caller, endpoints: readonly string[], timeoutMs: number): Promise<string> {
+async function explainOutage(
+  caller: Caller,
+  endpoints: readonly string[],
+  timeoutMs: number,
+): Promise<string | undefined> {
   const leaders = new Set<boolean>();
   const found = await Promise.all(
     endpoints.map(async (endpoint) => {
@@ -401,6 +442,7 @@ async function explainOutage(caller: Caller, endpoints: readonly string[], timeo
       }
     }),
   );
+  if (endpoints[0] === embeddedEndpoint && leaders.has(true)) return undefined;
   const isLeaderless = leaders.has(false) && !leaders.has(true);
   return `${isLeaderless ? 'the cluster has no leader; ' : ''}${found.join(', ')}`;
 }

@@ -3,12 +3,15 @@
  * in the background, so an unresponsive endpoint delays no call while another one works. A failed
  * endpoint is retried with exponential backoff, and an unresponsive one gets no calls until a new
  * connection succeeds.
+ *
+ * An embedded handle has one endpoint, whose channel connects and finds its member itself.
  */
 import { type Backoff, backoffDelayMs, type Clock, type Random } from '@quorate/base';
 import { Status } from '@quorate/proto';
-import { ClosedError, deadlineError, RpcError } from '../common/errors.ts';
+import { deadlineError, RpcError } from '../common/errors.ts';
 import type { Channel, OpenChannel } from '../transport/channel.ts';
 import type { Endpoint } from '../transport/endpoint.ts';
+import { lacksQuorum } from './call-retry.ts';
 import type { WriteSession } from './write-session.ts';
 
 /** An endpoint with its connection and health. */
@@ -49,6 +52,8 @@ export interface WaitLimits {
 
 export interface PoolOptions {
   readonly endpoints: readonly Endpoint[];
+  /** Whether the only endpoint is the member of an embedded handle. */
+  readonly isEmbedded?: boolean;
   readonly open: OpenChannel;
   readonly clock: Clock;
   readonly random: Random;
@@ -60,6 +65,8 @@ export interface PoolOptions {
 }
 
 const endpointBackoff: Backoff = { initialMs: 50, maxMs: 3_000 };
+/** An attempt of an embedded handle is cheap. */
+const embeddedBackoff: Backoff = { initialMs: 50, maxMs: 500 };
 const roundsMax = 100;
 
 export class EndpointPool {
@@ -71,11 +78,26 @@ export class EndpointPool {
   readonly #wakers = new Set<(refused: Slot | undefined) => void>();
   #cursor = 0;
   #isOutage = false;
-  #closed = false;
+  /** Ends the connection attempt of an embedded handle, whose channel outlives the pool. */
+  readonly #closing: AbortController | undefined;
+  /** Set once the pool is closed. */
+  #closedError: (() => unknown) | undefined;
 
   constructor(options: PoolOptions) {
     this.#options = options;
     this.#slots = options.endpoints.map(newSlot);
+    if (options.isEmbedded !== true) return;
+    this.#closing = new AbortController();
+    for (const slot of this.#slots) slot.channel = options.open(slot.endpoint);
+  }
+
+  get isClosed(): boolean {
+    return this.#closedError !== undefined;
+  }
+
+  /** Returns the error for a call after {@link close}. */
+  closedError(): unknown {
+    return this.#closedError!();
   }
 
   get endpoints(): readonly Endpoint[] {
@@ -96,8 +118,13 @@ export class EndpointPool {
    * Returns the next connected slot, or undefined if the caller has to use {@link acquire}. Starts
    * connecting the slots that it skips.
    */
-  ready(only: Slot | undefined): Slot | undefined {
-    if (this.#closed) return undefined;
+  ready(only: Slot | undefined, isFirstAttempt = false): Slot | undefined {
+    if (this.isClosed) return undefined;
+    if (isFirstAttempt && this.#options.isEmbedded === true) {
+      // Calls that wait for a quorum must not delay those that need none, such as a status.
+      const slot = this.#slots[0]!;
+      if (slot.channel!.isConnected && (slot.downUntilMs === 0 || lacksQuorum(slot.lastError))) return slot;
+    }
     const slots = only === undefined ? this.#slots : [only];
     const now = this.#options.clock.nowMs();
     const first = this.#cursor;
@@ -131,11 +158,11 @@ export class EndpointPool {
       const refused = await this.#change(slots, waitLimits);
       // If no other endpoint is connected, use the refused one so that the call fails with the
       // reason.
-      if (refused !== undefined && !this.#closed) return this.ready(only) ?? refused;
+      if (refused !== undefined && !this.isClosed) return this.ready(only) ?? refused;
     }
   }
 
-  /** Backs off from the endpoint, for 50 ms at first and up to 3 s, less up to 50% jitter. */
+  /** Backs off from the endpoint, exponentially and with up to 50% jitter. */
   failed(slot: Slot, error: unknown): void {
     slot.lastError = error;
     this.#options.onFailure(slot.endpoint, error);
@@ -161,18 +188,19 @@ export class EndpointPool {
   unresponsive(slot: Slot): void {
     slot.pendingSinceMs = undefined;
     // Calls can outlive a closed client, and a connection opened for them would leak.
-    if (slot.isDialing || this.#closed) return;
+    if (slot.isDialing || this.isClosed || this.#options.isEmbedded === true) return;
     slot.channel?.close();
     slot.channel = undefined;
     this.#dial(slot);
   }
 
   /**
-   * Rejects the calls that are waiting for a connection, and closes all connections. One with
-   * writes that wait for their session is closed once they have been sent.
+   * Rejects the calls that are waiting for a connection with the result of `error`, and closes all
+   * connections. One with writes that wait for their session is closed once they have been sent.
    */
-  close(): void {
-    this.#closed = true;
+  close(error: () => unknown): void {
+    this.#closedError ??= error;
+    this.#closing?.abort();
     this.#wake(undefined);
     for (const slot of [...this.#slots, ...this.#others]) {
       const opened = slot.session?.opened;
@@ -182,10 +210,10 @@ export class EndpointPool {
   }
 
   #backOff(slot: Slot): void {
-    const { clock, random } = this.#options;
+    const { clock, random, isEmbedded } = this.#options;
     // All calls in flight fail together when a member goes down. Count them as one failure.
     if (slot.downUntilMs > clock.nowMs()) return;
-    const downMs = backoffDelayMs(endpointBackoff, slot.failures);
+    const downMs = backoffDelayMs(isEmbedded === true ? embeddedBackoff : endpointBackoff, slot.failures);
     slot.failures += 1;
     // Jitter keeps clients that lost the same member from reconnecting simultaneously.
     slot.downUntilMs = clock.nowMs() + downMs * (0.5 + random.below(1_000) / 2_000);
@@ -199,7 +227,7 @@ export class EndpointPool {
     slot.dials += 1;
     slot.channel ??= open(slot.endpoint);
     const { channel } = slot;
-    channel.connect(dialTimeoutMs, undefined).then(
+    channel.connect(dialTimeoutMs, this.#closing?.signal).then(
       () => this.#dialed(slot, channel.isConnected ? 'connected' : 'refused'),
       (error: unknown) => this.#dialed(slot, 'silent', error),
     );
@@ -208,7 +236,7 @@ export class EndpointPool {
   #dialed(slot: Slot, outcome: 'connected' | 'refused' | 'silent', error?: unknown): void {
     slot.isDialing = false;
     slot.misses = outcome === 'connected' ? 0 : slot.misses + 1;
-    if (this.#closed) return;
+    if (this.isClosed) return;
     // A call that finds no other endpoint will report the reason.
     if (outcome === 'refused') this.#backOff(slot);
     if (outcome === 'silent') this.failed(slot, error);
@@ -226,7 +254,7 @@ export class EndpointPool {
 
   #throwIfOver({ deadlineMs, reachByMs, signal }: WaitLimits, slots: readonly Slot[]): void {
     signal?.throwIfAborted();
-    if (this.#closed) throw new ClosedError();
+    if (this.isClosed) throw this.closedError();
     const now = this.#options.clock.nowMs();
     if (deadlineMs !== undefined && deadlineMs <= now) {
       throw deadlineError({

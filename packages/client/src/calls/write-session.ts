@@ -83,18 +83,25 @@ export class WriteSession {
     return this.#opening !== undefined || nowMs >= (this.slots?.usableUntilMs ?? this.#refusedUntilMs);
   }
 
+  /** Whether writes are waiting for a session on this connection. */
+  isOpening(connection: unknown): boolean {
+    return this.#opening !== undefined && this.#opening.connection === connection;
+  }
+
   /**
    * Opens a session, or joins the opening in progress on the same `connection`. Resolves when the
    * write can be sent, also if the endpoint refused. Writes that await the promise directly stay in
    * order. Rejects if the endpoint is unavailable or the limits end the wait.
+   *
+   * A write that needs no session passes no `open`. It only joins to keep its place in the order,
+   * and is sent even if the opening fails.
    */
-  open(connection: unknown, open: OpenSession, { timeoutMs, signal }: Limits): Promise<void> {
+  open(connection: unknown, open: OpenSession | undefined, { timeoutMs, signal }: Limits): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      const current = this.#opening;
-      const opening =
-        current !== undefined && current.connection === connection ? current : this.#begin(connection, open);
-      const resume = (failure: unknown): void => {
+      const opening = this.isOpening(connection) ? this.#opening! : this.#begin(connection, open!);
+      const resume = (failure: unknown): void => settle(open === undefined ? undefined : failure);
+      const settle = (failure: unknown): void => {
         timer?.cancel();
         signal?.removeEventListener('abort', abort);
         opening.waiters.delete(resume);
@@ -102,7 +109,7 @@ export class WriteSession {
         else reject(failure);
       };
       const leave = (reason: unknown): void => {
-        resume(reason);
+        settle(reason);
         if (opening.waiters.size > 0) return;
         this.#end(opening);
         opening.abort.abort();

@@ -14,7 +14,7 @@ export interface TraceEvent {
 export interface CallTraceEvent extends TraceEvent {
   /** The gRPC method, such as `etcdserverpb.KV/Put`. */
   readonly method: string;
-  /** True for a call to an embedded member. */
+  /** True for a call to a member that runs in this process. */
   readonly isEmbedded: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The interface between the client and its transports, which carry encoded messages to one
- * endpoint. Production uses HTTP/2; the simulator substitutes its own network.
+ * The interface between `Calls` and the transports, which carry encoded messages to one
+ * endpoint. A Client uses HTTP/2, and an embedded handle a channel to its member.
  */
 
 import type { AsyncReader } from '../common/mailbox.ts';
@@ -39,6 +39,8 @@ export interface Channel {
    * Otherwise the client calls only etcd's methods.
    */
   readonly carriesAnyPath?: boolean;
+  /** @internal Set while the member runs in this process. */
+  readonly inProcess?: InProcessChannel | undefined;
   /**
    * Connects if necessary. Resolves when the attempt has succeeded or failed: the next call is then
    * either sent or fails immediately with `sent: false`. Rejects only with an RpcError after
@@ -52,6 +54,21 @@ export interface Channel {
   bidiStream(path: string, attempt: Attempt): BidiStream;
   /** Rejects new calls and stops connecting. Calls in flight complete. */
   close(): void;
+}
+
+/**
+ * @internal A faster way to make the first attempt of a unary call to a member in this process. It
+ * takes one promise instead of three, and the response of a put is never encoded.
+ */
+export interface InProcessChannel {
+  /** Resolves with the decoded response, or with the result of the listener after a failure. */
+  call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown>;
+}
+
+/** @internal Learns the outcome of an attempt. */
+export interface AttemptListener {
+  succeeded(): void;
+  failed(failure: unknown): Promise<unknown>;
 }
 
 /** Creates a channel without connecting it. */

@@ -24,8 +24,6 @@ export interface Credentials {
   readonly peer?: string;
   /** Identifies an exactly-once write. */
   readonly requestId?: RequestId | undefined;
-  /** Receives the encoded InternalRaftRequest when the call's write is proposed. */
-  proposed?(entry: Buffer): void;
 }
 
 /**
@@ -203,8 +201,7 @@ export class Access implements AuthListener {
     caller: Caller,
   ): void {
     try {
-      const proposal = this.#options.proposals.propose(request, done, 0, caller);
-      call?.proposed?.(proposal.data);
+      this.#options.proposals.propose(request, done, 0, caller);
     } catch (error) {
       if (!(error instanceof KvError && error.code === 'notCapable')) throw error;
       this.#proposeAgreed(call, request, reply);

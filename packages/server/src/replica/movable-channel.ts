@@ -1,15 +1,22 @@
 /** A channel whose target can be replaced while it is in use. */
 import type { Clock } from '@quorate/base';
 import { RpcError } from '@quorate/client';
-import { type Attempt, type BidiStream, type Channel, Mailbox } from '@quorate/client/internal';
+import {
+  type Attempt,
+  type BidiStream,
+  type Channel,
+  embeddedEndpoint as endpoint,
+  Mailbox,
+} from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
-import { endpoint } from '../services/local-call.ts';
 
 /**
  * Sends each call to the current target. Without one, {@link connect} waits and calls fail as
  * unsent. Targets are owned by their creator, so neither moving nor `close` affects them.
  */
 export class MovableChannel implements Channel {
+  /** A write in flight can lose its target, so it needs a request ID. */
+  readonly carriesAnyPath = true;
   readonly #clock: Clock;
   /** Callbacks to run at the next move. */
   readonly #waiters = new Set<() => void>();
@@ -27,6 +34,10 @@ export class MovableChannel implements Channel {
 
   get isConnected(): boolean {
     return this.#target?.isConnected === true;
+  }
+
+  get inProcess(): Channel['inProcess'] {
+    return this.#target?.inProcess;
   }
 
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {

@@ -3,7 +3,7 @@
  * the production FleetReplica, and its calls to other hosts use the real channel.
  */
 import { type Clock, type Logger, silentLogger, silentMeter, unlessAborted } from '@quorate/base';
-import { type Channel, Http2Channel, parseEndpoint, Services } from '@quorate/client/internal';
+import { Calls, type Channel, Http2Channel, parseEndpoint, Services } from '@quorate/client/internal';
 import {
   type FleetMemberContext,
   FleetReplica,
@@ -15,7 +15,6 @@ import {
   type MemberConfig,
   memberServices,
   type Replica,
-  ReplicaCaller,
   storeName,
   walDirectory,
 } from '@quorate/server';
@@ -116,7 +115,7 @@ export class ReplicaHost {
       (replica) => {
         if (!host.process.alive) return;
         this.#fleet.opened(this, startMs);
-        this.#open = { replica, db: new Services(new ReplicaCaller(replica.channel, { clock, random })) };
+        this.#open = { replica, db: new Services(Calls.embedded(replica.channel, { clock, random })) };
         this.hasJoined = true;
         if (this.isLeaving) this.leave();
       },

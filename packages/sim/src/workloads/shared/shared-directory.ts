@@ -6,8 +6,8 @@
 import { isAtLeast } from '@quorate/apply';
 import { type Clock, Notifier, silentLogger, sleep } from '@quorate/base';
 import { ClosedError, CompactedError } from '@quorate/client';
-import { Services } from '@quorate/client/internal';
-import { ReplicaCaller, SharedReplica } from '@quorate/server';
+import { Calls, Services } from '@quorate/client/internal';
+import { SharedReplica } from '@quorate/server';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { SimProcess } from '../../cluster/process.ts';
 import { logUniform, pick } from '../../cluster/random.ts';
@@ -202,7 +202,7 @@ class SharedDirectoryRun implements Workload {
     const options = { ...reporting, clock, directory, settings: {}, requiredSettings: [] };
     const replica = await SharedReplica.start(options, closing);
     worker.replica = replica;
-    const caller = new ReplicaCaller(replica.channel, { clock, random });
+    const caller = Calls.embedded(replica.channel, { clock, random });
     closing.addEventListener('abort', () => {
       caller.close();
       replica.close().then(() => this.host.kill(simProcess), onFatal);

@@ -1,0 +1,132 @@
+/** The state of one call, and how each kind of call makes an attempt on a channel. */
+import {
+  type AnyMethod,
+  type Codec,
+  emptyBytes,
+  encodeIdentifiedWrite,
+  identifiedMethods,
+  type RequestId,
+  ResponseHeader,
+} from '@quorate/proto';
+import { endedByMember } from '../common/errors.ts';
+import type { Attempt, AttemptListener } from '../transport/channel.ts';
+import type { CallOptions } from './call-options.ts';
+import { type RetryMode, reachMaxMs } from './call-retry.ts';
+import type { Slot, WaitLimits } from './endpoint-pool.ts';
+import type { Credentials } from './login.ts';
+import type { RetriableWrite } from './retriable-write.ts';
+
+/** Continues a call whose first attempt has failed. */
+export type Resume = (call: Call, failure: unknown) => Promise<unknown>;
+
+/** The state that the attempts of a call share. */
+export class Call implements WaitLimits, AttemptListener {
+  readonly method: AnyMethod;
+  readonly options: CallOptions;
+  readonly deadlineMs: number | undefined;
+  reachByMs: number | undefined;
+  /** The encoded request. It is empty for a bidirectional stream. */
+  bytes: Buffer = emptyBytes;
+  mode: RetryMode = 'safe';
+  isRead = false;
+  /** The endpoint that the caller chose, if any. */
+  only: Slot | undefined = undefined;
+  /** Set for a write that may get a request ID. */
+  write: RetriableWrite | undefined = undefined;
+  /** True if an earlier attempt of a write may have taken effect. */
+  wasSent = false;
+  /** Set while the first attempt takes the shortcut to a member in this process. */
+  resume: Resume | undefined = undefined;
+
+  /** The number of the current attempt, from 1. The following fields describe that attempt. */
+  attempt = 1;
+  credentials: Credentials | undefined = undefined;
+  slot: Slot | undefined = undefined;
+  sentMs: number;
+
+  constructor(method: AnyMethod, options: CallOptions, timeoutMs: number | undefined, nowMs: number) {
+    this.method = method;
+    this.options = options;
+    const hasDeadline = timeoutMs !== undefined && timeoutMs !== Number.POSITIVE_INFINITY;
+    this.deadlineMs = hasDeadline ? nowMs + Number(timeoutMs) : undefined;
+    this.reachByMs = timeoutMs === undefined ? nowMs + reachMaxMs : undefined;
+    this.sentMs = nowMs;
+  }
+
+  get isUnbounded(): boolean {
+    return this.options.timeoutMs === Number.POSITIVE_INFINITY;
+  }
+
+  get signal(): AbortSignal | undefined {
+    return this.options.signal;
+  }
+
+  /** Returns the request ID of the attempt, if it is a write and its endpoint has a session. */
+  takeId(): RequestId | undefined {
+    return this.write?.send(this.slot!.session!);
+  }
+
+  pathWith(id: RequestId | undefined): string {
+    return id === undefined ? this.method.path : identifiedMethods.get(this.method.path)!.path;
+  }
+
+  requestWith(id: RequestId | undefined): Buffer {
+    const { method, bytes } = this;
+    return id === undefined ? bytes : encodeIdentifiedWrite(identifiedMethods.get(method.path)!, id, bytes);
+  }
+
+  succeeded(): void {
+    this.write?.succeeded(this.sentMs);
+    this.write?.end();
+  }
+
+  failed(failure: unknown): Promise<unknown> {
+    return this.resume!(this, failure);
+  }
+}
+
+/** Sends an attempt of a call, and converts the reply to the result. */
+export interface Exchange<Reply, Result> {
+  send(call: Call, attempt: Attempt): Promise<Reply>;
+  read(reply: Reply, codec: Codec<unknown>): Result;
+}
+
+export const unaryExchange: Exchange<Buffer, unknown> = {
+  send(call, attempt) {
+    const id = call.takeId();
+    return call.slot!.channel!.unary(call.pathWith(id), call.requestWith(id), attempt);
+  },
+  read: decodeResponse,
+};
+
+/** One request on a bidirectional stream, and its first response. */
+export const firstResponseExchange: Exchange<Buffer, unknown> = {
+  async send({ method, bytes, slot }, attempt) {
+    const stream = slot!.channel!.bidiStream(method.path, attempt);
+    stream.send(bytes);
+    for await (const reply of stream.responses) return reply;
+    throw endedByMember(slot!.endpoint.text);
+  },
+  read: decodeResponse,
+};
+
+interface BegunStream {
+  readonly messages: AsyncIterator<Buffer>;
+  readonly first: IteratorResult<Buffer>;
+}
+
+/** A server stream up to its first message, until which it can be retried on another endpoint. */
+export const streamExchange: Exchange<BegunStream, BegunStream> = {
+  async send({ method, bytes, slot }, attempt) {
+    const messages = slot!.channel!.serverStream(method.path, bytes, attempt)[Symbol.asyncIterator]();
+    return { messages, first: await messages.next() };
+  },
+  read: (begun) => begun,
+};
+
+/** Decodes a response. A missing header gets default values, as other missing fields do. */
+export function decodeResponse(bytes: Buffer, codec: Codec<unknown>): unknown {
+  const response = codec.decode(bytes) as { header?: ResponseHeader | undefined };
+  if (response.header === undefined && 'header' in response) response.header = ResponseHeader.create();
+  return response;
+}
