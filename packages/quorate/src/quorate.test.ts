@@ -3,10 +3,9 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { StorageError } from '@quorate/base';
-import { Client, ClosedError, type ValueSpace } from '@quorate/client';
-import { KvError } from '@quorate/proto';
+import { Client, ClosedError } from '@quorate/client';
 import fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { type OpenOptions, op, open, type Quorate, Session, TestClock } from './index.ts';
 import { logsOf } from './logger.ts';
 
@@ -46,34 +45,6 @@ describe('an embedded member', () => {
     expect((await second.kv.put('a', 'three')).header!.revision).toBe(written.header!.revision + 2);
   });
 
-  test('stores bytes as they were at the time of the put, even if they change afterward', async () => {
-    const db = await opening({ inMemory: true });
-    const value = Buffer.from('before');
-    const putting = db.kv.put('k', value);
-    value.fill(0);
-    await putting;
-    expect(await textAt(db, 'k')).toBe('before');
-  });
-
-  test.each([
-    ['a read', (db: ValueSpace) => db.json.get('')],
-    ['a write', (db: ValueSpace) => db.json.put('', 1)],
-    ['a conditional write', (db: ValueSpace) => db.json.save('', 1, { ifRevision: 0 })],
-    ['a write with a TTL', (db: ValueSpace) => db.json.put('', 1, { ttl: 60 })],
-    ['a retryable write', (db: ValueSpace) => db.json.put('', 1, { retry: 'always' })],
-    ['a delete', (db: ValueSpace) => db.json.delete('')],
-  ])('the stack trace of %s includes the caller, also in a namespace', async (_name, call) => {
-    const db = await opening({ inMemory: true });
-    async function saveOrder(space: ValueSpace): Promise<void> {
-      await call(space);
-    }
-    for (const space of [db, db.namespace('shop/')]) {
-      const error = (await saveOrder(space).catch((reason: unknown) => reason)) as Error;
-      expect(error.message).toContain('key is not provided');
-      expect(error.stack).toMatch(/saveOrder .*quorate\.test\.ts/);
-    }
-  });
-
   // Fifty or more callers in tight loops must not starve the event loop.
   test('yields to the event loop between batches of callers in tight loops', async () => {
     const db = await opening({ inMemory: true });
@@ -109,13 +80,6 @@ describe('an embedded member', () => {
       expect(JSON.parse(JSON.stringify(response)).header).toMatchObject({ memberId: String(db.memberId) });
     }
     expect(JSON.parse(JSON.stringify(responses[4])).leases).toEqual([{ id: String(id) }]);
-  });
-
-  test("rejects invalid requests with etcd's errors", async () => {
-    const db = await opening({ inMemory: true });
-    await expect(db.kv.put('', 'x')).rejects.toEqual(new KvError('emptyKey'));
-    await expect(db.kv.put('a', 'x', { lease: 7n })).rejects.toEqual(new KvError('leaseNotFound'));
-    await expect(db.kv.get('a', { revision: 99 })).rejects.toEqual(new KvError('futureRev'));
   });
 
   test('a watch delivers every revision once and in order, including past ones', async () => {
@@ -158,21 +122,6 @@ describe('an embedded member', () => {
       break;
     }
     expect(await textAt(db, 'k1')).toBeDefined();
-  });
-
-  test('an aborted call rejects with the reason, and a timed-out one with a deadline error', async () => {
-    const db = await opening({ inMemory: true });
-    const gone = new Error('gone');
-    await expect(db.kv.get('a', {}, { signal: AbortSignal.abort(gone) })).rejects.toBe(gone);
-    const controller = new AbortController();
-    await db.rpc.lock.lock({ name: Buffer.from('l') });
-    const waiting = db.rpc.lock.lock({ name: Buffer.from('l') }, { signal: controller.signal });
-    controller.abort(gone);
-    await expect(waiting).rejects.toBe(gone);
-    const late = db.rpc.lock.lock({ name: Buffer.from('l') }, { timeoutMs: 20 });
-    await expect(late).rejects.toThrow('context deadline exceeded');
-    // Both waiters have left the queue, and the holder remains.
-    await vi.waitFor(async () => expect((await db.kv.get('l/', { prefix: true })).count).toBe(1), 30_000);
   });
 
   test('several members run in one process, each with its own data', async () => {

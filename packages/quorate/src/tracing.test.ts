@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Client, Mutex, open, type Quorate, Session } from './index.ts';
 
 let db: Quorate;
@@ -24,29 +24,6 @@ function record(channel: string, ...phases: string[]): object[] {
   }
   return events;
 }
-
-describe.each([true, false])('calls with isEmbedded %s', (isEmbedded) => {
-  const space = (): Quorate | Client => (isEmbedded ? db : client);
-
-  test('publish each phase once, without keys or values', async () => {
-    await db.text.put('n/key', 'secret');
-    const events = record('quorate:call', 'start', 'end', 'error', 'asyncStart', 'asyncEnd');
-    expect(await space().namespace('n/').text.get('key', { timeoutMs: 30_000 })).toBe('secret');
-    const method = 'etcdserverpb.KV/Range';
-    expect(events).toEqual(['start', 'end', 'asyncStart', 'asyncEnd'].map((phase) => ({ phase, method, isEmbedded })));
-  });
-
-  test('publish their error, whose stack still includes the caller', async () => {
-    const events = record('quorate:call', 'error', 'asyncEnd');
-    async function applicationCode(): Promise<void> {
-      await space().kv.put('', 'value');
-    }
-    const error = await applicationCode().catch((failure: unknown) => failure);
-    expect((error as Error).stack).toContain('applicationCode');
-    const method = 'etcdserverpb.KV/Put';
-    expect(events).toEqual(['error', 'asyncEnd'].map((phase) => ({ phase, method, isEmbedded, error })));
-  });
-});
 
 test('each lock acquisition is one operation', async () => {
   const events = record('quorate:lock', 'asyncEnd');

@@ -1,0 +1,78 @@
+/** Opens each kind of handle for the contract suite, which runs the same cases on all of them. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { silentLogger } from '@quorate/base';
+import { Client, type OpenOptions, open, type Quorate } from '../index.ts';
+
+export type Handle = Quorate | Client;
+
+export const handleKinds = [
+  'plain',
+  'shared owner',
+  'shared non-owner',
+  'fleet replica without a seat',
+  'Client',
+] as const;
+export type HandleKind = (typeof handleKinds)[number];
+
+/** A handle on a new store. */
+export interface OpenHandle {
+  readonly db: Handle;
+  /** A temporary directory. */
+  readonly directory: string;
+  /** Closes the handle and the member that it calls, and deletes the directory. */
+  dispose(): Promise<void>;
+}
+
+export async function openHandle(kind: HandleKind): Promise<OpenHandle> {
+  const directory = mkdtempSync(join(tmpdir(), 'contract-'));
+  const opened: Handle[] = [];
+  const db = await connect(kind, directory, async (options) => {
+    const member = await open({ ...options, logger: silentLogger });
+    opened.unshift(member);
+    return member;
+  });
+  const dispose = async (): Promise<void> => {
+    for (const handle of [db, ...opened]) await handle.close();
+    rmSync(directory, { recursive: true });
+  };
+  return { db, directory, dispose };
+}
+
+async function connect(
+  kind: HandleKind,
+  directory: string,
+  start: (options: OpenOptions) => Promise<Quorate>,
+): Promise<Handle> {
+  const shared = { dataDir: join(directory, 'data'), shared: true };
+  switch (kind) {
+    case 'plain':
+      return start({ inMemory: true });
+    case 'shared owner':
+      return start(shared);
+    case 'shared non-owner':
+      await start(shared);
+      return start(shared);
+    case 'fleet replica without a seat': {
+      const replica = (name: string, url: string, voter: string): Promise<Quorate> =>
+        start({ name, dataDir: join(directory, name), cluster: { join: [voter], voters: 1, listenPeerUrls: [url] } });
+      const voter = await freeUrl();
+      await replica('a', voter, voter);
+      return replica('b', await freeUrl(), voter);
+    }
+    case 'Client': {
+      const { clientPorts } = await start({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
+      return new Client({ endpoints: [`127.0.0.1:${clientPorts[0]}`] });
+    }
+  }
+}
+
+async function freeUrl(): Promise<string> {
+  const server = createServer();
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  const { port } = server.address() as AddressInfo;
+  await new Promise((resolve) => server.close(resolve));
+  return `http://127.0.0.1:${port}`;
+}
