@@ -273,7 +273,10 @@ export class Calls implements Caller {
         }
       }
     } catch (error) {
-      const reported = call.write?.errorOf(error) ?? error;
+      let reported = call.write?.errorOf(error) ?? error;
+      // A write that a long takeover interrupted fails like the calls that waited with it.
+      if (this.#embedded !== undefined && isLostInFlight(reported) && error instanceof RpcError && !error.sent)
+        reported = asSent(error);
       call.write?.end();
       return failedCall(reported === error && call.wasSent ? asSent(error) : reported);
     }

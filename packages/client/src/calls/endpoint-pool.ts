@@ -261,7 +261,7 @@ export class EndpointPool {
         endpoint: '',
         sent: false,
         cause: this.#unreachable(slots),
-        explanation: slots.map(describeFailure).join('; '),
+        explanation: slots.map((slot) => `${slot.endpoint.text}: ${this.#reasonOf(slot)}`).join('; '),
       });
     }
     if (reachByMs !== undefined && reachByMs <= now) throw this.#unreachable(slots);
@@ -270,8 +270,13 @@ export class EndpointPool {
   /** Builds the error for unreachable endpoints from the most recent failure. */
   #unreachable(slots: readonly Slot[]): RpcError {
     const failed = slots.filter((slot) => slot.failures > 0).sort((a, b) => b.downUntilMs - a.downUntilMs)[0];
-    const { endpoint, lastError } = failed ?? slots[0]!;
-    return unreachable(endpoint.text, reasonOf(lastError));
+    const slot = failed ?? slots[0]!;
+    return unreachable(slot.endpoint.text, this.#reasonOf(slot));
+  }
+
+  /** During a takeover, the last error only says how the connection to the previous owner ended. */
+  #reasonOf({ isDialing, lastError }: Slot): string {
+    return this.#options.isEmbedded === true && isDialing ? 'no member is available yet' : reasonOf(lastError);
   }
 
   /** Resolves when a connection attempt or a backoff ends, with the slot if it was refused. */
@@ -305,10 +310,6 @@ export class EndpointPool {
 
 function unreachable(endpoint: string, details: string): RpcError {
   return new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: false });
-}
-
-function describeFailure({ endpoint, lastError }: Slot): string {
-  return `${endpoint.text}: ${reasonOf(lastError)}`;
 }
 
 /** Errors other than RpcError are local, such as a key that does not match its certificate. */
