@@ -32,13 +32,23 @@ async function addPods(names) {
 
 async function deletePod(name) {
   const child = children.get(name);
+  // One request is always in flight when the signal arrives.
+  const body = ReadableStream.from(slowly('1', '0'));
+  hosts.request(name, '/settings/last', { method: 'PUT', headers, body, duplex: 'half' }).catch(() => failedWrites++);
+  await sleep(100);
   const kill = setTimeout(() => child.kill('SIGKILL'), graceMs);
   exitCodes.push(await terminate(child, 'SIGTERM'));
   clearTimeout(kill);
   hosts.delete(name);
 }
 
-async function write(headers) {
+async function* slowly(first, rest) {
+  yield Buffer.from(first);
+  await sleep(500);
+  yield Buffer.from(rest);
+}
+
+async function write() {
   for (let i = 0; isDeploying; i++, await sleep(20)) {
     const options = { method: 'PUT', headers, body: String(i) };
     const response = await hosts.request(ready[i % ready.length], `/settings/s${i}`, options).catch(() => undefined);
@@ -49,7 +59,8 @@ async function write(headers) {
 
 writeFileSync(join(volumes, 'secret', 'peers'), 'a'.repeat(32), { mode: 0o600 });
 await addPods(['v0-0', 'v0-1', 'v0-2']);
-const writing = write(await hosts.login(ready[0]));
+const headers = await hosts.login(ready[0]);
+const writing = write();
 const exits = [];
 for (let version = 1; version <= Number(rollouts); version++) {
   for (const i of [0, 1, 2]) {

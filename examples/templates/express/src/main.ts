@@ -8,6 +8,8 @@ const server = app.listen(Number(process.env.PORT ?? 8080), process.env.HOST ?? 
 void countVotes(db, 5_000);
 
 async function stop(): Promise<void> {
+  // A keep-alive connection that is busy now would otherwise stay open after its response.
+  setInterval(() => server.closeIdleConnections(), 100).unref();
   await Promise.all([giveUpSeat(db), new Promise((resolve) => server.close(resolve))]);
   await db.close();
 }
