@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { MapChange } from './live-map.ts';
 import { bytesCodec, type InvalidValueError, jsonCodec, textCodec } from './value-codec.ts';
@@ -119,6 +119,32 @@ describe('conditional writes', () => {
     expect([String(kv!.value), cluster.leases.get(kv!.lease)]).toEqual(['ada', 60]);
     expect(await text.touch('nothing', { ttl: 60 })).toBe(false);
     await expect(text.touch('session', {} as never)).rejects.toThrow('ttl must be a number of seconds');
+  });
+
+  test('ttl returns the remaining seconds, Infinity for a permanent key, and undefined for a missing one', async () => {
+    const { client, text } = setUp();
+    await text.put('app/session', 'ada', { ttl: 30 });
+    await text.put('app/user', 'ada');
+    const { json } = client.namespace('app/');
+    expect(await Promise.all(['session', 'user', 'nothing'].map((key) => json.ttl(key)))).toEqual([
+      30,
+      Number.POSITIVE_INFINITY,
+      undefined,
+    ]);
+  });
+
+  test.each([
+    ['is deleted', undefined],
+    ['has moved to another lease', 60],
+  ])('ttl reads a key again if its lease expires during the call, and the key %s', async (_, ttl) => {
+    const { cluster, client, text } = setUp();
+    await text.put('session', 'ada', { ttl: 30 });
+    vi.spyOn(client.lease, 'timeToLive').mockImplementationOnce(async (id) => {
+      if (ttl !== undefined) await text.touch('session', { ttl });
+      cluster.endLease(id as bigint);
+      return client.lease.timeToLive(id);
+    });
+    expect(await text.ttl('session')).toBe(ttl);
   });
 });
 
