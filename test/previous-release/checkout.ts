@@ -17,7 +17,11 @@ const takenFromBuild = ['node_modules', 'dist', 'proto', 'packages/kvd/bin', 'pa
 export function assemble({ commit, renamed }: Release, directory: string): void {
   const env = { ...process.env, GIT_INDEX_FILE: join(directory, 'git-index') };
   const git = (args: string[], input = ''): string => execFileSync('git', args, { cwd: root, env, input }).toString();
-  git(['read-tree', commit]);
+  try {
+    git(['read-tree', commit]);
+  } catch (cause) {
+    throw new Error(`cannot read commit ${commit}; in a shallow clone, run \`git fetch --unshallow\``, { cause });
+  }
   const paths = git(['ls-files', '-z']).split('\0');
   const taken = paths.filter((path) => takenFromRelease.test(path));
   git(['checkout-index', '--stdin', '-z', `--prefix=${directory}/`], taken.join('\0'));
