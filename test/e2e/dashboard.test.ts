@@ -61,6 +61,18 @@ async function visitAll(dashboard: DashboardPage, look: (title: string) => Promi
   }
 }
 
+test('shows when a key expires', needsChromium, async () => {
+  const { id: lease } = await client.lease.grant(9_000);
+  await client.kv.put('expiring', 'value', { lease });
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  await dashboard.go('keys?key=expiring');
+  const detail = dashboard.page.getByRole('region', { name: 'Selected key' });
+  await expect.poll(() => detail.innerText(), pollOptions).toContain('expires in 2 h');
+  await client.lease.revoke(lease);
+  await expect.poll(() => detail.innerText(), pollOptions).toContain('expired or revoked');
+  await dashboard.close();
+});
+
 test('renders every view accessibly, using only the gateway and /metrics', needsChromium, async () => {
   const url = `http://${cluster.endpoints[0]}`;
   const dashboard = await DashboardPage.open(browser, url, { viewport: { width: 390, height: 844 } });

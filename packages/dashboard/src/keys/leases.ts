@@ -19,6 +19,12 @@ export async function leaseIds(signal: AbortSignal): Promise<readonly string[]> 
   return leases.map(({ ID }) => ID);
 }
 
+/** Returns the remaining TTL of a lease in seconds, or -1 if the lease does not exist. */
+export async function remainingTtl(id: string, signal: AbortSignal): Promise<number> {
+  const { TTL, grantedTTL } = await call<LeaseResponse>('lease/timetolive', { ID: id }, { signal });
+  return numberOf(grantedTTL) === 0 ? -1 : Math.max(numberOf(TTL), 0);
+}
+
 /** Browsers open at most six connections per host. This leaves one for the rest of the page. */
 const concurrency = 5;
 

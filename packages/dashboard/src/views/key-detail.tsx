@@ -3,14 +3,15 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
-import { useRequest } from '../components/hooks.ts';
+import { usePolling, useRequest } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
 import { Key } from '../components/text.tsx';
+import { remainingTtl } from '../keys/leases.ts';
 import { deleteKey, readKey, type Version } from '../keys/version.ts';
 import { urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
-import { count, size } from '../text/format.ts';
+import { count, size, span } from '../text/format.ts';
 import { commandLine } from '../text/shell.ts';
 import { KeyHistory } from './key-history.tsx';
 import { revisionOf, stateText } from './key-url.ts';
@@ -24,6 +25,8 @@ interface DetailProps {
   /** The URL of the key list. */
   readonly back: string;
 }
+
+const ttlRefreshMs = 2_000;
 
 export function KeyDetail({ name, at, back }: DetailProps): VNode {
   const isNow = at === '';
@@ -113,9 +116,21 @@ function Present({ version }: { readonly version: Version }): VNode {
         <dt>Version</dt>
         <dd>{count(number)}</dd>
         <dt>Lease</dt>
-        <dd>{lease === '0' ? 'none' : <a href={urlOf('leases', { id: lease })}>{idText(lease)}</a>}</dd>
+        <dd>{lease === '0' ? 'none' : <KeyLease id={lease} />}</dd>
       </dl>
       <TimeZone />
+    </>
+  );
+}
+
+function KeyLease({ id }: { readonly id: string }): VNode {
+  const request = useRequest((signal) => remainingTtl(id, signal), [id]);
+  usePolling(ttlRefreshMs, request);
+  const ttl = request.value;
+  return (
+    <>
+      <a href={urlOf('leases', { id })}>{idText(id)}</a>
+      {ttl !== undefined && <span class="muted"> · {ttl < 0 ? 'expired or revoked' : `expires in ${span(ttl)}`}</span>}
     </>
   );
 }
