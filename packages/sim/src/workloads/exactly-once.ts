@@ -190,7 +190,7 @@ class ExactlyOnceWorkload implements Workload {
   }
 }
 
-function expectEqual(what: string, actual: unknown, expected: unknown): void {
+export function expectEqual(what: string, actual: unknown, expected: unknown): void {
   const [got, wanted] = [actual, expected].map((value) => JSON.stringify(value));
   if (got !== wanted) throw new Error(`a client got ${got} for ${what}, instead of ${wanted}`);
 }

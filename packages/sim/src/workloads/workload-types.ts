@@ -15,6 +15,7 @@ import { clientWatchWorkload } from './client/watches.ts';
 import { corruptionWorkload } from './corruption.ts';
 import { deployerWorkload } from './deployer/deployer.ts';
 import { discoveryWorkload } from './discovery.ts';
+import { embeddedWorkload } from './embedded.ts';
 import { exactlyOnceWorkload } from './exactly-once.ts';
 import { fleetWorkload } from './fleet/fleet.ts';
 import { kvWorkload } from './kv.ts';
@@ -56,4 +57,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   exactlyOnceWorkload,
   sharedDirectoryWorkload,
   deployerWorkload,
+  embeddedWorkload,
 ];
