@@ -11,11 +11,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
+import { areEqual, leaderOf, sleep, untilCaughtUp } from './cluster-state.ts';
+import { type RestartableMember, startTrio } from './restartable-cluster.ts';
 import type { Kind } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
 import { SteadyWriters, type Writing, writeRows } from './steady-writers.ts';
-import { startTrio, type TrioMember } from './trio.ts';
-import { areEqual, leaderOf, sleep, untilCaughtUp } from './trio-state.ts';
 
 const { values } = parseArgs({
   options: {
@@ -95,11 +95,11 @@ async function measure(kind: Kind, valueBytes: number): Promise<object> {
 
 /** The most memory the leader had since the last call. */
 class PeakMemory {
-  readonly #member: TrioMember;
+  readonly #member: RestartableMember;
   readonly #timer: ReturnType<typeof setInterval>;
   #bytes = 0;
 
-  constructor(member: TrioMember) {
+  constructor(member: RestartableMember) {
     this.#member = member;
     this.#timer = setInterval(() => this.#sample(), 100);
   }

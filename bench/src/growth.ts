@@ -10,11 +10,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { fill } from './filling.ts';
-import { LoneMember, type Memory } from './lone-member.ts';
 import { medians } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, programOf } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
+import { type Memory, SingleMember } from './single-member.ts';
 
 const { values } = parseArgs({
   options: {
@@ -45,7 +45,7 @@ interface Sample {
 async function measure(kind: Kind): Promise<Sample[]> {
   const directory = join(values.directory, kind);
   rmSync(directory, { recursive: true, force: true });
-  const member = new LoneMember({ kind, directory, port });
+  const member = new SingleMember({ kind, directory, port });
   const samples: Sample[] = [];
   const { endpoint } = member;
   try {

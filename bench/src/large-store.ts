@@ -18,15 +18,15 @@ import { tmpdir } from 'node:os';
 import { join as pathOf } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
+import { untilHealthy } from './cluster-state.ts';
 import { backUpAndRestore } from './large/backups.ts';
 import { join } from './large/join.ts';
 import { startAfter } from './large/starts.ts';
 import { type StoredValues, scattered, valuesOf } from './large/values.ts';
+import { nameOf, type RestartableMember, startTrio } from './restartable-cluster.ts';
 import type { Kind } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
 import { writeRows } from './steady-writers.ts';
-import { nameOf, startTrio, type TrioMember } from './trio.ts';
-import { untilHealthy } from './trio-state.ts';
 
 const { values } = parseArgs({
   options: {
@@ -59,7 +59,13 @@ async function overwriteHalf(client: Client, stored: StoredValues, isFirst: bool
   await client.kv.compact(Number(header!.revision), { physical: true }, { timeoutMs: 1_800_000 });
 }
 
-async function measureStarts(client: Client, member: TrioMember, kind: Kind, file: string, stored: StoredValues) {
+async function measureStarts(
+  client: Client,
+  member: RestartableMember,
+  kind: Kind,
+  file: string,
+  stored: StoredValues,
+) {
   const startedMs = performance.now();
   for (let i = 0; i < 2 * Number(values.overwrites); i++) await overwriteHalf(client, stored, i % 2 === 0);
   print({ kind, overwrites: values.overwrites, tookS: Math.round((performance.now() - startedMs) / 1_000) });
@@ -72,7 +78,7 @@ async function measure(kind: Kind): Promise<void> {
   const directory = pathOf(values.directory, kind);
   const flags = values.flags.split(' ').filter((flag) => flag !== '');
   const cluster = { kind, directory, port: basePort, flags, program: values.program, keepsData: values.reuse };
-  const [member] = startTrio(cluster, 1) as [TrioMember];
+  const [member] = startTrio(cluster, 1) as [RestartableMember];
   const client = new Client({ endpoints: [member.endpoint] });
   const stored = valuesOf(Number(values['store-mb']) * 1e6, Number(values['value-bytes']));
   const dataDirectory = pathOf(directory, nameOf(0));

@@ -9,11 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { fill } from './filling.ts';
-import { type Disk, LoneMember, type Memory } from './lone-member.ts';
 import { median } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, programOf } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
+import { type Disk, type Memory, SingleMember } from './single-member.ts';
 
 const { values } = parseArgs({
   options: {
@@ -55,7 +55,7 @@ const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve,
 async function measure(kind: Kind): Promise<Findings> {
   const directory = join(values.directory, kind);
   rmSync(directory, { recursive: true, force: true });
-  const member = new LoneMember({ kind, directory, port });
+  const member = new SingleMember({ kind, directory, port });
   try {
     await member.start();
     const beganMs = performance.now();
@@ -78,7 +78,7 @@ async function measure(kind: Kind): Promise<Findings> {
   }
 }
 
-async function restart(member: LoneMember, signal: 'SIGTERM' | 'SIGKILL'): Promise<Start> {
+async function restart(member: SingleMember, signal: 'SIGTERM' | 'SIGKILL'): Promise<Start> {
   await member.end(signal);
   const healthyMs = await member.start();
   const cpuSeconds = member.cpuSeconds();

@@ -11,11 +11,11 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
+import { type RestartableMember, startTrio } from './restartable-cluster.ts';
 import { formatRestarts, type Restart } from './restarts-report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import type { Kind } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
-import { startTrio, type TrioMember } from './trio.ts';
 
 const { values } = parseArgs({
   options: {
@@ -46,7 +46,7 @@ class Puts {
   #lastMs = performance.now();
   #longestGapMs = 0;
 
-  constructor(members: readonly TrioMember[]) {
+  constructor(members: readonly RestartableMember[]) {
     this.#clients = members.map(({ endpoint }) => new Client({ endpoints: [endpoint] }));
     this.#timer = setInterval(() => this.#put(), putEveryMs);
   }
@@ -96,11 +96,11 @@ function httpGet(endpoint: string, path: string): Promise<string | undefined> {
   });
 }
 
-async function untilHealthy({ endpoint }: TrioMember): Promise<void> {
+async function untilHealthy({ endpoint }: RestartableMember): Promise<void> {
   while ((await httpGet(endpoint, '/health')) === undefined) await sleep(healthPollMs);
 }
 
-async function leaderOf(members: readonly TrioMember[]): Promise<TrioMember> {
+async function leaderOf(members: readonly RestartableMember[]): Promise<RestartableMember> {
   for (;;) {
     for (const member of members) {
       const metrics = (await httpGet(member.endpoint, '/metrics')) ?? '';

@@ -12,12 +12,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
+import { areEqual, leaderOf, metricOf, sleep, untilCaughtUp, untilHealthy } from './cluster-state.ts';
 import { overwriting, valuesOf } from './large/values.ts';
+import { type RestartableMember, startTrio } from './restartable-cluster.ts';
 import type { Kind } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
 import { SteadyWriters, writeRows } from './steady-writers.ts';
-import { startTrio, type TrioMember } from './trio.ts';
-import { areEqual, leaderOf, metricOf, sleep, untilCaughtUp, untilHealthy } from './trio-state.ts';
 
 const { values } = parseArgs({
   options: {
@@ -45,7 +45,7 @@ interface RestartTimes {
   readonly cpuS: number;
 }
 
-async function restart(member: TrioMember, members: readonly TrioMember[]): Promise<RestartTimes> {
+async function restart(member: RestartableMember, members: readonly RestartableMember[]): Promise<RestartTimes> {
   await member.kill(signal);
   const startedMs = performance.now();
   const sinceS = (): number => Number(((performance.now() - startedMs) / 1_000).toFixed(1));
@@ -57,7 +57,7 @@ async function restart(member: TrioMember, members: readonly TrioMember[]): Prom
 }
 
 /** Returns the number of snapshots that `members` have sent since they started. */
-async function snapshotsSentBy(members: readonly TrioMember[]): Promise<number> {
+async function snapshotsSentBy(members: readonly RestartableMember[]): Promise<number> {
   const sent = await Promise.all(members.map((member) => metricOf(member, 'etcd_network_snapshot_send_success')));
   return sent.reduce<number>((sum, count) => sum + (count ?? 0), 0);
 }

@@ -1,6 +1,6 @@
 /** Writes at a fixed rate and records the latency and outages that callers observe. */
 import { type Client, op } from '@quorate/client';
-import { sleep } from './trio-state.ts';
+import { sleep } from './cluster-state.ts';
 
 export interface Writing {
   readonly writers: number;

@@ -239,7 +239,7 @@ describe('kvd returns the same responses as etcd', needs('etcd 3.5', oracle !== 
     await kvd?.close();
   });
 
-  async function mustAgree(calls: readonly Call[], user?: string): Promise<void> {
+  async function expectAgreement(calls: readonly Call[], user?: string): Promise<void> {
     const [ours, etcds] = await Promise.all(sides.map((side) => side.told(calls, user)));
     expect(ours).toEqual(etcds);
   }
@@ -248,13 +248,13 @@ describe('kvd returns the same responses as etcd', needs('etcd 3.5', oracle !== 
     ['leases with boundary ids and TTLs', leaseCalls],
     ['watches with boundary ids and revisions', watchCalls],
     ['unknown members and invalid URLs', memberCalls],
-  ])('%s', (_name, calls) => mustAgree(calls));
+  ])('%s', (_name, calls) => expectAgreement(calls));
 
   test('invalid or unauthorized requests fail with the same error', async () => {
-    await mustAgree(founding);
+    await expectAgreement(founding);
     for (const user of ['root', 'a', 'n']) for (const side of sides) await side.login(user);
-    for (const user of ['', 'n', 'a', 'root']) await mustAgree(doubtful, user);
-    await mustAgree([[auth.methods.authDisable, {}]], 'root');
+    for (const user of ['', 'n', 'a', 'root']) await expectAgreement(doubtful, user);
+    await expectAgreement([[auth.methods.authDisable, {}]], 'root');
   });
 
   test('a member update preserves the order of the URLs', async () => {

@@ -6,7 +6,7 @@ import type { Transcript } from './server-side.ts';
 class Difference extends Error {}
 
 /** Throws a Difference unless the transcripts match. */
-export function mustAgree(sequence: Sequence, etcd: Transcript, kvd: Transcript): void {
+export function expectAgreement(sequence: Sequence, etcd: Transcript, kvd: Transcript): void {
   const operations = sequence.operations.filter((one) => one !== undefined);
   operations.forEach((operation, i) => {
     if (etcd.responses[i] !== kvd.responses[i]) {

@@ -1,7 +1,8 @@
 /**
  * Runs random call sequences against kvd and a real etcd. Every response field, status, error
- * message and watch event must match. text.ts lists the values that are masked, version-exceptions.ts the
- * operations that are skipped, and docs/internals/differences.md the reasons for both.
+ * message and watch event must match. text.ts lists the values that are masked,
+ * version-exceptions.ts the operations that are skipped, and docs/internals/differences.md the
+ * reasons for both.
  *
  * A failing sequence is shrunk and printed with both responses and a command that reproduces it.
  * Lanes run in parallel, each with its own pair of servers.
@@ -15,7 +16,7 @@ import { type EtcdInstallation, installedEtcds } from '../support/etcd-process.t
 import { grpcJsFlags } from '../support/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 import { sequence } from './arbitraries.ts';
-import { mustAgree, sequenceText } from './compare.ts';
+import { expectAgreement, sequenceText } from './compare.ts';
 import type { Sequence } from './operations.ts';
 import { Pair } from './pair.ts';
 import { type Connect, NodeWire, OwnWire } from './wire.ts';
@@ -90,7 +91,7 @@ class Lane {
     try {
       this.#pair ??= await Pair.start(this.#oracle, this.#connect, this.#kvdFlags);
       const [etcd, kvd] = await this.#pair.play(one);
-      mustAgree(one, etcd, kvd);
+      expectAgreement(one, etcd, kvd);
       this.count.sequences++;
       this.count.operations += etcd.responses.length;
       this.count.watched += etcd.watched.length;

@@ -28,7 +28,7 @@ import {
   StatusResponse,
   services,
 } from '@quorate/proto';
-import { withEvenAlarms } from '../support/twins.ts';
+import { withEvenAlarms } from '../support/paired-clusters.ts';
 import {
   type LeaseRef,
   namedLeases,

@@ -33,7 +33,9 @@ const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_200);
 const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
 /** Time limit for half of the sequences: ten times their duration on an idle host. */
 const limitMs = Math.max(1_200_000, runs * 600);
-/** Older etcd versions respond differently to several of these calls (see version-exceptions.ts). */
+/**
+ * Older etcd versions respond differently to several of these calls (see version-exceptions.ts).
+ */
 const installation = installedEtcds().find(({ minor }) => minor === '3.7');
 /** Suppresses the logging of failed logins, of which there are thousands. */
 const flags = ['--bcrypt-cost', '4', '--log-level', 'error'];
@@ -334,11 +336,11 @@ async function playAll(isOn: boolean): Promise<Set<string>> {
     fc.asyncProperty(sequence, async (steps) => {
       const [isFounded] = await Promise.all(sides.map((side) => side.clear(isOn)));
       if (isOn && isFounded !== true) {
-        for (const one of founding) await mustAgree(one);
+        for (const one of founding) await expectAgreement(one);
         for (const side of sides) side.founded();
       }
       for (const one of steps) {
-        const response = await mustAgree(one);
+        const response = await expectAgreement(one);
         if (/^\d/.test(response)) errors.add(response);
       }
     }),
@@ -347,7 +349,7 @@ async function playAll(isOn: boolean): Promise<Set<string>> {
   return errors;
 }
 
-async function mustAgree(one: Step): Promise<string> {
+async function expectAgreement(one: Step): Promise<string> {
   const [ours, theirs] = (await Promise.all(sides.map((side) => side.play(one)))) as [string, string];
   if (ours !== theirs) expect({ ...one, reply: ours }).toEqual({ ...one, reply: theirs });
   return ours;

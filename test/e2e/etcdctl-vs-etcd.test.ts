@@ -6,7 +6,7 @@ import type { ByteResult } from '../support/byte-command.ts';
 import { type EtcdInstallation, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 import { runEtcdctl } from '../support/etcdctl.ts';
 import { grpcJsFlags } from '../support/kvd-process.ts';
-import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/paired-clusters.ts';
 import { type CtlCase, ctlCases, quotaCases } from './ctl-cases.ts';
 import { afterQuotaCases, rejectedEverywhere, serverCases } from './server-cases.ts';
 

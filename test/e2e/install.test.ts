@@ -24,7 +24,7 @@ import { promisify } from 'node:util';
 import { findProgram, needs } from '@quorate/base/testing';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type ExampleStage, exampleStories } from '../support/example-stories.ts';
+import { type ExampleStage, exampleStories } from '../support/example-checks.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { copyTemplate, linkPackages, recentNode, runReplicas, templates, testTemplate } from '../support/templates.ts';

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { SessionResult } from '../support/command-session.ts';
-import { leveledKeys, normalizeSession, type Side, sides } from '../support/ctl-sides.ts';
+import { leveledKeys, normalizeSession, type Side, sides } from '../support/ctl-comparison.ts';
 import { EtcdProcess, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 
 /** Uses only the newest etcd, because these tests take a minute per version. */

@@ -8,9 +8,9 @@ import { neutralEnvironment, runBytes } from '../support/byte-command.ts';
 import { installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { countingSince, logsCounting } from '../support/lease-holders.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/paired-clusters.ts';
 import { RawClient } from '../support/raw-client.ts';
 import { leaderOf } from '../support/storm.ts';
-import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 
 const { leaseGrant, leaseRevoke, leaseTimeToLive } = services.lease.methods;
 const installation = installedEtcds().at(-1);

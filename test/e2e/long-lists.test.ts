@@ -49,7 +49,7 @@ const withThread = (): Promise<true> =>
     return listThreads() > 0 ? true : undefined;
   });
 
-function mustBeRight({ header, kvs, count }: RangeResponse): void {
+function expectCorrect({ header, kvs, count }: RangeResponse): void {
   expect(count).toBe(keyCount);
   expect(kvs.map((kv) => kv.key.toString())).toEqual(Array.from({ length: keyCount }, (_, i) => keyOf(i)));
   for (const kv of kvs) {
@@ -81,7 +81,7 @@ test('a long list under writes equals the short lists at its revision', async ()
     const response = send();
     await writeUntil(response);
     const whole = await response;
-    mustBeRight(whole);
+    expectCorrect(whole);
     const revision = whole.header!.revision;
     const pages = Array.from({ length: keyCount / 20 }, (_, page) =>
       send({ key: Buffer.from(keyOf(page * 20)), limit: 20, revision }),
@@ -93,7 +93,7 @@ test('a long list under writes equals the short lists at its revision', async ()
 test('lists stay correct during compaction and defragmentation', async () => {
   await withThread();
   const lists = (async () => {
-    for (let i = 0; i < 12; i++) mustBeRight(await send({ serializable: i % 2 === 0 }));
+    for (let i = 0; i < 12; i++) expectCorrect(await send({ serializable: i % 2 === 0 }));
   })();
   const upkeep = (async () => {
     for (let i = 0; i < 3; i++) {
@@ -111,8 +111,8 @@ test.each(['SIGKILL', 'SIGTERM'] as const)('lists interrupted by %s are either c
   const outcomes = Promise.allSettled(lists);
   await Promise.race(lists);
   expect(await member.kill(signal)).toBe(signal === 'SIGKILL' ? signal : 0);
-  for (const outcome of await outcomes) if (outcome.status === 'fulfilled') mustBeRight(outcome.value);
+  for (const outcome of await outcomes) if (outcome.status === 'fulfilled') expectCorrect(outcome.value);
   member.start();
   await member.healthy();
-  mustBeRight(await send());
+  expectCorrect(await send());
 });

@@ -9,9 +9,9 @@ import type { ByteResult } from '../support/byte-command.ts';
 import { type EtcdInstallation, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { runEtcdctl } from '../support/etcdctl.ts';
 import { runKvctlHere } from '../support/kvctl.ts';
+import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/paired-clusters.ts';
 import { freePorts } from '../support/ports.ts';
 import { RawClient } from '../support/raw-client.ts';
-import { etcdTwin, kvdTwin, normalize, type Twin } from '../support/twins.ts';
 
 const [oldest, newest] = [etcdsToCompare()[0]!, etcdsToCompare().at(-1)!];
 /** Without this, etcd rejects changes until all members have been connected for five seconds. */

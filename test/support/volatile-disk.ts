@@ -67,7 +67,7 @@ export class VolatileDisk implements FuseContent {
   }
 
   read(offset: number, sizeBytes: number): Buffer {
-    this.#mustBeOn();
+    this.#assertPoweredOn();
     return this.#content.subarray(offset, offset + sizeBytes);
   }
 
@@ -91,13 +91,13 @@ export class VolatileDisk implements FuseContent {
   }
 
   #count(): void {
-    this.#mustBeOn();
+    this.#assertPoweredOn();
     if (--this.#requestsLeft > 0) return;
     this.fail();
-    this.#mustBeOn();
+    this.#assertPoweredOn();
   }
 
-  #mustBeOn(): void {
+  #assertPoweredOn(): void {
     if (!this.#isOn) throw new Error('the disk has no power');
   }
 }

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { RestartableMember } from '../restartable-cluster.ts';
 import { findEtcd, root } from '../servers.ts';
-import type { TrioMember } from '../trio.ts';
 
 export interface Step {
   readonly step: string;
@@ -23,7 +23,7 @@ const ticksPerSecond = 100;
  * and deletes its data first, to free disk space for the restores.
  */
 export async function* backUpAndRestore(
-  member: TrioMember,
+  member: RestartableMember,
   { directory, dataDirectory, rounds }: { directory: string; dataDirectory: string; rounds: number },
 ): AsyncGenerator<Step, void> {
   const backup = join(directory, 'backup.db');

@@ -1,9 +1,15 @@
 /** Measures how a new member receives a large store while callers overwrite its values. */
 import { constants, setPriority } from 'node:os';
 import type { Client } from '@quorate/client';
+import { metricOf, sleep, untilCaughtUp } from '../cluster-state.ts';
+import {
+  nameOf,
+  peerUrlOf,
+  type RestartableClusterOptions,
+  type RestartableMember,
+  startMember,
+} from '../restartable-cluster.ts';
 import { type ObservedLatency, SteadyWriters } from '../steady-writers.ts';
-import { nameOf, peerUrlOf, startMember, type TrioMember, type TrioOptions } from '../trio.ts';
-import { metricOf, sleep, untilCaughtUp } from '../trio-state.ts';
 import { overwriting, type StoredValues } from './values.ts';
 
 export interface Join {
@@ -22,8 +28,8 @@ const catchUpTimeoutMs = 1_800_000;
 /** Adds a second member as a learner, so that writes never wait for it. */
 export async function join(
   client: Client,
-  member: TrioMember,
-  options: TrioOptions,
+  member: RestartableMember,
+  options: RestartableClusterOptions,
   stored: StoredValues,
   mbPerSecond: number,
 ): Promise<Join> {

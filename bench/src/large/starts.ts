@@ -1,7 +1,7 @@
 /** Measures the startup time of a member with a large store, and how much it reads from disk. */
 import { execFileSync } from 'node:child_process';
-import type { TrioMember } from '../trio.ts';
-import { metricOf, untilHealthy } from '../trio-state.ts';
+import { metricOf, untilHealthy } from '../cluster-state.ts';
+import type { RestartableMember } from '../restartable-cluster.ts';
 
 export interface Start {
   readonly after: string;
@@ -16,7 +16,7 @@ export interface Start {
 /** Stops and restarts the member. If `storeFile` is given, evicts it from the page cache first. */
 export async function startAfter(
   signal: 'SIGTERM' | 'SIGKILL',
-  member: TrioMember,
+  member: RestartableMember,
   storeFile?: string,
 ): Promise<Start> {
   const killedMs = performance.now();

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '@quorate/client';
 import { Redis } from 'ioredis';
+import { type RestartableMember, startTrio } from '../restartable-cluster.ts';
 import type { Kind } from '../servers.ts';
-import { startTrio, type TrioMember } from '../trio.ts';
 
 export interface Cluster {
   /** Environment variables that tell the services how to connect. */
@@ -112,7 +112,7 @@ export async function startEmbedded(directory: string, port: number): Promise<Cl
   return { ...clusterOf(members), env: { MEMBER: JSON.stringify(options) } };
 }
 
-async function servingTrio(kind: Kind, directory: string, port: number): Promise<TrioMember[]> {
+async function servingTrio(kind: Kind, directory: string, port: number): Promise<RestartableMember[]> {
   const members = startTrio({ kind, directory, port, flags: [] });
   try {
     await leaderOf(members);
@@ -123,7 +123,7 @@ async function servingTrio(kind: Kind, directory: string, port: number): Promise
   }
 }
 
-function clusterOf(members: readonly TrioMember[]): Cluster {
+function clusterOf(members: readonly RestartableMember[]): Cluster {
   return {
     env: { PORTS: members.map(({ endpoint }) => endpoint.split(':')[1]).join() },
     pids: members.map(({ pid }) => pid),
@@ -132,8 +132,8 @@ function clusterOf(members: readonly TrioMember[]): Cluster {
   };
 }
 
-async function leaderOf(members: readonly TrioMember[]): Promise<TrioMember> {
-  let leader: TrioMember | undefined;
+async function leaderOf(members: readonly RestartableMember[]): Promise<RestartableMember> {
+  let leader: RestartableMember | undefined;
   await within(startLimitMs, async () => {
     leader = (await Promise.all(members.map(async (member) => ((await leads(member)) ? [member] : [])))).flat()[0];
     return leader !== undefined;
@@ -141,7 +141,7 @@ async function leaderOf(members: readonly TrioMember[]): Promise<TrioMember> {
   return leader!;
 }
 
-async function leads({ endpoint }: TrioMember): Promise<boolean> {
+async function leads({ endpoint }: RestartableMember): Promise<boolean> {
   const client = new Client({ endpoints: [endpoint], timeoutMs: 1_000 });
   try {
     const { leader, header } = await client.maintenance.status();
@@ -153,7 +153,7 @@ async function leads({ endpoint }: TrioMember): Promise<boolean> {
   }
 }
 
-async function stopMembers(members: readonly TrioMember[]): Promise<void> {
+async function stopMembers(members: readonly RestartableMember[]): Promise<void> {
   await Promise.all(members.map((member) => member.kill()));
 }
 

@@ -106,7 +106,7 @@ function enable({ enabled, users }: AuthTables): AuthChange {
 /** Adds a user. The password is already hashed, because plaintext must not reach the log. */
 function addUser({ users }: AuthTables, { name, options, hashedPassword }: AuthUserAddRequest): AuthChange {
   if (name === '') throw new KvError('userEmpty');
-  mustBeStorable(name);
+  assertStorable(name);
   if (users.has(name)) throw new KvError('userAlreadyExist');
   const password = options?.noPassword === true ? emptyBytes : Buffer.from(hashedPassword, 'base64');
   return toUser(name, { name: Buffer.from(name), password, roles: [], options });
@@ -114,35 +114,35 @@ function addUser({ users }: AuthTables, { name, options, hashedPassword }: AuthU
 
 function deleteUser({ enabled, users }: AuthTables, { name }: AuthUserDeleteRequest): AuthChange {
   if (enabled && name === rootName) throw new KvError('invalidAuthManagement');
-  mustFind(users, name, 'userNotFound');
+  getOrThrow(users, name, 'userNotFound');
   return { users: new Map([[name, undefined]]), logsOut: name, narrows: true };
 }
 
 function changePassword({ users }: AuthTables, request: AuthUserChangePasswordRequest): AuthChange {
   const { name, hashedPassword } = request;
-  const user = mustFind(users, name, 'userNotFound');
+  const user = getOrThrow(users, name, 'userNotFound');
   const password = user.options?.noPassword === true ? emptyBytes : Buffer.from(hashedPassword, 'base64');
   return { ...toUser(name, { ...user, password }), logsOut: name };
 }
 
 /** Grants a role to a user. The `root` role can be granted without being created. */
 function grantRole({ users, roles }: AuthTables, { user: name, role }: AuthUserGrantRoleRequest): AuthChange {
-  const user = mustFind(users, name, 'userNotFound');
-  if (role !== rootName) mustFind(roles, role, 'roleNotFound');
+  const user = getOrThrow(users, name, 'userNotFound');
+  if (role !== rootName) getOrThrow(roles, role, 'roleNotFound');
   if (user.roles.includes(role)) return noChange;
   return toUser(name, { ...user, roles: [...user.roles, role].sort(byBytes) });
 }
 
 function revokeRole({ enabled, users }: AuthTables, { name, role }: AuthUserRevokeRoleRequest): AuthChange {
   if (enabled && name === rootName && role === rootName) throw new KvError('invalidAuthManagement');
-  const user = mustFind(users, name, 'userNotFound');
+  const user = getOrThrow(users, name, 'userNotFound');
   if (!user.roles.includes(role)) throw new KvError('roleNotGranted');
   return { ...toUser(name, withoutRole(user, role)), narrows: true };
 }
 
 function addRole({ roles }: AuthTables, { name }: AuthRoleAddRequest): AuthChange {
   if (name === '') throw new KvError('roleEmpty');
-  mustBeStorable(name);
+  assertStorable(name);
   if (roles.has(name)) throw new KvError('roleAlreadyExist');
   return toRole(name, { name: Buffer.from(name), keyPermission: [] });
 }
@@ -150,7 +150,7 @@ function addRole({ roles }: AuthTables, { name }: AuthRoleAddRequest): AuthChang
 /** Deletes a role and revokes it from all users. */
 function deleteRole({ enabled, users, roles }: AuthTables, { role }: AuthRoleDeleteRequest): AuthChange {
   if (enabled && role === rootName) throw new KvError('invalidAuthManagement');
-  mustFind(roles, role, 'roleNotFound');
+  getOrThrow(roles, role, 'roleNotFound');
   const holders = [...users].filter(([, user]) => user.roles.includes(role));
   return {
     roles: new Map([[role, undefined]]),
@@ -164,7 +164,7 @@ function grantPermission({ roles }: AuthTables, { name, perm }: AuthRoleGrantPer
   if (perm === undefined) throw new KvError('permissionNotGiven');
   const { key, rangeEnd } = perm;
   if (!isRange(key, rangeEnd)) throw new KvError('invalidAuthManagement');
-  const role = mustFind(roles, name, 'roleNotFound');
+  const role = getOrThrow(roles, name, 'roleNotFound');
   const others = role.keyPermission.filter((one) => !isSameRange(one, perm));
   const replaced = role.keyPermission.findIndex((one) => isSameRange(one, perm));
   const granted = { ...perm, key: Buffer.from(key), rangeEnd: Buffer.from(rangeEnd) };
@@ -176,19 +176,19 @@ function grantPermission({ roles }: AuthTables, { name, perm }: AuthRoleGrantPer
 }
 
 function revokePermission({ roles }: AuthTables, request: AuthRoleRevokePermissionRequest): AuthChange {
-  const role = mustFind(roles, request.role, 'roleNotFound');
+  const role = getOrThrow(roles, request.role, 'roleNotFound');
   const keyPermission = role.keyPermission.filter((one) => !isSameRange(one, request));
   if (keyPermission.length === role.keyPermission.length) throw new KvError('permissionNotGranted');
   return { ...toRole(request.role, { ...role, keyPermission }), narrows: true };
 }
 
-function mustFind<Row>(table: ReadonlyMap<string, Row>, name: string, missing: 'userNotFound' | 'roleNotFound'): Row {
+function getOrThrow<Row>(table: ReadonlyMap<string, Row>, name: string, missing: 'userNotFound' | 'roleNotFound'): Row {
   const row = table.get(name);
   if (row === undefined) throw new KvError(missing);
   return row;
 }
 
-function mustBeStorable(name: string): void {
+function assertStorable(name: string): void {
   if (Buffer.byteLength(name) > nameBytesMax) throw new KvError('requestTooLarge');
 }
 

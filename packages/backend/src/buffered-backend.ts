@@ -102,20 +102,20 @@ export class BufferedBackend implements Backend {
   }
 
   get(bucket: Bucket, key: Key): Buffer | undefined {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const change = this.#buffer.get(bucket, key);
     if (change !== undefined) return change ?? undefined;
     return this.#engine.get(bucket, key);
   }
 
   range(bucket: Bucket, range: RowRange): Row[] {
-    this.#mustBeOpen();
+    this.#assertOpen();
     if (isEmpty(range)) return [];
     return takeRows(this.#cursor(bucket, range, false), range.limit ?? Number.POSITIVE_INFINITY);
   }
 
   visit(bucket: Bucket, range: RowRange, visit: RowVisit): void {
-    this.#mustBeOpen();
+    this.#assertOpen();
     if (isEmpty(range)) return;
     visitRows(this.#cursor(bucket, range, true), range.limit ?? Number.POSITIVE_INFINITY, visit);
   }
@@ -125,24 +125,24 @@ export class BufferedBackend implements Backend {
   }
 
   put(bucket: Bucket, key: Key, value: Buffer): void {
-    this.#mustBeOpen();
-    mustFit(key);
+    this.#assertOpen();
+    assertFits(key);
     this.#buffer.put(bucket, key, value);
   }
 
   putAll(bucket: Bucket, puts: ManyPuts): void {
-    this.#mustBeOpen();
+    this.#assertOpen();
     this.#buffer.putAll(bucket, puts);
   }
 
   remove(bucket: Bucket, key: Key): void {
-    this.#mustBeOpen();
-    mustFit(key);
+    this.#assertOpen();
+    assertFits(key);
     this.#buffer.remove(bucket, key);
   }
 
   atomically<T>(change: () => T): T {
-    this.#mustBeOpen();
+    this.#assertOpen();
     if (this.#failure !== undefined) throw this.#failure;
     this.#isChanging = true;
     try {
@@ -169,27 +169,27 @@ export class BufferedBackend implements Backend {
   }
 
   commit(): Commit {
-    this.#mustBeOpen();
+    this.#assertOpen();
     return this.#commit();
   }
 
   sizeBytes(): number {
-    this.#mustBeOpen();
+    this.#assertOpen();
     return this.#engine.sizeBytes();
   }
 
   sizeInUseBytes(): number {
-    this.#mustBeOpen();
+    this.#assertOpen();
     return this.#engine.sizeInUseBytes();
   }
 
   async defragment(clock: Clock): Promise<Defragmentation | undefined> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     return this.#defragmenter.run(clock);
   }
 
   pinRows(): PinnedRows | undefined {
-    this.#mustBeOpen();
+    this.#assertOpen();
     const file = this.#engine.pinRows?.();
     if (file === undefined) return undefined;
     const pin = new Pin(this.#engine, file, () => {
@@ -202,7 +202,7 @@ export class BufferedBackend implements Backend {
 
   async openView(user: ViewUser = 'client'): Promise<BackendView> {
     await this.commit().done;
-    this.#mustBeOpen();
+    this.#assertOpen();
     checkViewLimit(this.#views.size, user);
     const engine = this.#engine;
     const view = new OwnedView(engine.openView(), engine, (closed) => {
@@ -214,7 +214,7 @@ export class BufferedBackend implements Backend {
   }
 
   close(): Promise<void> {
-    this.#mustBeOpen();
+    this.#assertOpen();
     this.#closing = this.#close();
     return this.#closing;
   }
@@ -339,7 +339,7 @@ export class BufferedBackend implements Backend {
     }
   }
 
-  #mustBeOpen(): void {
+  #assertOpen(): void {
     if (this.#closing !== undefined) throw new FatalError('the backend is closed');
   }
 }
@@ -435,6 +435,6 @@ function isEmpty({ from, to, limit }: RowRange): boolean {
   return (to !== undefined && to <= from) || (limit !== undefined && limit <= 0);
 }
 
-function mustFit(key: Key): void {
+function assertFits(key: Key): void {
   invariant(key.length <= keyLengthMax, 'a key is too long for the store', { length: key.length });
 }

@@ -17,7 +17,7 @@ const formatVersion = 1;
 export const format: string = `quorate ${formatVersion}`;
 
 /** Throws UnsupportedError if the format row `found` names a later format. */
-export function mustBeKnown(found: string | undefined): void {
+export function assertKnownFormat(found: string | undefined): void {
   const version = Number(/^quorate (\d+)/.exec(found ?? '')?.[1] ?? 0);
   if (version > formatVersion) throw new UnsupportedError(`a store of format ${version}, in which nothing was changed`);
 }

@@ -12,7 +12,7 @@ import {
   type Operation,
   wrote,
 } from './calls.ts';
-import type { Truth } from './truth.ts';
+import type { ReferenceHistory } from './reference-history.ts';
 
 /** A consistency violation, with the operations that demonstrate it, earliest first. */
 export interface Finding {
@@ -20,7 +20,7 @@ export interface Finding {
   readonly operations: readonly Operation[];
 }
 
-export function checkHistory(history: History, truth: Truth): Finding[] {
+export function checkHistory(history: History, truth: ReferenceHistory): Finding[] {
   const completed = history.completed();
   return [
     ...checkRealTime(completed.filter(({ operation }) => !isSerializable(operation))),
@@ -32,7 +32,7 @@ export function checkHistory(history: History, truth: Truth): Finding[] {
 }
 
 /** Checks a single operation against the reference history. */
-function checkEffect(operation: Operation, truth: Truth): string[] {
+function checkEffect(operation: Operation, truth: ReferenceHistory): string[] {
   const { call, outcome } = operation;
   const written = 'value' in call ? truth.revisionOf(call.value) : undefined;
   const appliedMs = written === undefined ? undefined : truth.appliedMs(written);
@@ -67,7 +67,7 @@ function checkEffect(operation: Operation, truth: Truth): string[] {
   }
 }
 
-function checkFill({ call }: Operation, { revision }: CallResult, truth: Truth): string[] {
+function checkFill({ call }: Operation, { revision }: CallResult, truth: ReferenceHistory): string[] {
   if (call.kind !== 'fill') return ['got the response of a multi-key write'];
   const elsewhere = call.pairs.find(([, value]) => truth.revisionOf(value) !== revision);
   if (elsewhere === undefined) return [];
@@ -76,7 +76,7 @@ function checkFill({ call }: Operation, { revision }: CallResult, truth: Truth):
   ];
 }
 
-function checkDelete(operation: Operation, result: CallResult & { kind: 'delete' }, truth: Truth): string[] {
+function checkDelete(operation: Operation, result: CallResult & { kind: 'delete' }, truth: ReferenceHistory): string[] {
   const { key } = operation.call;
   const revision = result.deleted > 0 ? result.revision - 1 : result.revision;
   if (!truth.isSure(key, revision)) return [];
@@ -87,7 +87,7 @@ function checkDelete(operation: Operation, result: CallResult & { kind: 'delete'
   return deletes.length === 1 ? [] : [`its delete is not at revision ${result.revision}`];
 }
 
-function checkGet(operation: Operation, result: CallResult & { kind: 'get' }, truth: Truth): string[] {
+function checkGet(operation: Operation, result: CallResult & { kind: 'get' }, truth: ReferenceHistory): string[] {
   const { key } = operation.call;
   if (!truth.isSure(key, result.revision)) return [];
   const expected = truth.at(key, result.revision);
@@ -102,7 +102,7 @@ function named(held: { readonly value: string; readonly modRevision: number } | 
 }
 
 /** A range delete must remove, in one revision, exactly the keys that existed before it. */
-function checkClear({ call }: Operation, result: CallResult & { kind: 'clear' }, truth: Truth): string[] {
+function checkClear({ call }: Operation, result: CallResult & { kind: 'clear' }, truth: ReferenceHistory): string[] {
   const { revision, deleted } = result;
   const before = deleted.length > 0 ? revision - 1 : revision;
   const there = truth.under(call.key, before).map(([key]) => key);
@@ -115,7 +115,7 @@ function checkClear({ call }: Operation, result: CallResult & { kind: 'clear' },
   return isWhole ? [] : [`its deletes are not at revision ${revision}`];
 }
 
-function checkList({ call }: Operation, result: CallResult & { kind: 'list' }, truth: Truth): string[] {
+function checkList({ call }: Operation, result: CallResult & { kind: 'list' }, truth: ReferenceHistory): string[] {
   const { revision } = result;
   const isSure = ([key]: readonly [string, string]): boolean => truth.isSure(key, revision);
   const found = JSON.stringify(result.found.filter(isSure));
@@ -123,7 +123,7 @@ function checkList({ call }: Operation, result: CallResult & { kind: 'list' }, t
   return found === expected ? [] : [`read ${found} at revision ${revision}, expected ${expected}`];
 }
 
-function checkSwap(operation: Operation, result: CallResult & { kind: 'swap' }, truth: Truth): string[] {
+function checkSwap(operation: Operation, result: CallResult & { kind: 'swap' }, truth: ReferenceHistory): string[] {
   const { call } = operation;
   if (call.kind !== 'swap') return ['got the response of a compare-and-swap'];
   const written = truth.revisionOf(call.value);

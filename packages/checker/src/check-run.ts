@@ -5,7 +5,7 @@
 import { type CompletedOperation, type History, isSerializable, type Operation, wrote } from './calls.ts';
 import { checkHistory, checkRealTime, type Finding } from './check-calls.ts';
 import { checkLeases, checkLocks, type LeaseHistory, type LockHold } from './locks-and-leases.ts';
-import { ObservedTruth, writesOf } from './observed-truth.ts';
+import { ObservedHistory, writesOf } from './observed-history.ts';
 import { type FinalState, type WatchLog, watchProblems } from './watches.ts';
 import { KnownWrites } from './writes.ts';
 
@@ -34,7 +34,7 @@ export function checkRun({ calls, firstRevision, watches, holds, leases, end }: 
     checkClusters(completed),
     checkMembers(completed),
     checkKeys(completed),
-    shortestFirst(checkHistory(calls, new ObservedTruth(known, completed))),
+    shortestFirst(checkHistory(calls, new ObservedHistory(known, completed))),
     [...checkLocks(holds), ...checkLeases(leases), ...seen].map((text) => ({ text, operations: [] })),
   ].flat();
 }

@@ -11,6 +11,6 @@ export { checkHistory, type Finding } from './check-calls.ts';
 export { checkRun, type Run } from './check-run.ts';
 export { historyLines } from './lines.ts';
 export type { LeaseHistory, LockHold, Span } from './locks-and-leases.ts';
-export type { StoredValue, Truth } from './truth.ts';
+export type { ReferenceHistory, StoredValue } from './reference-history.ts';
 export { checkWatches, type ObservedEvent, WatchLog, type WatchShape } from './watches.ts';
 export { WriteHistory, type Written } from './writes.ts';

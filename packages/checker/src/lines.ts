@@ -1,6 +1,6 @@
 /** Exports a history for external checkers, as one JSON line per operation and key. */
 import { type History, isSerializable, type Operation } from './calls.ts';
-import { changesOf } from './observed-truth.ts';
+import { changesOf } from './observed-history.ts';
 
 /**
  * Yields the linearizable operations that returned a result or may have had an effect. A multi-key

@@ -206,7 +206,7 @@ describe('retries', () => {
   test('a timeout error reports which members are reachable and that none has a leader', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
     network.behavior.set('a:1', StatusResponse.encode(StatusResponse.create({ header, leader: 0n })));
-    network.isUnanswered = (path) => path.endsWith('/Put');
+    network.dropsRequest = (path) => path.endsWith('/Put');
     const put = (): Promise<unknown> => client.kv.put('k', 'v', {}, { timeoutMs: 1_000 }).catch((error) => error);
     const both = await clock.outcome(Promise.all([put(), put()]));
     for (const error of (both as PromiseFulfilledResult<unknown[]>).value) {

@@ -104,7 +104,7 @@ export class Lessor {
 
   /** Removes a lease whose keys have already been deleted. Throws KvError leaseNotFound. */
   revoke(id: LeaseId): void {
-    const lease = this.#mustHave(id);
+    const lease = this.#getOrThrow(id);
     invariant(lease.lastKey === undefined, 'lease revoked before its keys were deleted', { id: formatId(id) });
     this.#leases.delete(id);
     this.#expiry.drop(lease);
@@ -158,7 +158,7 @@ export class Lessor {
 
   /** Returns the keys of a lease unsorted, which is faster for large leases. */
   attachedTo(id: LeaseId): Key[] {
-    return [...keysOf(this.#mustHave(id))];
+    return [...keysOf(this.#getOrThrow(id))];
   }
 
   /** Iterates over the keys of a lease without copying them. An unknown lease has none. */
@@ -171,7 +171,7 @@ export class Lessor {
 
   /** Returns the granted TTL in seconds. Throws KvError leaseNotFound. */
   ttlOf(id: LeaseId): number {
-    return this.#mustHave(id).ttl;
+    return this.#getOrThrow(id).ttl;
   }
 
   /**
@@ -179,7 +179,7 @@ export class Lessor {
    * down.
    */
   remainingOf(id: LeaseId): number {
-    const lease = this.#mustHave(id);
+    const lease = this.#getOrThrow(id);
     const left = Math.floor(this.#expiry.leftMs(lease) / 1000);
     return Math.min(lease.ttl, Math.max(left, 0));
   }
@@ -305,7 +305,7 @@ export class Lessor {
     this.#backend.put(buckets.lease, rowKeyOf(id), LeaseRecord.encode(record));
   }
 
-  #mustHave(id: LeaseId): Lease {
+  #getOrThrow(id: LeaseId): Lease {
     const lease = this.#leases.get(id);
     if (lease === undefined) throw new KvError('leaseNotFound');
     return lease;

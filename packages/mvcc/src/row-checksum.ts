@@ -51,7 +51,7 @@ export class RowReader {
   readAt(key: ByteRange, { bytes, at, end }: ByteRange): VerifiedRow {
     const { main, sub } = readRowKey(key);
     const tombstone = key.end - key.at > revisionKeyLength;
-    mustHoldChecksum(main, sub, end - at);
+    assertHasChecksum(main, sub, end - at);
     const record = bytes.subarray(at + checksumBytes, end);
     this.#check(main, sub, tombstone, record, bytes.readUInt32BE(at));
     return { main, sub, tombstone, record };
@@ -59,7 +59,7 @@ export class RowReader {
 
   /** Verifies a version's row and returns a view of its record. Throws CorruptionError. */
   verify(main: number, sub: number, tombstone: boolean, row: Buffer): Buffer {
-    mustHoldChecksum(main, sub, row.length);
+    assertHasChecksum(main, sub, row.length);
     const record = recordOf(row);
     this.#check(main, sub, tombstone, record, row.readUInt32BE(0));
     return record;
@@ -78,7 +78,7 @@ export class RowReader {
   }
 }
 
-function mustHoldChecksum(main: number, sub: number, sizeBytes: number): void {
+function assertHasChecksum(main: number, sub: number, sizeBytes: number): void {
   if (sizeBytes < checksumBytes) throw new CorruptionError('backend', 'row is too short', { main, sub, sizeBytes });
 }
 

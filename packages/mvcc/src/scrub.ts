@@ -44,7 +44,7 @@ export function* scrubOthers(backend: Backend): Generator<ScrubSlice> {
 export function* scrub(parts: ScrubParts): Generator<ScrubSlice> {
   let last: Key = '';
   const visit = (row: StoredRow): void => {
-    mustBeIndexed(parts, row);
+    assertIndexed(parts, row);
     last = row.rowKey;
   };
   // Leave newer rows to the next pass, because writers can outpace the scrubber.
@@ -90,7 +90,7 @@ interface Read {
  * Checks that a row is in the index. Compacted rows are exempt, because they may leave the index
  * first.
  */
-function mustBeIndexed({ index, compactRevision }: ScrubParts, row: StoredRow): void {
+function assertIndexed({ index, compactRevision }: ScrubParts, row: StoredRow): void {
   if (row.main <= compactRevision) return;
   const { main, sub } = row;
   const id = index.findAny(readKeyValueKey(row.record), main);

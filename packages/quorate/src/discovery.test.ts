@@ -101,7 +101,7 @@ test('startup errors name the options of open() and the methods of db', async ()
 
 test.each([
   'start/join.ts',
-  'start/own-data.ts',
+  'start/identity-check.ts',
   'membership/peer-admission.ts',
   'discovery/agreement.ts',
   'discovery/discover.ts',

@@ -67,7 +67,7 @@ describe('a rate limiter', () => {
   test('every call honors its timeout and its signal', async () => {
     const { cluster, limiter } = setUp();
     const one = limiter();
-    cluster.network.isUnanswered = () => true;
+    cluster.network.dropsRequest = () => true;
     const callAll = (limits: object) =>
       Promise.allSettled([one.consume('ada', 1, limits), one.peek('ada', 1, limits), one.reset('ada', limits)]);
     const late = await cluster.clock.settle(callAll({ timeoutMs: 100 }));

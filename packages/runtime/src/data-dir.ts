@@ -119,11 +119,11 @@ async function own(real: string, clock: Clock, wait?: OwnerWait, advice?: string
 
 /** Like {@link acquireDataDir}, but throws StorageError instead of creating a missing directory. */
 export async function acquireExistingDataDir(path: string, clock: Clock): Promise<DataDir> {
-  await mustExist(path);
+  await assertExists(path);
   return own(await realpath(path), clock);
 }
 
-async function mustExist(path: string): Promise<void> {
+async function assertExists(path: string): Promise<void> {
   try {
     if ((await stat(path)).isDirectory()) return;
   } catch (error) {

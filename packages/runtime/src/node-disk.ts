@@ -223,13 +223,13 @@ class NodeFile implements DiskFile {
   }
 
   async write(position: number, bytes: Uint8Array): Promise<void> {
-    this.#mustBeWritable();
+    this.#assertWritable();
     this.#isUnsynced = true;
     await this.#writeAll(this.#fd, [bytes], position);
   }
 
   async writeAndSync(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const fd = this.#mustBeWritable();
+    const fd = this.#assertWritable();
     const sizeBytes = sizeOf(chunks);
     const done = this.#syncWrites.allows(sizeBytes)
       ? this.#syncWrites.run(() => this.#calls.writeNow(fd, chunks, position))
@@ -243,13 +243,13 @@ class NodeFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
-    this.#mustBeWritable();
+    this.#assertWritable();
     this.#isUnsynced = false;
     await this.#calls.sync(this.#fd);
   }
 
   async truncate(sizeBytes: number): Promise<void> {
-    this.#mustBeWritable();
+    this.#assertWritable();
     this.#isUnsynced = true;
     await call<void>((done) => ftruncate(this.#fd, sizeBytes, done));
   }
@@ -285,7 +285,7 @@ class NodeFile implements DiskFile {
     }
   }
 
-  #mustBeWritable(): number {
+  #assertWritable(): number {
     invariant(this.#commitFd !== undefined, 'write to a read-only file', { path: this.path });
     return this.#commitFd;
   }

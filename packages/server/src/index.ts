@@ -59,5 +59,5 @@ export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';
 export { type Booted, initialMemberIds, walDirectory } from './start/bootstrap.ts';
-export type { RevisionNote } from './state/past-revisions.ts';
+export type { RevisionSample } from './state/past-revisions.ts';
 export { StateMachine, type StateMachineOptions } from './state/state-machine.ts';

@@ -65,7 +65,7 @@ import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
 import { LiveState } from './state/live-state.ts';
-import { PastRevisions, type RevisionNote } from './state/past-revisions.ts';
+import { PastRevisions, type RevisionSample } from './state/past-revisions.ts';
 import { SpaceGate } from './state/space-gate.ts';
 import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
@@ -280,7 +280,7 @@ export class Member implements MemberServices {
   }
 
   /** Samples of the current revision over time, oldest first. */
-  get pastRevisions(): readonly RevisionNote[] {
+  get pastRevisions(): readonly RevisionSample[] {
     return this.#past.notes;
   }
 

@@ -5,7 +5,7 @@
 import type { Notifier } from '@quorate/base';
 import type { Space } from '@quorate/client';
 import { retryDelayMs } from '@quorate/client/internal';
-import type { SeenLease } from './seen-lease.ts';
+import type { ObservedLease } from './observed-lease.ts';
 import type { GroupView } from './view.ts';
 
 interface LeaseWatchOptions {
@@ -20,7 +20,7 @@ interface LeaseWatchOptions {
 /** The lease of an active member. */
 interface HeldLease {
   readonly lease: bigint;
-  readonly seen: SeenLease;
+  readonly seen: ObservedLease;
 }
 
 /** A slower response would be too stale to use. */

@@ -22,11 +22,11 @@ import {
   type StandbyRole,
 } from './member-options.ts';
 import { NeighborWatch } from './neighbor-watch.ts';
+import { isInLastSecond } from './observed-lease.ts';
 import { neighborsIn } from './placement.ts';
 import { Problems } from './problems.ts';
 import type { ActiveRecord, LastRecord } from './records.ts';
 import { NameTakenError, Registration } from './registration.ts';
-import { isInLastSecond } from './seen-lease.ts';
 import type { GroupSettings } from './settings.ts';
 import { type StandbyStatus, statusOf } from './status.ts';
 import type { OwnRecords } from './transactions.ts';

@@ -4,6 +4,7 @@
  */
 import type { KeyValue } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
+import { ObservedLease } from './observed-lease.ts';
 import type { Neighbors } from './placement.ts';
 import {
   type ActiveRecord,
@@ -17,7 +18,6 @@ import {
   readMember,
   readOrder,
 } from './records.ts';
-import { SeenLease } from './seen-lease.ts';
 import { defaultSettings, type GroupSettings, readSettings } from './settings.ts';
 
 /** A key of the group. Browsers pass its name and value as decoded text. */
@@ -40,7 +40,7 @@ export interface PresentMember extends MemberRecord {
 interface Holder extends ActiveRecord {
   readonly token: number;
   readonly lease: bigint;
-  readonly seen: SeenLease;
+  readonly seen: ObservedLease;
 }
 
 /** One role of the group. */
@@ -170,7 +170,7 @@ export class GroupView {
 
   #hold(slot: number, { value, lease, createRevision, modRevision }: StoredKey): void {
     const before = this.#slotOf(slot).holder;
-    const seen = new SeenLease(before?.lease === lease ? before.seen.ttlMs : this.#delayMs);
+    const seen = new ObservedLease(before?.lease === lease ? before.seen.ttlMs : this.#delayMs);
     const holder = { ...readActive(value), lease, token: createRevision, seen };
     this.#change(slot, { holder, changedAt: modRevision });
   }

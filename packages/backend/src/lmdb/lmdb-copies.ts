@@ -50,7 +50,7 @@ export class LmdbCopies implements Copies {
       const reason = 'Windows cannot replace an open file; save a backup and restore it instead';
       throw new StorageError('backend', 'rename', reason, { path });
     }
-    await this.#mustHave(bytes + reserveBytes);
+    await this.#assertFreeSpace(bytes + reserveBytes);
     await removeStore(copyPath);
     const points = new CopyCrashPoints(crash);
     const engine = await openEngine(copyPath, points);
@@ -59,10 +59,10 @@ export class LmdbCopies implements Copies {
   }
 
   checkFreeSpace(): Promise<void> {
-    return this.#options.directory.use(() => this.#mustHave(reserveBytesMin));
+    return this.#options.directory.use(() => this.#assertFreeSpace(reserveBytesMin));
   }
 
-  async #mustHave(neededBytes: number): Promise<void> {
+  async #assertFreeSpace(neededBytes: number): Promise<void> {
     const { path, freeBytes: request = freeBytesAt } = this.#options;
     const freeBytes = await request(path);
     if (freeBytes >= neededBytes) return;

@@ -121,7 +121,7 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   async open(name: string, reading: OpenScan = {}): Promise<Backend> {
-    this.#mustBeClosed(name);
+    this.#assertClosed(name);
     this.#open.add(name);
     try {
       const { directory } = this.#options;
@@ -138,15 +138,15 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   async replace(from: string, to: string): Promise<void> {
-    this.#mustBeClosed(from);
-    this.#mustBeClosed(to);
+    this.#assertClosed(from);
+    this.#assertClosed(to);
     await this.#directory.use((root) => renameStore(storePath(root, from), storePath(root, to)));
     if (this.#checked.delete(from)) this.#checked.add(to);
     else this.#checked.delete(to);
   }
 
   async remove(name: string): Promise<void> {
-    this.#mustBeClosed(name);
+    this.#assertClosed(name);
     this.#checked.delete(name);
     await this.#directory.use(async (root) => {
       const path = storePath(root, name);
@@ -258,7 +258,7 @@ class LmdbBackendFactory implements BackendFactory {
     return join(this.#directory.path, basename(path));
   }
 
-  #mustBeClosed(name: string): void {
+  #assertClosed(name: string): void {
     if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is already open', { name });
   }
 }

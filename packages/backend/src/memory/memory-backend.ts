@@ -86,7 +86,7 @@ export class MemoryBackendFactory implements BackendFactory {
   }
 
   #openStore(name: string, options: MemoryProcessOptions, visitor: RowVisitor | undefined): Backend {
-    this.#mustBeClosed(name);
+    this.#assertClosed(name);
     this.#stores.delete(name + copySuffix);
     let store = this.#stores.get(name);
     if (store === undefined) {
@@ -113,8 +113,8 @@ export class MemoryBackendFactory implements BackendFactory {
   }
 
   #replace(from: string, to: string): void {
-    this.#mustBeClosed(from);
-    this.#mustBeClosed(to);
+    this.#assertClosed(from);
+    this.#assertClosed(to);
     const store = this.#stores.get(from);
     if (store === undefined) throw new StorageError('backend', 'rename', 'no such store', { from });
     this.#stores.set(to, store);
@@ -122,11 +122,11 @@ export class MemoryBackendFactory implements BackendFactory {
   }
 
   #remove(name: string): void {
-    this.#mustBeClosed(name);
+    this.#assertClosed(name);
     this.#stores.delete(name);
   }
 
-  #mustBeClosed(name: string): void {
+  #assertClosed(name: string): void {
     if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is already open', { name });
   }
 }

@@ -150,7 +150,7 @@ test('a client with a certificate retries after a concurrent auth change', async
 test('a call waiting for a shared login logs in itself when the first caller gives up', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);
-  cluster.network.isUnanswered = () => cluster.network.seen.length === 1;
+  cluster.network.dropsRequest = () => cluster.network.seen.length === 1;
   const hasty = client.kv.get('a', {}, { timeoutMs: 100 });
   const patient = client.kv.put('a', '1', {}, { timeoutMs: 5_000 });
   expect(await cluster.clock.outcome(hasty)).toMatchObject({ reason: { status: Status.DEADLINE_EXCEEDED } });

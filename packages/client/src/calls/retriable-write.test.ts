@@ -183,7 +183,7 @@ test('requireLeader still fails immediately', async () => {
 
 test('a write that times out while it waits for a session was not sent', async () => {
   const { clock, network, put } = scripted();
-  network.isUnanswered = (path) => path === openSessionMethod.path;
+  network.dropsRequest = (path) => path === openSessionMethod.path;
   expect(await rejection(clock, put({ timeoutMs: 100 }))).toMatchObject({
     status: Status.DEADLINE_EXCEEDED,
     sent: false,

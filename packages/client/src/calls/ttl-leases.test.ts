@@ -100,7 +100,7 @@ test('a put that waits for a shared lease honors its timeout', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   for (let i = 0; i < 10; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
-  cluster.network.isUnanswered = () => true;
+  cluster.network.dropsRequest = () => true;
   const late = await cluster.clock.outcome(client.text.put('late', 'v', { ttl: 600, timeoutMs: 500 }));
   expect([late.status, cluster.clock.nowMs()]).toEqual(['rejected', 500]);
 });

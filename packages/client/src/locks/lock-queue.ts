@@ -103,7 +103,7 @@ export class Queue {
     const revision = mine?.createRevision ?? response.header.revision;
     this.#position = { key, revision };
     const owner = response.responses[1]?.responseRange?.kvs[0];
-    if (owner !== undefined) this.#mustBeContender(owner);
+    if (owner !== undefined) this.#assertContender(owner);
     return {
       key,
       revision,
@@ -130,7 +130,7 @@ export class Queue {
         const ahead = { ...oldest, maxCreateRevision: revision - 1 };
         [before] = (await space.kv.get(this.#prefix, ahead, withoutTimeout(signal))).kvs;
         if (before === undefined) return;
-        this.#mustBeContender(before);
+        this.#assertContender(before);
       }
       await deleted(space, { key: before.key, since: header.revision + 1 }, signal);
     }
@@ -190,7 +190,7 @@ export class Queue {
     return this.#session.waitsForAnyKey === true || isContender(kv);
   }
 
-  #mustBeContender(kv: KeyValue): void {
+  #assertContender(kv: KeyValue): void {
     if (!this.#isContender(kv)) throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
   }
 }

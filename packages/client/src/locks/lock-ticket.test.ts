@@ -103,10 +103,10 @@ describe('the shared lease', () => {
     const { cluster, clock, client, hold, names } = setUp();
     const { network } = cluster;
     const other = await hold(client, 'other');
-    network.isUnanswered = (path) => path.endsWith('Txn');
+    network.dropsRequest = (path) => path.endsWith('Txn');
     await clock.outcome(client.withLock('lock', () => {}, { timeoutMs: 100 }));
     const { endpoint, path, request } = network.seen.findLast((seen) => seen.path.endsWith('Txn'))!;
-    network.isUnanswered = () => false;
+    network.dropsRequest = () => false;
     await clock.run(20_000);
     const later = await hold(client, 'lock');
     network.serveUnary(endpoint, path, request);

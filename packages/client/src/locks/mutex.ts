@@ -101,7 +101,7 @@ export class Mutex {
    * failure the lock may still be held: call `unlock` again, or end the session.
    */
   async unlock(limits: Limits = {}): Promise<void> {
-    const position = this.#mustHold();
+    const position = this.#positionOrThrow();
     this.#isLeaving = true;
     await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
       this.#queue.release(position, { signal }),
@@ -119,7 +119,7 @@ export class Mutex {
    * not acquired the lock, or has released it.
    */
   isOwner(): Compare {
-    return isHeld(this.#mustHold());
+    return isHeld(this.#positionOrThrow());
   }
 
   async #acquireOrWithdraw<T>(limits: Limits, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
@@ -141,7 +141,7 @@ export class Mutex {
     this.#isLeaving = false;
   }
 
-  #mustHold(): QueuePosition {
+  #positionOrThrow(): QueuePosition {
     if (this.#position === undefined) throw new Error('the lock is not held');
     return this.#position;
   }

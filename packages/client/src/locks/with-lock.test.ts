@@ -122,7 +122,7 @@ test('each holder gets a higher fencing token than the one before', async () => 
 test('withLock honors its timeout when the members stop responding', async () => {
   const cluster = new MiniCluster();
   const { clock, network } = cluster;
-  network.isUnanswered = (path) => !path.endsWith('LeaseGrant');
+  network.dropsRequest = (path) => !path.endsWith('LeaseGrant');
   const late = await clock.outcome(cluster.client().withLock('lock', () => 'held', { timeoutMs: 1_000 }));
   expect(late).toMatchObject({ reason: { details: 'context deadline exceeded' } });
   expect(clock.nowMs()).toBe(1_250);
@@ -134,7 +134,7 @@ test('calls that do not wait for a lock fail by default when the members stop re
   const session = await Session.open(client);
   const [mutex, election] = [new Mutex(session, 'held'), new Election(session, 'won')];
   await Promise.all([mutex.lock(), election.campaign('me')]);
-  cluster.network.isUnanswered = () => true;
+  cluster.network.dropsRequest = () => true;
   const outcomes = Promise.allSettled([
     client.tryWithLock('free', () => 'held'),
     new Mutex(session, 'free').tryLock(),
@@ -182,10 +182,10 @@ test('a delayed cleanup of a failed attempt does not release a lock that was acq
   const cluster = new MiniCluster();
   const { clock, network } = cluster;
   const mutex = new Mutex(await Session.open(cluster.client()), 'lock');
-  network.isUnanswered = () => true;
+  network.dropsRequest = () => true;
   await clock.outcome(mutex.lock({ timeoutMs: 100 }));
   const delayed = network.seen.filter(({ path }) => path.includes('KV/'));
-  network.isUnanswered = () => false;
+  network.dropsRequest = () => false;
   await clock.settle(mutex.lock());
   for (const { endpoint, path, request } of delayed) network.serveUnary(endpoint, path, request);
   expect([delayed.length, Object.keys(cluster.state)]).toEqual([2, [mutex.key.toString()]]);

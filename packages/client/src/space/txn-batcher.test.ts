@@ -59,10 +59,10 @@ test("learns the server's limit on operations per transaction", async () => {
 
 test('a request without a response does not delay later ones', async () => {
   const { cluster, sizes, put } = setUp();
-  cluster.network.isUnanswered = () => true;
+  cluster.network.dropsRequest = () => true;
   void put('stuck');
   await cluster.clock.run(0);
-  cluster.network.isUnanswered = () => false;
+  cluster.network.dropsRequest = () => false;
   await cluster.clock.settle(Promise.all([put('a'), put('b')]));
   expect([sizes, Object.keys(cluster.state), cluster.clock.nowMs()]).toEqual([[1, 2], ['a', 'b'], 0]);
 });

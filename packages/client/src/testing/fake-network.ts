@@ -54,7 +54,7 @@ export class FakeNetwork {
   /** Handles unary calls to members in the `serves` state. May throw RpcError. */
   serveUnary: (endpoint: string, path: string, request: Buffer) => Buffer | Promise<Buffer> = () => Buffer.alloc(0);
   /** Selects methods that never get a response, even from a healthy member. */
-  isUnanswered: (path: string) => boolean = () => false;
+  dropsRequest: (path: string) => boolean = () => false;
   /** Handles streams to members in the `serves` state. */
   serveStream: (stream: FakeStream) => void = () => {};
   /** Whether new channels carry the methods of exactly-once writes. */
@@ -84,7 +84,7 @@ export class FakeNetwork {
       }
       this.seen.push({ endpoint: endpoint.text, path, request, attempt, atMs: this.#clock.nowMs() });
       attempt.signal?.throwIfAborted();
-      if (now === 'frozen' || this.isUnanswered(path)) return this.#timeOut(endpoint.text, attempt);
+      if (now === 'frozen' || this.dropsRequest(path)) return this.#timeOut(endpoint.text, attempt);
       if (now === 'serves') return this.serveUnary(endpoint.text, path, request);
       if (Buffer.isBuffer(now)) return now;
       throw fail(now.status, now.details, true);

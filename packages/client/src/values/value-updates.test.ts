@@ -49,7 +49,7 @@ describe('Values.update', () => {
   test('batching across keys does not replace the timeout of the client with that of another key', async () => {
     const { cluster } = setUp();
     const updates = new ValueUpdates(cluster.client({ timeoutMs: 500 }), jsonCodec, { batchesKeys: true });
-    cluster.network.isUnanswered = () => true;
+    cluster.network.dropsRequest = () => true;
     const failed: string[] = [];
     updates.update('patient', () => 1, { timeoutMs: 60_000 }).catch(() => failed.push('patient'));
     updates.update('default', () => 1, {}).catch(() => failed.push('default'));

@@ -60,10 +60,10 @@ describe('detection of a replaced store', () => {
   test('a watch retries the linearizable read when it fails', async () => {
     const { cluster, error } = await watched();
     cluster.wipe();
-    cluster.network.isUnanswered = (path) => path.endsWith('/Range');
+    cluster.network.dropsRequest = (path) => path.endsWith('/Range');
     await cluster.clock.run(1_000);
     expect(error()).toBeUndefined();
-    cluster.network.isUnanswered = () => false;
+    cluster.network.dropsRequest = () => false;
     await cluster.clock.run(10_000);
     expect(error()).toBeInstanceOf(StoreReplacedError);
   });

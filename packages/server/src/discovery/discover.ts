@@ -257,7 +257,7 @@ class Discovery {
       );
       return undefined;
     }
-    this.#mustBeNewEnough(newest);
+    this.#assertNewEnough(newest);
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
     if (this.#runtime.fleet !== undefined) return this.#waitForSeat(this.#runtime.fleet, newest, running);
@@ -310,7 +310,7 @@ class Discovery {
     return leader === noMember && members.some(({ incarnation }) => givenUp.includes(incarnation));
   }
 
-  #mustBeNewEnough({ neededVersion }: RemoteInfo): void {
+  #assertNewEnough({ neededVersion }: RemoteInfo): void {
     const { version } = this.#runtime.release ?? release;
     if (isAtLeast(version, neededVersion)) return;
     throw new StartError(

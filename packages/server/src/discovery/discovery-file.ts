@@ -130,16 +130,16 @@ interface StoredRecord {
 function parse(text: string): DiscoveryRecord {
   try {
     const { incarnation, promise, wasVoter, clusterId, peerUrls, met, retiredData } = JSON.parse(text) as StoredRecord;
-    const progress = clusterId === undefined ? met && { met } : { clusterId: mustBeId(clusterId), retiredData };
+    const progress = clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), retiredData };
     const fleet = { ...(peerUrls && { peerUrls }), ...progress };
-    if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter, ...fleet };
+    if (promise === undefined) return { incarnation: parseIdOrThrow(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
-      BootstrapPeer.create({ ...one, incarnation: mustBeId(one.incarnation) }),
+      BootstrapPeer.create({ ...one, incarnation: parseIdOrThrow(one.incarnation) }),
     );
     const { round, uniqueClusterId = false } = promise;
     const proposal = BootstrapProposal.create({ round, founders: initialMembers, uniqueClusterId });
-    const promised = { founding: proposal, givenUp: promise.givenUp.map(mustBeId) };
-    return { incarnation: mustBeId(incarnation), promised, wasVoter, ...fleet };
+    const promised = { founding: proposal, givenUp: promise.givenUp.map(parseIdOrThrow) };
+    return { incarnation: parseIdOrThrow(incarnation), promised, wasVoter, ...fleet };
   } catch (error) {
     const advice =
       'it is only used before the first startup completes, so move the data directory aside and start with an empty one';
@@ -147,7 +147,7 @@ function parse(text: string): DiscoveryRecord {
   }
 }
 
-function mustBeId(text: string): bigint {
+function parseIdOrThrow(text: string): bigint {
   const id = parseId(text);
   if (id === undefined) throw new Error(`invalid ID: ${text}`);
   return id;

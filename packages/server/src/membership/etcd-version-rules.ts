@@ -38,7 +38,7 @@ export function downgradeTarget(text: string): string {
  * cluster version, and downgradeInProcess if a downgrade is already running.
  */
 export function checkDowngrade(target: string, cluster: string, running: DowngradeInfo): void {
-  const from = mustParse(cluster);
+  const from = parseOrThrow(cluster);
   if (target !== textOf({ major: from.major, minor: from.minor - 1 }))
     throw new KvError('invalidDowngradeTargetVersion');
   if (running.enabled) throw new KvError('downgradeInProcess');
@@ -65,7 +65,7 @@ export function decideClusterVersion({ cluster, downgrade, servers }: ClusterVer
   if (cluster === undefined) return textOf(lowest);
   if (downgrade.enabled) return downgrade.targetVersion === cluster ? undefined : downgrade.targetVersion;
   if (known.includes(undefined)) return undefined;
-  const now = mustParse(cluster);
+  const now = parseOrThrow(cluster);
   return now.major === lowest.major && compare(now, lowest) < 0 ? textOf(lowest) : undefined;
 }
 
@@ -82,7 +82,7 @@ function parse(text: string): Version | undefined {
   return major === undefined || minor === undefined ? undefined : { major: Number(major), minor: Number(minor) };
 }
 
-function mustParse(clusterVersion: string): Version {
+function parseOrThrow(clusterVersion: string): Version {
   const version = parse(clusterVersion);
   if (version === undefined) throw new KvError('clusterVersionUnavailable');
   return version;

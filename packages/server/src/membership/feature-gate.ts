@@ -94,7 +94,7 @@ export class FeatureGate {
     if (this.isAgreed(needed)) return;
     await caughtUp(this.#options.reads);
     if (this.isAgreed(needed)) return;
-    this.#mustAllHave(needed);
+    this.#assertAllSupport(needed);
     options.runtime.logger[logLevel](
       'enabling a feature that raises the minimum kvd version; older members can no longer join the cluster',
       {
@@ -125,7 +125,7 @@ export class FeatureGate {
     return this.#options.runtime.release ?? release;
   }
 
-  #mustAllHave(needed: string): void {
+  #assertAllSupport(needed: string): void {
     const { memberId, runtime, state } = this.#options;
     const behind = state()
       .members.records()

@@ -162,7 +162,7 @@ export class AuthServer {
     const { password } = request;
     const withoutPassword = { ...request, password: '' };
     const hash = async (): Promise<AuthRequests[Name]> => {
-      const hashed = await this.#options.passwords.hash(mustFit(password), this.#options.bcryptCost);
+      const hashed = await this.#options.passwords.hash(assertFits(password), this.#options.bcryptCost);
       return { ...withoutPassword, hashedPassword: Buffer.from(hashed).toString('base64') };
     };
     this.#options.access.admit(call, 'administer', undefined, reply, (caller) => {
@@ -238,7 +238,7 @@ function truncate(text: string, bytesMax: number): string {
   return Buffer.from(text.slice(0, bytesMax + 1), 'utf16le').toString('utf16le');
 }
 
-function mustFit(password: string): string {
+function assertFits(password: string): string {
   if (Buffer.byteLength(password) <= passwordBytesMax) return password;
   throw new StatusError(Status.UNKNOWN, `bcrypt: password length exceeds ${passwordBytesMax} bytes`);
 }

@@ -39,7 +39,7 @@ import type { HistoryReaders } from '../state/history-readers.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
-import { mustBeStreamable, RangeServer, type ReadCall } from './range-server.ts';
+import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
 
 export interface KvServerOptions {
@@ -96,7 +96,7 @@ export class KvServer {
   rangeStream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     try {
       checkRangeRequest(request);
-      mustBeStreamable(request);
+      assertStreamable(request);
     } catch (error) {
       stream.fail(error);
       return;

@@ -35,7 +35,7 @@ import { type BackupOptions, sendBackup } from '../snapshots/backup-stream.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { StoreDefragmenter } from '../state/store-defragmenter.ts';
-import { SharedRuns } from './shared-runs.ts';
+import { SingleFlight } from './single-flight.ts';
 
 /** Maximum number of concurrent backup streams. */
 const backupsMax = 16;
@@ -55,7 +55,7 @@ export class MaintenanceServer {
   readonly #quota: Quota;
   readonly #hash: BackendHash;
   readonly #defragmenter: StoreDefragmenter;
-  readonly #hashes = new SharedRuns();
+  readonly #hashes = new SingleFlight();
   readonly #unfinished: UnfinishedBackups;
   #backups = 0;
 

@@ -19,7 +19,7 @@ import { beforeAll, beforeEach, expect, test } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ReadCost } from './expensive-reads.ts';
-import { mustBeStreamable, RangeServer } from './range-server.ts';
+import { assertStreamable, RangeServer } from './range-server.ts';
 
 const keyCount = 5_000;
 const rowsPerTurnMax = 1_000;
@@ -209,7 +209,7 @@ test.each([
   ],
   ['with a revision filter', { minModRevision: 1 }, 'RangeStream does not support revision filters'],
 ])('rejects a stream %s, as etcd does', (_name, more, rejection) => {
-  expect(() => mustBeStreamable(RangeRequest.create({ ...all, ...more }))).toThrow(rejection);
+  expect(() => assertStreamable(RangeRequest.create({ ...all, ...more }))).toThrow(rejection);
 });
 
 test.each([
@@ -226,7 +226,7 @@ test.each([
     end: () => {},
   } as unknown as ServerStream<RangeStreamResponse>;
   const request = RangeRequest.create({ ...all, ...more });
-  mustBeStreamable(request);
+  assertStreamable(request);
   server.stream(request, call, stream);
   while (turn());
   const response = send(more);

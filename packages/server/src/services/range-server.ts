@@ -112,7 +112,7 @@ export class RangeServer {
 
   /**
    * Streams a range in messages of bounded size. The last one carries the header, `more` and
-   * `count`. The request must have passed {@link mustBeStreamable}.
+   * `count`. The request must have passed {@link assertStreamable}.
    */
   stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     try {
@@ -229,7 +229,7 @@ export class RangeServer {
  * Accepts the orders that etcd equates with that of its index; another target without an order
  * means ascending, as in a range. Throws StatusError.
  */
-export function mustBeStreamable(request: RangeRequest): void {
+export function assertStreamable(request: RangeRequest): void {
   const { sortOrder, sortTarget, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   const isByKey = sortOrder === RangeRequestSortOrder.ASCEND && sortTarget === RangeRequestSortTarget.KEY;
   if (sortOrder !== RangeRequestSortOrder.NONE && !isByKey) {

@@ -9,10 +9,10 @@ import type { WriteStats } from '@quorate/wal';
 export const slowestRate: number = 20 * 1024 * 1024;
 const fastestRate = 1024 * 1024 * 1024;
 /**
- * A WAL write indicates disk contention if it takes `timesUsual` times the average from before the
- * transfer, clamped to these bounds.
+ * A WAL write indicates disk contention if it takes `timesBaseline` times the average from before
+ * the transfer, clamped to these bounds.
  */
-const slowSync = { timesUsual: 15, msMin: 5, msMax: 40 } as const;
+const slowSync = { timesBaseline: 15, msMin: 5, msMax: 40 } as const;
 /** Interval between rate adjustments. */
 const adjustIntervalMs = 100;
 const change = { up: 1.15, down: 0.6 } as const;
@@ -23,10 +23,10 @@ export class TransferRate {
   #adjustedMs: number;
   #isStrained = false;
 
-  /** `usual` holds the WAL write statistics from before the transfer. */
-  constructor(nowMs: number, usual: Pick<WriteStats, 'writes' | 'tookMs'>) {
-    const { timesUsual, msMin, msMax } = slowSync;
-    const slowMs = usual.writes === 0 ? msMax : (timesUsual * usual.tookMs) / usual.writes;
+  /** `baseline` holds the WAL write statistics from before the transfer. */
+  constructor(nowMs: number, baseline: Pick<WriteStats, 'writes' | 'tookMs'>) {
+    const { timesBaseline, msMin, msMax } = slowSync;
+    const slowMs = baseline.writes === 0 ? msMax : (timesBaseline * baseline.tookMs) / baseline.writes;
     this.#slowSyncMs = Math.min(msMax, Math.max(msMin, slowMs));
     this.#adjustedMs = nowMs;
   }

@@ -12,7 +12,7 @@
  */
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
-import { type Backend, mustBeOfKnownFormat, type OpenScan } from '@quorate/backend';
+import { assertKnownFileFormat, type Backend, type OpenScan } from '@quorate/backend';
 import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
 import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {
@@ -40,7 +40,7 @@ import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { type FoundIndex, fits, removeIndexFile, takeIndexFile } from '../state/index-file.ts';
 import { checkDirectoryWithoutData, checkMemberDirectory } from './directory-check.ts';
 import { forceNewCluster } from './force-new-cluster.ts';
-import { checkPeersBeforeBootstrap, findCluster, mustHaveOwn } from './join.ts';
+import { checkPeersBeforeBootstrap, findCluster, ownMemberOrThrow } from './join.ts';
 import { rebuildStore } from './rebuild.ts';
 import { finishRetirement, retire } from './retirement.ts';
 
@@ -168,7 +168,7 @@ async function bootstrapIds(
   config: MemberConfig,
   runtime: Runtime,
 ): Promise<Pick<PeerIdentity, 'clusterId' | 'memberId'>> {
-  const own = mustHaveOwn(config);
+  const own = ownMemberOrThrow(config);
   const ids = initialMemberIds(config);
   if (new Set(ids.values()).size !== ids.size)
     throw new StartError('two members of the initial cluster have the same URLs');
@@ -233,7 +233,7 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runti
   if (!(await hasCorruptionMarker(disk))) return false;
   if (await disk.exists(storeName)) {
     const file = await disk.open(storeName, { write: false });
-    await mustBeOfKnownFormat(file).finally(() => file.close());
+    await assertKnownFileFormat(file).finally(() => file.close());
   }
   if (when === 'damaged') return true;
   throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, {

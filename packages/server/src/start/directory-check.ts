@@ -11,8 +11,8 @@ import { PeerSearch, searchTimeoutMs } from '../discovery/peer-search.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { type Directory, decideStart, dependsOnNeighbors, type Neighbors, noNeighbors } from './directory-rules.ts';
+import { assertOwnIdentity } from './identity-check.ts';
 import { checkStillMember } from './join.ts';
-import { mustBeOwnData } from './own-data.ts';
 
 /** What a member's files say about its cluster. */
 export interface StoredMember {
@@ -43,7 +43,7 @@ export async function checkMemberDirectory(
   const { identity, appliedIndex } = stored;
   // The replicas of a fleet are interchangeable, and survive their removal.
   if (config.discovery?.fleet === undefined) {
-    mustBeOwnData(config, stored.members.map(memberOf), identity.memberId);
+    assertOwnIdentity(config, stored.members.map(memberOf), identity.memberId);
     const isListed = stored.members.some(({ id }) => id === identity.memberId);
     if (config.discovery !== undefined && isListed) await checkStillMember(runtime, { ...identity, appliedIndex });
   }

@@ -29,7 +29,7 @@ const responseTimeoutMs = 1_000;
  */
 export async function findCluster(config: MemberConfig, runtime: Runtime): Promise<Identity> {
   const names = settingNamesOf(runtime);
-  const own = mustHaveOwn(config);
+  const own = ownMemberOrThrow(config);
   const reasons: string[] = [];
   const responses = await fetchPeerInfos(config, runtime, reasons);
   const newest = responses.reduce<PeerResponse | undefined>(
@@ -107,7 +107,7 @@ export async function checkStillMember(
 }
 
 /** Returns this member's entry in `--initial-cluster`. Throws StartError if there is none. */
-export function mustHaveOwn(config: MemberConfig): InitialMember {
+export function ownMemberOrThrow(config: MemberConfig): InitialMember {
   const own = config.initialCluster.find((member) => member.name === config.name);
   if (own === undefined) {
     throw new StartError(`couldn't find local name "${config.name}" in the initial cluster configuration`);

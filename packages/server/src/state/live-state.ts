@@ -113,7 +113,7 @@ export class LiveState implements ReplicatedStateMachine {
   start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { consensus, membersChanged } = listeners;
     this.#listeners = listeners;
-    consensus.onApplied(() => this.#indexKeeper.maybeSave(this.#mustBeOpen()));
+    consensus.onApplied(() => this.#indexKeeper.maybeSave(this.#assertOpen()));
     consensus.onRestored(membersChanged);
     return this.#open(backend, knownIndex);
   }
@@ -133,7 +133,7 @@ export class LiveState implements ReplicatedStateMachine {
         resolve: (requestId, result, nowMs) => proposals.resolve(requestId, result, nowMs),
         headerPrefix: () => headers.prefix(),
         applyConfChange: (entry) =>
-          rawNode.applyConfChange(confChangeOf(entry), entry.index) ?? this.#mustBeOpen().applyLoop.confState,
+          rawNode.applyConfChange(confChangeOf(entry), entry.index) ?? this.#assertOpen().applyLoop.confState,
         membersChanged,
       },
     });
@@ -152,7 +152,7 @@ export class LiveState implements ReplicatedStateMachine {
    */
   apply(entries: readonly Entry[]): boolean {
     this.#slowApplies.begin();
-    const { applyLoop, commits } = this.#mustBeOpen();
+    const { applyLoop, commits } = this.#assertOpen();
     const isApplied = !commits.isBehind && this.#applyByTerm(applyLoop, entries);
     commits.touched(applyLoop.appliedIndex);
     if (!isApplied) return false;
@@ -177,7 +177,7 @@ export class LiveState implements ReplicatedStateMachine {
   }
 
   snapshot(isUrgent: boolean): LocalSnapshot {
-    const { commits, applyLoop, backend } = this.#mustBeOpen();
+    const { commits, applyLoop, backend } = this.#assertOpen();
     return {
       durableIndex: isUrgent ? commits.commitDurably() : commits.untilDurable(),
       confState: () => applyLoop.confState,
@@ -186,7 +186,7 @@ export class LiveState implements ReplicatedStateMachine {
   }
 
   sendSnapshot(message: Message, hooks: SendHooks): Promise<void> {
-    return this.transfer.send(message, this.#mustBeOpen().backend, hooks);
+    return this.transfer.send(message, this.#assertOpen().backend, hooks);
   }
 
   restore(index: number): Promise<void> {
@@ -231,7 +231,7 @@ export class LiveState implements ReplicatedStateMachine {
     await state?.close();
   }
 
-  #mustBeOpen(): StateMachine {
+  #assertOpen(): StateMachine {
     const state = this.#current;
     invariant(state !== undefined, 'state machine is not open');
     return state;

@@ -24,13 +24,13 @@ const keepEveryMs = 5 * minuteS * secondMs;
 const spacing = 1 / 100;
 
 /** The current revision at a wall-clock time. */
-export type RevisionNote = readonly [atMs: number, revision: number];
+export type RevisionSample = readonly [atMs: number, revision: number];
 
 export class PastRevisions {
   readonly #meter: Meter;
   readonly #keeper: NoteKeeper | undefined;
   /** Samples, oldest first. */
-  #notes: RevisionNote[] = [];
+  #notes: RevisionSample[] = [];
   #isLoaded = false;
   #notedMs = Number.NEGATIVE_INFINITY;
   #keptMs = Number.NEGATIVE_INFINITY;
@@ -59,7 +59,7 @@ export class PastRevisions {
   }
 
   /** All retained samples, oldest first. */
-  get notes(): readonly RevisionNote[] {
+  get notes(): readonly RevisionSample[] {
     return this.#notes;
   }
 
@@ -92,8 +92,8 @@ export class PastRevisions {
 }
 
 /** Drops samples that are too close together or older than the maximum age. */
-function thinned(notes: readonly RevisionNote[], nowMs: number): RevisionNote[] {
-  const kept: RevisionNote[] = [];
+function thinned(notes: readonly RevisionSample[], nowMs: number): RevisionSample[] {
+  const kept: RevisionSample[] = [];
   for (const [i, note] of notes.entries()) {
     const [nextMs] = notes[i + 1] ?? [nowMs];
     if (nextMs < nowMs - ages.at(-1)! * secondMs) continue;
@@ -104,12 +104,12 @@ function thinned(notes: readonly RevisionNote[], nowMs: number): RevisionNote[] 
 }
 
 /** Parses saved samples. Returns none if the text is truncated or otherwise invalid. */
-function notesIn(text: string): RevisionNote[] {
+function notesIn(text: string): RevisionSample[] {
   try {
     const notes: unknown = JSON.parse(text);
     const isNote = (one: unknown): boolean =>
       Array.isArray(one) && one.length === 2 && one.every((number) => Number.isSafeInteger(number));
-    return Array.isArray(notes) && notes.every(isNote) ? (notes as RevisionNote[]) : [];
+    return Array.isArray(notes) && notes.every(isNote) ? (notes as RevisionSample[]) : [];
   } catch {
     return [];
   }

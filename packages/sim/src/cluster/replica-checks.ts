@@ -3,13 +3,13 @@ import { allBuckets, buckets } from '@quorate/backend';
 import { KeyValue } from '@quorate/proto';
 import { ProgressState } from '@quorate/raft';
 import type { Member } from '@quorate/server';
-import type { Truth } from './truth.ts';
+import type { ReferenceHistory } from './reference-history.ts';
 
 /** Maximum number of past revisions that are read from a member. */
 const samplesMax = 6;
 
 /** Checks the current keys, their leases, and a sample of the history that is not compacted. */
-export function checkKeys(name: string, { state }: Member, truth: Truth): string[] {
+export function checkKeys(name: string, { state }: Member, truth: ReferenceHistory): string[] {
   const { store, leases } = state;
   const { currentRevision, compactRevision } = store;
   if (currentRevision > truth.lastRevision)

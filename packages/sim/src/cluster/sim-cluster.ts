@@ -6,13 +6,13 @@ import { checkHistory, type Finding, History } from '@quorate/checker';
 import { type InitialMember, initialMemberIds, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from '../scheduler.ts';
 import { forkRandom } from './random.ts';
+import { ReferenceHistory } from './reference-history.ts';
 import { checkKeys, compareReplicas, unfinishedWork } from './replica-checks.ts';
 import { Requests, type Result } from './requests.ts';
 import { checkSentBytes } from './sent-entries.ts';
 import { normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { Trace } from './trace.ts';
-import { Truth } from './truth.ts';
 
 /** Member settings that differ from the defaults. */
 export type SimConfig = Partial<MemberConfig>;
@@ -36,7 +36,7 @@ export class SimCluster {
   readonly scheduler: Scheduler = new Scheduler();
   readonly random: Random;
   readonly trace: Trace;
-  readonly truth: Truth = new Truth();
+  readonly truth: ReferenceHistory = new ReferenceHistory();
   readonly history: History = new History();
   readonly network: SimNetwork;
   readonly requests: Requests = new Requests();
@@ -116,7 +116,7 @@ export class SimCluster {
   /** Lowers the normal network and disk latency so that a put takes less than a millisecond. */
   useLowLatency(): void {
     this.normalDiskMs = 0.1;
-    this.network.usual = quickNetwork;
+    this.network.baseline = quickNetwork;
     this.network.calm();
     for (const member of this.members) member.diskDelayMs = this.normalDiskMs;
   }
@@ -290,7 +290,7 @@ export class SimCluster {
 }
 
 /** Throws an error that lists the first violations, if there are any. */
-export function mustHold(violations: readonly string[]): void {
+export function assertNoViolations(violations: readonly string[]): void {
   if (violations.length > 0) throw new Error(violations.slice(0, 5).join('\n'));
 }
 

@@ -20,12 +20,12 @@ import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
 import { SimProcess } from './process.ts';
 import { logUniform } from './random.ts';
+import type { ReferenceHistory } from './reference-history.ts';
 import { checkKeys } from './replica-checks.ts';
 import { drawAtomicBytes, injectedError, isInjected, latencyShares, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimPeers } from './sim-peers.ts';
 import type { Trace } from './trace.ts';
-import type { Truth } from './truth.ts';
 import { Volume } from './volume.ts';
 
 export interface SimMemberOptions {
@@ -34,7 +34,7 @@ export interface SimMemberOptions {
   readonly random: Random;
   readonly network: SimNetwork;
   readonly trace: Trace;
-  readonly truth: Truth;
+  readonly truth: ReferenceHistory;
   readonly logger?: Logger;
   /** Counts how often each crash point is reached. */
   readonly hits?: Map<string, number>;

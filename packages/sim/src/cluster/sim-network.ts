@@ -71,7 +71,7 @@ type RaftFacts = Pick<RaftCheckerOptions, 'initialVoters' | 'preVote'>;
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...normalNetwork };
   /** Network conditions in the absence of faults. */
-  usual: Readonly<NetworkFaults> = normalNetwork;
+  baseline: Readonly<NetworkFaults> = normalNetwork;
   /** Number of upcoming snapshot streams that break, although their link stays up. */
   snapshotsToBreak = 0;
   readonly scheduler: Scheduler;
@@ -158,7 +158,7 @@ export class SimNetwork {
 
   /** Restores normal latency, and stops loss, duplication and reordering. */
   calm(): void {
-    Object.assign(this.faults, this.usual);
+    Object.assign(this.faults, this.baseline);
   }
 
   connect(id: MemberId, endpoint: Endpoint): void {

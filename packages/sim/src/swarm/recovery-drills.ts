@@ -5,7 +5,7 @@
 import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import { mustHold, type SimCluster } from '../cluster/sim-cluster.ts';
+import { assertNoViolations, type SimCluster } from '../cluster/sim-cluster.ts';
 import { crashWithCorruptLog } from '../faults/data-faults.ts';
 
 const { put, deleteRange, compact } = services.kv.methods;
@@ -90,7 +90,7 @@ export class RecoveryDrills {
     const revision = truth.lastRevision;
     trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
     await requests.send(leader, compact, { revision, physical: true });
-    if (chance(this.#random, 70)) mustHold(await this.#cluster.compareReplicas());
+    if (chance(this.#random, 70)) assertNoViolations(await this.#cluster.compareReplicas());
   }
 }
 

@@ -6,7 +6,7 @@ import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
 import { RaftMonitor } from '../cluster/raft-monitor.ts';
 import { chance, pick } from '../cluster/random.ts';
-import { mustHold, SimCluster } from '../cluster/sim-cluster.ts';
+import { assertNoViolations, SimCluster } from '../cluster/sim-cluster.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import { HealthyQuorum } from '../faults/healthy-quorum.ts';
 import { FaultInjector } from '../faults/injector.ts';
@@ -158,9 +158,9 @@ class SeedRun {
     const testsClient = workloads.some((type) => type.testsClient === true);
     const drills = new RecoveryDrills(cluster, cluster.fork('drills'));
     await (testsClient ? drills.restart() : drills.changeAndRestart());
-    for (const workload of this.#workloads) mustHold((await workload.check?.()) ?? []);
+    for (const workload of this.#workloads) assertNoViolations((await workload.check?.()) ?? []);
     await this.#checkMembers();
-    mustHold(cluster.checkAll());
+    assertNoViolations(cluster.checkAll());
     if (!testsClient) await drills.corruptLog();
   }
 
@@ -183,9 +183,9 @@ class SeedRun {
     const { cluster } = this;
     await cluster.converge();
     await cluster.waitFor(() => (cluster.converged() ? cluster.checkAlarms()[0]?.concat(' disarmed') : 'convergence'));
-    mustHold(await cluster.compareReplicas());
+    assertNoViolations(await cluster.compareReplicas());
     await cluster.converge();
-    mustHold(cluster.checkReplicas());
+    assertNoViolations(cluster.checkReplicas());
   }
 
   /** Requires that no earlier failure blocks a defragmentation or a leadership transfer. */

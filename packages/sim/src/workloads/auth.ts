@@ -91,7 +91,7 @@ class Users implements Workload {
     this.#hosts = this.#context.cluster.members;
     for (const user of this.#former.slice(-4)) {
       await this.#logIn(user);
-      await this.#mustBeLockedOut(user);
+      await this.#expectLockedOut(user);
     }
     return [];
   }
@@ -136,7 +136,7 @@ class Users implements Workload {
     const { revision, cancelsWatches } = await this.#withdraw(user);
     if (!cancelsWatches) cancelWatch();
     await this.#change(kv.put, { key: user.range.key });
-    await this.#mustBeLockedOut(user);
+    await this.#expectLockedOut(user);
     await cluster.within(1_000, Promise.all(writes));
     cancelWatch();
     const late = revisions.find((one) => one > revision);
@@ -241,7 +241,7 @@ class Users implements Workload {
     return { revision: await ways[way]!(), cancelsWatches: way > 0 };
   }
 
-  async #mustBeLockedOut({ name, range, metadata }: User): Promise<void> {
+  async #expectLockedOut({ name, range, metadata }: User): Promise<void> {
     const requests = [this.#send(kv.put, { key: range.key }, metadata), this.#send(kv.range, range, metadata)];
     for (const request of requests) {
       const { error } = await this.#context.cluster.within<AnyResult>(1_000, request);

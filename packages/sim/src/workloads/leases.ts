@@ -95,7 +95,7 @@ class Lease {
     if (how === 'existing' && !(await put({ value }, 0n))) return;
     const sentMs = scheduler.nowMs;
     if (!(await put({ lease: this.id, ...(how === 'existing' ? { ignoreValue: true } : { value }) }, this.id))) return;
-    this.#mustHaveLivedAt(sentMs, 'accepted a key');
+    this.#expectAliveAt(sentMs, 'accepted a key');
     if (how === 'detached') await put({ value }, 0n);
     else this.keys.push(key);
     if (how === 'updated') await put({ value, ignoreLease: true }, this.id);
@@ -111,8 +111,8 @@ class Lease {
       return false;
     }
     this.#renewedMs = Math.max(this.#renewedMs, sentMs);
-    this.#mustHaveLivedAt(sentMs, 'was renewed');
-    if (this.isGone) this.#mustBeDueAt(this.#goneMs, 'a renewal succeeded later');
+    this.#expectAliveAt(sentMs, 'was renewed');
+    if (this.isGone) this.#expectDueAt(this.#goneMs, 'a renewal succeeded later');
     return true;
   }
 
@@ -132,7 +132,7 @@ class Lease {
       this.ended('a query did not find it');
       return undefined;
     }
-    this.#mustHaveLivedAt(sentMs, 'was reported');
+    this.#expectAliveAt(sentMs, 'was reported');
     const missing = keys.find((key) => !response.keys.some((listed) => listed.toString() === key));
     if (missing !== undefined) this.fail(`does not list its key ${missing}`);
     // The response is rounded down to seconds.
@@ -147,7 +147,7 @@ class Lease {
   ended(how: string): void {
     const { nowMs } = this.#context.scheduler;
     this.#goneMs = Math.min(this.#goneMs, nowMs);
-    this.#mustBeDueAt(nowMs, how);
+    this.#expectDueAt(nowMs, how);
   }
 
   fail(text: string): void {
@@ -157,14 +157,14 @@ class Lease {
     );
   }
 
-  #mustBeDueAt(atMs: number, how: string): void {
+  #expectDueAt(atMs: number, how: string): void {
     const rate = 1 + this.#context.cluster.clockDrift;
     const { sentMs, remainingMs } = this.#reported;
     const earlyMs = Math.max(this.#renewedMs + this.ttlMs / rate, sentMs + remainingMs / rate) - atMs;
     if (earlyMs > 0 && !this.#isRevoking) this.fail(`expired ${Math.ceil(earlyMs)} ms early: ${how}`);
   }
 
-  #mustHaveLivedAt(atMs: number, what: string): void {
+  #expectAliveAt(atMs: number, what: string): void {
     if (this.#goneMs < atMs) this.fail(`${what} after it had ended`);
   }
 

@@ -20,9 +20,9 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
+import type { ReferenceHistory } from '../cluster/reference-history.ts';
 import { isAmbiguous } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { Truth } from '../cluster/truth.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 const prefix = 'txn/';
@@ -234,11 +234,11 @@ class Model {
   readonly changes: string[] = [];
   /** Conditions see this state, even those of a nested transaction that follows a write. */
   readonly #initial: readonly KeyValue[];
-  readonly #truth: Truth;
+  readonly #truth: ReferenceHistory;
   readonly #nextRevision: number;
   #records: readonly KeyValue[];
 
-  constructor(truth: Truth, revision: number) {
+  constructor(truth: ReferenceHistory, revision: number) {
     this.#truth = truth;
     this.#initial = truth.recordsAt(revision, prefix);
     this.#records = this.#initial;

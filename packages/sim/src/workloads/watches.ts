@@ -17,9 +17,9 @@ import {
 import type { ServerCall, ServerStream } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
 import { chance, pick } from '../cluster/random.ts';
+import type { ReferenceHistory } from '../cluster/reference-history.ts';
 import { rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { Truth } from '../cluster/truth.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { WorkloadType } from './workload.ts';
 
@@ -28,7 +28,7 @@ export interface WatchClientOptions {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly members: readonly SimMember[];
-  readonly truth: Truth;
+  readonly truth: ReferenceHistory;
 }
 
 /** A watch stream to one member. */

@@ -109,7 +109,7 @@ export class BoltFile {
   #inlineRows(page: Buffer): Element[] {
     if (page.length < headerBytes) throw corrupt(0, 'an inline bucket is truncated');
     const rows = leafElements(page, 0);
-    mustAscend(rows, { page: 0, from: '', to: undefined });
+    assertAscending(rows, { page: 0, from: '', to: undefined });
     return rows;
   }
 
@@ -121,11 +121,11 @@ export class BoltFile {
       const { flags } = readHeader(page);
       if (flags === PageFlag.leaf) {
         const rows = leafElements(page, step.page);
-        mustAscend(rows, step);
+        assertAscending(rows, step);
         yield rows;
       } else if (flags === PageFlag.branch) {
         const children = branchElements(page, step.page);
-        mustAscend(children, step);
+        assertAscending(children, step);
         for (let i = children.length - 1; i >= 0; i--) {
           steps.push({ page: children[i]!.page, from: children[i]!.key, to: children[i + 1]?.key ?? step.to });
         }
@@ -205,7 +205,7 @@ function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
 /**
  * Checks key order and bounds. After deletions, a branch key may be below its child's first key.
  */
-function mustAscend(elements: readonly { readonly key: Key }[], { page, from, to }: Step): void {
+function assertAscending(elements: readonly { readonly key: Key }[], { page, from, to }: Step): void {
   let previous: Key | undefined;
   for (const { key } of elements) {
     if (previous === undefined ? key < from : key <= previous) throw corrupt(page, 'its keys are not in order');

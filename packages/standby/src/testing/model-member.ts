@@ -5,8 +5,8 @@
 import { decide } from '../decide.ts';
 import { FailureBackoff } from '../failure-backoff.ts';
 import type { GroupKeys } from '../keys.ts';
+import { isInLastSecond } from '../observed-lease.ts';
 import type { MemberRecord } from '../records.ts';
-import { isInLastSecond } from '../seen-lease.ts';
 import { endRole, type ReleasedRole, releaseRole, takeRole, touchRole, writeOwnRecords } from '../transactions.ts';
 import { GroupView } from '../view.ts';
 import type { ModelStore } from './model-store.ts';

@@ -3,7 +3,7 @@
  * and an event log that each observer reads at its own pace.
  */
 import { type Compare, CompareCompareTarget, KeyValue, type TxnRequest } from '@quorate/proto';
-import type { LeaseResponse } from '../seen-lease.ts';
+import type { LeaseResponse } from '../observed-lease.ts';
 
 export interface ModelEvent {
   readonly isDelete: boolean;

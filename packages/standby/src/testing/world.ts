@@ -70,7 +70,7 @@ export class World {
       throw new RpcError({ status, details, endpoint, sent: true });
     };
     network.serveStream = (stream) => this.#serveStream(stream);
-    network.isUnanswered = (path) => {
+    network.dropsRequest = (path) => {
       const isLost = isToLose && path === kvService.methods.txn.path;
       if (isLost) isToLose = false;
       return isLost;

@@ -214,7 +214,7 @@ export function compareKey(page: Buffer, node: number, key: Buffer): number {
 }
 
 /** Throws CorruptionError unless `page` is a valid branch or leaf with that page number. */
-export function mustBeValidPage(page: Buffer, number: number, isLeaf: boolean): void {
+export function assertValidPage(page: Buffer, number: number, isLeaf: boolean): void {
   const isRight =
     page.length > headerBytes &&
     numberAt(page, 0) === number &&

@@ -12,6 +12,7 @@ import { buckets } from '../../buckets.ts';
 import type { ChangeSet } from '../../write-buffer.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
+  assertValidPage,
   childAt,
   compareKey,
   headerBytes,
@@ -20,7 +21,6 @@ import {
   kindOf,
   largeValueBytes,
   lastUpTo,
-  mustBeValidPage,
   PageKind,
   storedRowKey,
 } from './page.ts';
@@ -104,7 +104,7 @@ export class RemovedValues {
   async #read(level: readonly Below[], pageSize: number, isLeaf: boolean): Promise<Buffer[]> {
     const extents = level.map(({ page }) => ({ position: page * pageSize, length: pageSize }));
     const pages = await this.#readInGroups(extents);
-    for (const [i, { page }] of level.entries()) mustBeValidPage(pages[i]!, page, isLeaf);
+    for (const [i, { page }] of level.entries()) assertValidPage(pages[i]!, page, isLeaf);
     return pages;
   }
 

@@ -10,13 +10,13 @@ import { readAsync } from '@quorate/base/node';
 import type { RowRun } from '../../backend.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
+  assertValidPage,
   childAt,
   compareKey,
   headerBytes,
   isLarge,
   keyAt,
   lastUpTo,
-  mustBeValidPage,
   nodeCount,
   nodeOffset,
   numberAt,
@@ -89,7 +89,7 @@ class Prefetch {
     if (known !== undefined) return known;
     const page = Buffer.alloc(this.#meta.pageSize);
     await this.#read(page, number * page.length);
-    mustBeValidPage(page, number, isLeaf);
+    assertValidPage(page, number, isLeaf);
     this.#pages.set(number, page);
     return page;
   }

@@ -5,7 +5,7 @@
 import type { Key } from '@quorate/base';
 import type { RowSize } from '../../backend.ts';
 import { metaAt, type TreeMeta } from './meta.ts';
-import { childAt, mustBeValidPage, nodeBytes, nodeCount, nodeOffset } from './page.ts';
+import { assertValidPage, childAt, nodeBytes, nodeCount, nodeOffset } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 
 /** The main tree as one transaction sees it. */
@@ -74,6 +74,6 @@ function keyIn(page: Buffer, node: number): Key {
 function pageAt({ read, pageSize }: Walk, number: number, level: number): Buffer {
   const page = Buffer.allocUnsafe(pageSize);
   read(page, 0, pageSize, number * pageSize);
-  mustBeValidPage(page, number, level === 1);
+  assertValidPage(page, number, level === 1);
   return page;
 }

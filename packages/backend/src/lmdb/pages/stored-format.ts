@@ -4,15 +4,15 @@
  * current checksum.
  */
 import { keyFromBytes } from '@quorate/base';
-import { formatBucket, formatKey, mustBeKnown } from '../../format.ts';
+import { assertKnownFormat, formatBucket, formatKey } from '../../format.ts';
 import { valueIn } from '../../row-checksum.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
 import { childAt, compareBytes, findFault, isLarge, keyAt, nodeOffset } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
 /** Throws UnsupportedError if a later version wrote the store in `file`. Checks nothing else. */
-export async function mustBeOfKnownFormat(file: ReadableFile): Promise<void> {
-  mustBeKnown(await readFormatRow(file));
+export async function assertKnownFileFormat(file: ReadableFile): Promise<void> {
+  assertKnownFormat(await readFormatRow(file));
 }
 
 /** Returns the format row, or undefined if it is missing or corrupt. */

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
 import type { ReadableFile } from './page-reader.ts';
-import { mustBeOfKnownFormat } from './stored-format.ts';
+import { assertKnownFileFormat } from './stored-format.ts';
 import { type WalkedRow, walkLmdbFile } from './walk.ts';
 
 interface Found {
@@ -101,7 +101,7 @@ describe('walking a data file without lmdb', slow, () => {
         return file.read(position, length);
       },
     };
-    await mustBeOfKnownFormat(counted);
+    await assertKnownFileFormat(counted);
     const forFormat = reads;
     reads = new Map();
     await walkLmdbFile(counted, { onRow: () => {}, onProblem: (_, reason) => expect(reason).toBe('') });

@@ -36,7 +36,7 @@ import {
   wordAt,
 } from './page.ts';
 import { type Extent, type ReadableFile, ReadBuffer, readExtents } from './page-reader.ts';
-import { mustBeOfKnownFormat } from './stored-format.ts';
+import { assertKnownFileFormat } from './stored-format.ts';
 
 /** A row read from the data file. */
 export interface WalkedRow {
@@ -71,7 +71,7 @@ const emptyExtent: Extent = { position: 0, length: 0 };
  * a later version wrote it.
  */
 export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<void> {
-  await mustBeOfKnownFormat(file);
+  await assertKnownFileFormat(file);
   const meta = await readLmdbMeta(file, sink);
   if (meta === undefined) return;
   const size = await file.size();

@@ -1,7 +1,7 @@
 /** Routes plain HTTP requests, and serves /version and /metrics. */
 import { FatalError, type Logger, type Meter } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse } from '@quorate/rpc';
-import type { RevisionNote } from '@quorate/server';
+import type { RevisionSample } from '@quorate/server';
 import { ChecksEndpoint, memberChecks } from './checks.ts';
 import { isDashboardPath, serveDashboard } from './dashboard.ts';
 import { HealthEndpoint } from './health.ts';
@@ -20,7 +20,7 @@ export interface RouteOptions {
   /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
   /** Supplies the data for `/metrics?past-revisions`. Absent until the member has started. */
-  readonly pastRevisions?: () => readonly RevisionNote[];
+  readonly pastRevisions?: () => readonly RevisionSample[];
   readonly meter: Meter;
   readonly logger: Logger;
   /** Handles paths under /v3/. If undefined, they return 404. */
@@ -124,7 +124,7 @@ async function serveMetrics(type: string, text: string | Promise<string>, respon
  * Formats the revision history. It has hundreds of constantly changing series, so regular scrapes
  * omit it.
  */
-function pastRevisionsText(notes: readonly RevisionNote[]): string {
+function pastRevisionsText(notes: readonly RevisionSample[]): string {
   const name = 'quorate_noted_revision';
   const head = [`# HELP ${name} The latest revision at the given time.`, `# TYPE ${name} gauge`];
   const samples = notes.map(([atMs, revision]) => `${name}{time="${new Date(atMs).toISOString()}"} ${revision}`);

@@ -16,8 +16,8 @@ import { op } from '@quorate/client';
 import { KeyValue } from '@quorate/proto';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
+import type { ReferenceHistory } from '../../cluster/reference-history.ts';
 import { type Device, drawAtomicBytes, latencyShares, SimDisk } from '../../cluster/sim-disk.ts';
-import type { Truth } from '../../cluster/truth.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
 
@@ -216,7 +216,7 @@ export async function restoredKeys(disk: MemoryDisk, series: number, revision: n
   return restored.sort().join();
 }
 
-export function trueKeys(truth: Truth, revision: number): string {
+export function trueKeys(truth: ReferenceHistory, revision: number): string {
   return truth
     .under('', revision)
     .map(([key, value]) => `${key} ${truth.at(key, revision)!.modRevision} ${value}`)

@@ -1,6 +1,6 @@
 /** The changes that the cluster applied under one prefix, decoded and without that prefix. */
 import { KeyValue } from '@quorate/proto';
-import type { Truth } from '../../cluster/truth.ts';
+import type { ReferenceHistory } from '../../cluster/reference-history.ts';
 
 export interface KeyChange {
   readonly key: string;
@@ -20,7 +20,7 @@ export class KeyHistory {
   readonly live: Map<string, KeyChange> = new Map();
   readonly #listeners: ((changes: readonly KeyChange[]) => void)[] = [];
 
-  constructor(truth: Truth, prefix: string) {
+  constructor(truth: ReferenceHistory, prefix: string) {
     this.prefix = prefix;
     truth.onRecorded((changes) => {
       const own = changes

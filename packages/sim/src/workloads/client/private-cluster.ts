@@ -9,10 +9,10 @@ import { initialMemberIds, type MemberConfig } from '@quorate/server';
 import { ClientPort } from '../../apps/client-port.ts';
 import type { AppNetwork } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
+import { ReferenceHistory } from '../../cluster/reference-history.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { SimMember } from '../../cluster/sim-member.ts';
 import { SimNetwork } from '../../cluster/sim-network.ts';
-import { Truth } from '../../cluster/truth.ts';
 import type { Scheduler } from '../../scheduler.ts';
 
 export class PrivateCluster implements AppNetwork {
@@ -20,7 +20,7 @@ export class PrivateCluster implements AppNetwork {
   readonly random: Random;
   readonly delayMs: () => number;
   /** The history of each incarnation, oldest first. */
-  readonly truths: Truth[] = [];
+  readonly truths: ReferenceHistory[] = [];
   readonly #cluster: SimCluster;
   readonly #name: string;
   #host: SimMember | undefined;
@@ -37,7 +37,7 @@ export class PrivateCluster implements AppNetwork {
     this.delayMs = appsOf(cluster).delayMs;
   }
 
-  get truth(): Truth {
+  get truth(): ReferenceHistory {
     return this.truths.at(-1)!;
   }
 
@@ -75,7 +75,7 @@ export class PrivateCluster implements AppNetwork {
     const kept = this.#writes.slice(0, keptCount);
     this.stop();
     this.#writes = [];
-    this.truths.push(new Truth());
+    this.truths.push(new ReferenceHistory());
     const host = new SimMember({ config, scheduler, random, network, trace, truth: this.truth });
     this.#host = host;
     host.start();

@@ -21,7 +21,7 @@ interface SharedRun {
   callers: number;
 }
 
-export class SharedRuns {
+export class SingleFlight {
   /** Queued runs in order of arrival. */
   readonly #waiting = new Map<string, SharedRun>();
   #isRunning = false;

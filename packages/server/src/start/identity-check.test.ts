@@ -1,7 +1,7 @@
 import { Member } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { type InitialMember, type MemberConfig, memberDefaults } from '../config.ts';
-import { mustBeOwnData } from './own-data.ts';
+import { assertOwnIdentity } from './identity-check.ts';
 
 const urlOf = (name: string): string => `http://${name}:2380`;
 const members = ['m1', 'm2', 'm3'].map((name, i) =>
@@ -12,7 +12,7 @@ const initialMembers = members.map(({ name, peerURLs }): InitialMember => ({ nam
 /** Starts a member on the data directory of m3. */
 function start(name: string, more: Partial<MemberConfig> = {}, list: readonly Member[] = members): void {
   const config = { ...memberDefaults, name, initialCluster: initialMembers, advertiseClientUrls: [], ...more };
-  mustBeOwnData(config, list, 3n);
+  assertOwnIdentity(config, list, 3n);
 }
 
 test("names the owner when a member starts on another member's data directory", () => {

@@ -17,7 +17,7 @@ const defaultName = 'default';
  * A renamed or moved member passes if it keeps its name or its address, or if no other member uses
  * either.
  */
-export function mustBeOwnData(config: MemberConfig, members: readonly Member[], memberId: MemberId): void {
+export function assertOwnIdentity(config: MemberConfig, members: readonly Member[], memberId: MemberId): void {
   const { name, initialCluster, forceNewCluster } = config;
   const urls = initialCluster.find((initialMember) => initialMember.name === name)?.peerUrls ?? [];
   const isMeant = (member: Member): boolean =>

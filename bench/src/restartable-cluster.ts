@@ -10,7 +10,7 @@ import { type Kind, programOf } from './servers.ts';
 /** This quota exceeds the size of any benchmark's store. */
 const quotaBytes = 64 * 1024 ** 3;
 
-export interface TrioOptions {
+export interface RestartableClusterOptions {
   readonly kind: Kind;
   /** Data directory. It is emptied first unless {@link keepsData} is set. */
   readonly directory: string;
@@ -22,7 +22,7 @@ export interface TrioOptions {
   readonly program?: string | undefined;
 }
 
-export class TrioMember {
+export class RestartableMember {
   readonly endpoint: string;
   readonly #start: () => ChildProcess;
   #child: ChildProcess;
@@ -71,7 +71,7 @@ export class TrioMember {
 const ticksPerSecond = 100;
 
 /** Starts `size` members without waiting for them to become healthy. */
-export function startTrio(options: TrioOptions, size = 3): TrioMember[] {
+export function startTrio(options: RestartableClusterOptions, size = 3): RestartableMember[] {
   const { directory, port, keepsData = false } = options;
   if (!keepsData) rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
@@ -90,10 +90,10 @@ export function peerUrlOf(port: number, i: number): string {
 
 /** Starts member `i`. Each entry of `cluster` has the form `name=url`. */
 export function startMember(
-  { kind, directory, port, flags, program }: TrioOptions,
+  { kind, directory, port, flags, program }: RestartableClusterOptions,
   i: number,
   cluster: readonly string[],
-): TrioMember {
+): RestartableMember {
   const { command, args } = programOf(kind, program);
   const endpoint = `127.0.0.1:${port + 2 * i}`;
   const [name, peerUrl] = [nameOf(i), peerUrlOf(port, i)];
@@ -103,7 +103,7 @@ export function startMember(
     ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster', cluster.join(), '--quota-backend-bytes', String(quotaBytes), ...flags],
   ];
-  return new TrioMember(endpoint, () => {
+  return new RestartableMember(endpoint, () => {
     const log = openSync(join(directory, `${name}.log`), 'a');
     const child = spawn(command, [...args, ...all], { stdio: ['ignore', log, log] });
     closeSync(log);

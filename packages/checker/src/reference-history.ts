@@ -7,7 +7,7 @@ export interface StoredValue {
   readonly modRevision: number;
 }
 
-export interface Truth {
+export interface ReferenceHistory {
   readonly lastRevision: number;
   /** A time by which `revision` definitely existed, or undefined if it may never have existed. */
   appliedMs(revision: number): number | undefined;

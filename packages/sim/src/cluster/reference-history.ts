@@ -4,7 +4,7 @@
  * consecutive. Reads are checked against it.
  */
 import type { Key } from '@quorate/base';
-import type { Truth as KnownTruth, StoredValue } from '@quorate/checker';
+import type { ReferenceHistory as KnownHistory, StoredValue } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 
@@ -23,7 +23,7 @@ interface Version {
 /** Revision of an empty store. */
 const firstRevision = 1;
 
-export class Truth implements KnownTruth {
+export class ReferenceHistory implements KnownHistory {
   readonly #steps = new Map<number, Step>();
   readonly #versions = new Map<Key, Version[]>();
   readonly #byValue = new Map<string, number>();

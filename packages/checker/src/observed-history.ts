@@ -4,7 +4,7 @@
  */
 import { binarySearch, type Key } from '@quorate/base';
 import { type CompletedOperation, type History, type Operation, wrote } from './calls.ts';
-import type { StoredValue, Truth } from './truth.ts';
+import type { ReferenceHistory, StoredValue } from './reference-history.ts';
 import { firstAbove, type KnownWrites, WriteHistory, type Written } from './writes.ts';
 
 /** A key's value from a revision on; undefined after a delete. */
@@ -13,7 +13,7 @@ interface Version {
   readonly value: string | undefined;
 }
 
-export class ObservedTruth implements Truth {
+export class ObservedHistory implements ReferenceHistory {
   readonly lastRevision: number;
   readonly #known: KnownWrites;
   readonly #versions = new Map<Key, Version[]>();

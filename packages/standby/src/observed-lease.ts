@@ -29,7 +29,7 @@ export function isInLastSecond(deadlineMs: number, nowMs: number): boolean {
 }
 
 /** Observations since the last write to a role's key, which invalidates all earlier ones. */
-export class SeenLease {
+export class ObservedLease {
   /** When to poll the lease next. */
   nextMs: number = Number.NEGATIVE_INFINITY;
   /** The TTL that a renewal grants. */

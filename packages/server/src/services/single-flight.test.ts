@@ -2,7 +2,7 @@ import { Deferred } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import { cancelCall, listenForCancel } from '@quorate/rpc';
 import { expect, test } from 'vitest';
-import { SharedRuns, waitingRunsMax } from './shared-runs.ts';
+import { SingleFlight, waitingRunsMax } from './single-flight.ts';
 
 function call(): Parameters<typeof cancelCall>[0] & { onCancel(fn: () => void): void } {
   return {
@@ -15,7 +15,7 @@ function call(): Parameters<typeof cancelCall>[0] & { onCancel(fn: () => void): 
 }
 
 test('serves 50 identical requests with two runs, never with a run that started before the request', async () => {
-  const runs = new SharedRuns();
+  const runs = new SingleFlight();
   const ends: Deferred<void>[] = [];
   const make = async (): Promise<number> => {
     const end = new Deferred<void>();
@@ -34,7 +34,7 @@ test('serves 50 identical requests with two runs, never with a run that started 
 });
 
 test('runs one at a time, fails only the callers of a failed run, and rejects requests over the limit', async () => {
-  const runs = new SharedRuns();
+  const runs = new SingleFlight();
   let running = 0;
   const make = async (): Promise<void> => {
     expect(++running).toBe(1);
@@ -50,7 +50,7 @@ test('runs one at a time, fails only the callers of a failed run, and rejects re
 });
 
 test('aborts a run at its next slice once its last caller has canceled', async () => {
-  const runs = new SharedRuns();
+  const runs = new SingleFlight();
   let slices = 0;
   const [first, second] = [call(), call()];
   const compute = async (checkCanceled: () => void): Promise<void> => {
@@ -67,7 +67,7 @@ test('aborts a run at its next slice once its last caller has canceled', async (
 });
 
 test('canceled requests never start and free their queue slot', async () => {
-  const runs = new SharedRuns();
+  const runs = new SingleFlight();
   const running = new Deferred<void>();
   void runs.run('running', call(), () => running.promise);
   const started: number[] = [];

@@ -2,7 +2,7 @@ import { type Call, type CallResult, checkHistory, History } from '@quorate/chec
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { Truth } from './truth.ts';
+import { ReferenceHistory } from './reference-history.ts';
 
 function put(key: string, value: string, revision: number): Change {
   const record = KeyValue.encode(
@@ -17,8 +17,8 @@ function remove(key: string, revision: number): Change {
 }
 
 /** a=1 at revision 2, b=2 at 3, a deleted at 4, a=3 at 5; revision r was applied at r × 10 ms. */
-function sampleTruth(): Truth {
-  const truth = new Truth();
+function sampleHistory(): ReferenceHistory {
+  const truth = new ReferenceHistory();
   truth.expectUniqueValues('');
   truth.record('m1', 2, [put('a', '1', 2)], 20);
   truth.record('m1', 3, [put('b', '2', 3)], 30);
@@ -68,7 +68,7 @@ describe('a correct history', () => {
       [staleA, at(3, '1', 2), 60, 61],
       [{ kind: 'put', key: 'z', value: 'never' }, 'refused', 60, 61],
     );
-    expect(checkHistory(history, sampleTruth())).toEqual([]);
+    expect(checkHistory(history, sampleHistory())).toEqual([]);
   });
 });
 
@@ -136,13 +136,13 @@ describe('a broken history is rejected', () => {
   ];
 
   test.each(broken)('when %s', (_name, history) => {
-    expect(checkHistory(history, sampleTruth())).not.toEqual([]);
+    expect(checkHistory(history, sampleHistory())).not.toEqual([]);
   });
 });
 
 describe('the reference history', () => {
   test('rejects a revision gap, a divergent replay and a duplicate value', () => {
-    const truth = sampleTruth();
+    const truth = sampleHistory();
     expect(() => truth.record('m2', 7, [put('c', '9', 7)], 60)).toThrow(/after 5/);
     expect(() => truth.record('m2', 3, [put('b', '8', 3)], 60)).toThrow(/differently/);
     expect(() => truth.record('m2', 6, [put('c', '1', 6)], 60)).toThrow(/again/);

@@ -40,7 +40,7 @@ const statBlockBytes = 512;
 const ticksPerSecond = 100;
 
 /** A member, and its process while one is running. */
-export class LoneMember {
+export class SingleMember {
   readonly endpoint: string;
   readonly #options: LoneMemberOptions;
   readonly #agent = new Agent({ keepAlive: true });

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { SeenLease } from './seen-lease.ts';
+import { ObservedLease } from './observed-lease.ts';
 
 const times = {
   /** In seconds. */
@@ -15,9 +15,9 @@ const times = {
 function seen(
   { ttl, begin, delaysMs }: { readonly ttl: number; readonly begin: number; readonly delaysMs: readonly number[] },
   { deadMs, untilMs }: { readonly deadMs: number; readonly untilMs: number },
-): SeenLease {
+): ObservedLease {
   const ttlMs = ttl * 1_000;
-  const lease = new SeenLease(ttlMs);
+  const lease = new ObservedLease(ttlMs);
   let nowMs = begin * ttlMs;
   for (let i = 0; nowMs < untilMs; i += 1) {
     const receivedMs = nowMs + delaysMs[i % delaysMs.length]!;
@@ -53,7 +53,7 @@ test('waits out the lease whenever the keys of a renewing holder disappear', () 
 });
 
 test('ignores a single response from a paused leader, and responses for an expired lease', () => {
-  const lease = new SeenLease(4_000);
+  const lease = new ObservedLease(4_000);
   expect(lease.graceMs(0)).toBe(4_000);
   lease.observe({ receivedMs: 0, ttl: 8, grantedTTL: 10 });
   lease.observe({ receivedMs: 5_000, ttl: 0, grantedTTL: 10 });
@@ -63,7 +63,7 @@ test('ignores a single response from a paused leader, and responses for an expir
 });
 
 test('forgets the last second of a lease that a new leader has extended', () => {
-  const lease = new SeenLease(10_000);
+  const lease = new ObservedLease(10_000);
   lease.observe({ receivedMs: 0, ttl: 0, grantedTTL: 10 });
   lease.observe({ receivedMs: 200, ttl: 0, grantedTTL: 10 });
   expect(lease.graceMs(300)).toBe(700);
