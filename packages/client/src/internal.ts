@@ -1,7 +1,6 @@
 /** Client internals for the other packages in this repository. Not part of the public API. */
 
-export { type ReceivedSnapshot, receiveSnapshot } from './admin/received-snapshot.ts';
-export { type SavedSnapshot, saveSnapshot } from './admin/snapshot-file.ts';
+export { receiveSnapshot, type SavedSnapshot, saveSnapshot } from './admin/snapshot-file.ts';
 export { decodeResponse } from './calls/call.ts';
 export { callNames } from './calls/call-options.ts';
 export { isRead } from './calls/call-retry.ts';

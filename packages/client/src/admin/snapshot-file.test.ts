@@ -15,8 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SnapshotResponse } from '@quorate/proto';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { receiveSnapshot } from './received-snapshot.ts';
-import { saveSnapshot } from './snapshot-file.ts';
+import { receiveSnapshot, saveSnapshot } from './snapshot-file.ts';
 
 let directory: string;
 let path: string;
