@@ -5,6 +5,8 @@ const watchTest = 'packages/client/src/watches/watch.test.ts';
 const leaseTest = 'packages/client/src/leases/lease.test.ts';
 const ticketTest = 'packages/client/src/locks/lock-ticket.test.ts';
 const mutexTest = 'packages/client/src/locks/mutex.test.ts';
+const channelTest = 'packages/server/src/services/member-channel.test.ts';
+const contractTest = 'packages/quorate/src/contract/calls.test.ts';
 
 export const client: readonly Mutant[] = [
   ...faultsIn('packages/client/src/calls/call-retry.ts', 'packages/client/src/calls/call-retry.test.ts', [
@@ -134,6 +136,29 @@ export const client: readonly Mutant[] = [
       fault: 'Calls are still routed to an unresponsive member, and each one times out.',
       from: 'if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);',
       to: '',
+    },
+  ]),
+  ...faultsIn('packages/client/src/calls/calls.ts', channelTest, [
+    {
+      id: 'embedded-write-without-id',
+      fault: 'The first attempt of an embedded write has no request ID, so its retry executes it again.',
+      from: 'const id = call.takeId();',
+      to: 'const id = call.takeId() && undefined;',
+    },
+    {
+      id: 'write-overtakes-session',
+      fault: 'A write without a request ID overtakes an earlier one that waits for its session.',
+      from: "if (call.mode === 'never') return slot.session.isOpening(slot.channel);",
+      to: "if (call.mode === 'never') return false;",
+      test: contractTest,
+    },
+  ]),
+  ...faultsIn('packages/server/src/services/member-channel.ts', channelTest, [
+    {
+      id: 'unbounded-embedded-writes',
+      fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
+      from: 'else if (this.#writesInFlight < writesInFlightMax)',
+      to: 'else if (this.#writesInFlight >= 0)',
     },
   ]),
 ];
