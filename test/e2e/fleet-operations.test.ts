@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs } from '@quorate/base/testing';
-import type { LogTarget, open, Quorate } from 'quorate';
+import { type LogTarget, open, type Quorate } from 'quorate';
 import { Client } from 'quorate/client';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { chromiumProgram, DashboardPage, openBrowser } from '../support/dashboard-browser.ts';
@@ -187,6 +187,37 @@ test('a fleet of 0.10.0 is upgraded one replica at a time under writes, and then
   await fleet.settled(3);
   expect(fleet.voters.sort()).toEqual([1, 2, 3]);
   expect(await fleet.replicas.get(0)!.json.get('count')).toBe(acknowledged);
+});
+
+test('a spare stays with its cluster when another one with the same ID takes over the addresses', async () => {
+  const fleet = new Fleet(await freePorts(2), { voters: 1 });
+  const grow = async (value: string): Promise<Quorate> => {
+    const standalone = await open({ dataDir: fleet.dataDir(0), logger: silent });
+    await standalone.text.put('k', value);
+    await standalone.close();
+    return fleet.start(0);
+  };
+  const reasons: string[] = [];
+  const logger: LogTarget = { ...silent, warn: (_message, fields) => void reasons.push(String(fields?.['reason'])) };
+  const isRejected = (): void => expect(reasons.join()).toContain('belongs to another cluster');
+  const { clusterId } = await grow('first');
+  const spare = await fleet.start(1, { logger });
+  expect(await spare.text.get('k')).toBe('first');
+
+  await fleet.destroy(0);
+  const other = await grow('second');
+  expect(other.clusterId).toBe(clusterId);
+  await vi.waitFor(isRejected, eventually);
+  await expect(spare.text.get('k', { timeoutMs: 200 })).rejects.toThrow();
+
+  await fleet.stop(1);
+  reasons.length = 0;
+  const stop = new AbortController();
+  const reopened = fleet.openHandle(1, { logger, signal: stop.signal });
+  await vi.waitFor(isRejected, eventually);
+  stop.abort(new Error('still waiting'));
+  await expect(reopened).rejects.toThrow('still waiting');
+  expect((await other.cluster.fleetStatus()).spares).toBe(0);
 });
 
 test('one surviving voter recovers the fleet as the manual describes', async () => {

@@ -154,6 +154,7 @@ async function peersOf(options: OpenOptions, { logs, meter, peerMethods }: Membe
   const peers = new GrpcPeerTransport({
     listenUrls,
     advertiseUrls,
+    updatesUrls: options.cluster?.voters !== undefined,
     tls: peerTlsOf(options.cluster),
     secret: peerSecretOf(options),
     methods: peerMethods,

@@ -10,7 +10,7 @@ import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
 import type { BootstrapPeer, FleetStatusResponse, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
 import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
-import type { PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
+import type { KnownMember, PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
 
 /** Hashes and verifies passwords with bcrypt, off the serving thread. */
 export interface PasswordHasher {
@@ -92,12 +92,15 @@ export interface SeatedMember {
 export interface FleetHooks {
   /** The cluster that the replica has served, or 0n if there is none yet. */
   readonly clusterId: bigint;
+  /** Members that the leader of that cluster has confirmed. */
+  readonly knownMembers: readonly KnownMember[];
   /** Peer URLs of that cluster's voters. */
   readonly voterUrls: readonly string[];
   /**
    * Makes a replica without data report to the members that discovery found, oldest state first.
+   * `known` is what its directory says about its cluster.
    */
-  found(members: readonly FoundReplica[], own: BootstrapPeer): void;
+  found(members: readonly FoundReplica[], own: BootstrapPeer, known?: readonly KnownMember[]): void;
   /**
    * Resolves after the next report, with the member ID that the leader assigned (0n for none), or
    * with the reason why no leader responded.

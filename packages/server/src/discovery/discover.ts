@@ -286,6 +286,7 @@ class Discovery {
     fleet.found(
       [...running].sort((a, b) => a.appliedIndex - b.appliedIndex),
       this.#own,
+      this.#record.knownMembers,
     );
     for (;;) {
       const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
@@ -293,7 +294,9 @@ class Discovery {
         this.#waitFor(seat);
         return undefined;
       }
-      if (this.#record.clusterId === undefined) await this.#write({ ...this.#record, clusterId: cluster.clusterId });
+      if (this.#record.knownMembers === undefined) {
+        await this.#write({ ...this.#record, clusterId: cluster.clusterId, knownMembers: fleet.knownMembers });
+      }
       if (seat !== noMember) return this.#begin(cluster, seat);
       this.#reason = '';
       this.#log.resolved();

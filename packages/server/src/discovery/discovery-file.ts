@@ -5,6 +5,7 @@
  */
 import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
 import { BootstrapPeer, BootstrapProposal } from '@quorate/proto';
+import type { KnownMember } from '../peers/peer-transport.ts';
 import type { Promised } from './agreement.ts';
 
 export interface DiscoveryRecord {
@@ -16,6 +17,8 @@ export interface DiscoveryRecord {
   readonly wasVoter?: boolean;
   /** The cluster that this replica of a fleet belongs to. It never bootstraps or joins another. */
   readonly clusterId?: bigint | undefined;
+  /** Members that this cluster has had, which tell it from another one with the same ID. */
+  readonly knownMembers?: readonly KnownMember[] | undefined;
   /** The replicas met during a fleet's first startup, which may have bootstrapped since. */
   readonly met?: readonly MetReplica[] | undefined;
   /** What remains to be done with the data of the removed member that used this directory. */
@@ -109,7 +112,11 @@ function format(record: DiscoveryRecord): string {
     givenUp: promised.givenUp.map(formatId),
   };
   const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), peerUrls, met, retiredData };
-  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet }, undefined, 2)}\n`;
+  const knownMembers = record.knownMembers?.map((one) => ({
+    id: formatId(one.id),
+    incarnation: formatId(one.incarnation),
+  }));
+  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, knownMembers }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
@@ -122,6 +129,7 @@ interface StoredRecord {
   };
   readonly wasVoter: boolean;
   readonly clusterId?: string;
+  readonly knownMembers?: readonly { readonly id: string; readonly incarnation: string }[];
   readonly peerUrls?: readonly string[];
   readonly met?: readonly MetReplica[];
   readonly retiredData?: RetiredData;
@@ -129,9 +137,14 @@ interface StoredRecord {
 
 function parse(text: string): DiscoveryRecord {
   try {
-    const { incarnation, promise, wasVoter, clusterId, peerUrls, met, retiredData } = JSON.parse(text) as StoredRecord;
+    const stored = JSON.parse(text) as StoredRecord;
+    const { incarnation, promise, wasVoter, clusterId, peerUrls, met, retiredData } = stored;
+    const knownMembers = stored.knownMembers?.map((one) => ({
+      id: parseIdOrThrow(one.id),
+      incarnation: parseIdOrThrow(one.incarnation),
+    }));
     const progress = clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), retiredData };
-    const fleet = { ...(peerUrls && { peerUrls }), ...progress };
+    const fleet = { ...(peerUrls && { peerUrls }), ...(knownMembers && { knownMembers }), ...progress };
     if (promise === undefined) return { incarnation: parseIdOrThrow(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
       BootstrapPeer.create({ ...one, incarnation: parseIdOrThrow(one.incarnation) }),

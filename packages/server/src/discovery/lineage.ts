@@ -5,7 +5,7 @@
 import { formatId, noMember } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
-import type { PeerIdentity } from '../peers/peer-transport.ts';
+import type { KnownMember, PeerIdentity } from '../peers/peer-transport.ts';
 
 /** A member, and the member list as it knows it. */
 export interface Lineage extends PeerIdentity {
@@ -25,6 +25,21 @@ export function isForeign(own: Lineage, other: Lineage): boolean {
   const [ours, theirs] = [incarnationsOf(own), incarnationsOf(other)];
   if ([...ours].some(([id, incarnation]) => (theirs.get(id) ?? incarnation) !== incarnation)) return true;
   return isUnknownTo(own, other) || isUnknownTo(other, own);
+}
+
+export function knownMembersOf(members: readonly KnownMember[]): KnownMember[] {
+  return members.flatMap(({ id, incarnation }) => (incarnation === 0n ? [] : { id, incarnation }));
+}
+
+/** Whether a cluster is the one that once had the `known` members, even if all were replaced. */
+export function descendsFrom(
+  known: readonly KnownMember[],
+  members: readonly KnownMember[],
+  wasRemoved: (id: bigint) => boolean,
+): boolean {
+  const remains = ({ id, incarnation }: KnownMember): boolean =>
+    members.some((member) => member.id === id && member.incarnation === incarnation);
+  return known.some(remains) || known.every(({ id }) => wasRemoved(id));
 }
 
 /** Whether the member is the only voter, and so needs no other member to serve. */
@@ -50,9 +65,10 @@ export function describeMember({ url, clusterId }: Lineage & { readonly url: str
 /** Explains why a sole voter does not serve. `rival` describes a replica of the other cluster. */
 export function secondClusterText(rival: string, names: SettingNames): string {
   return (
-    `the data directory holds a standalone store or a cluster of one member, but ${names.join} leads to another ` +
+    `the data directory holds a standalone store or a cluster of one member, but the ${names.settings} lead to another ` +
     `cluster, at ${rival}. To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
-    'If this one has your data, stop the replicas of the other cluster, and empty their directories instead'
+    'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
+    'replicas with cluster.join and cluster.voters'
   );
 }
 

@@ -6,7 +6,6 @@ import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
 import { settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
-import type { Leadership } from '../consensus/leadership.ts';
 import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { FoundReplica } from '../runtime.ts';
@@ -17,25 +16,21 @@ import {
   describeMember,
   foreignMemberMessage,
   isForeign,
-  isSoleVoter,
   type Lineage,
   secondClusterText,
 } from './lineage.ts';
 import { PeerSearch } from './peer-search.ts';
-
-export interface PeerLocatorOptions extends AbsenceTrackerOptions {
-  readonly leadership: Leadership;
-}
+import { isUnexpectedlyAlone } from './start-settings.ts';
 
 /** Delay between searches while a member is missing. */
 const searchBackoff: Backoff = { initialMs: 500, maxMs: 5_000 };
-/**
- * Interval of a leader's searches. They also tell restarted replicas without a seat where it is.
- */
-const leaderIntervalMs = 10_000;
+/** Interval of other searches. They also tell restarted replicas without a seat where to go. */
+const intervalMs = 10_000;
+/** Interval while a second cluster could appear, which limits how long both serve. */
+const aloneIntervalMs = 1_000;
 
 export class PeerLocator {
-  readonly #options: PeerLocatorOptions;
+  readonly #options: AbsenceTrackerOptions;
   readonly #identity: PeerIdentity;
   readonly #absences: AbsenceTracker;
   readonly #problems: Problems;
@@ -43,7 +38,7 @@ export class PeerLocator {
   #searchCount = 0;
   #search: Promise<readonly FoundReplica[]> | undefined;
 
-  constructor(options: PeerLocatorOptions, identity: PeerIdentity, absences: AbsenceTracker) {
+  constructor(options: AbsenceTrackerOptions, identity: PeerIdentity, absences: AbsenceTracker) {
     const { clock, logger, problems = new Problems({ clock, logger }) } = options.runtime;
     this.#options = options;
     this.#identity = identity;
@@ -63,14 +58,16 @@ export class PeerLocator {
   }
 
   #tick(): void {
-    const { runtime, live, leadership, memberId } = this.#options;
+    const { config, runtime, live, memberId } = this.#options;
     if (this.#search !== undefined || !live.isServing) return;
     const discovers = runtime.findPeers !== undefined;
     // A member that is not listed yet has no other way to learn that it was removed.
     const isMissing = !live.state.members.has(memberId) || (discovers && this.#absences.isAnyAbsent);
     if (!isMissing) this.#searchCount = 0;
-    if (!isMissing && !(discovers && leadership.isLeader)) return;
-    const delayMs = isMissing ? backoffDelayMs(searchBackoff, this.#searchCount) : leaderIntervalMs;
+    const isAlone = isUnexpectedlyAlone(this.#lineage(), config);
+    if (!isMissing && !discovers && !isAlone) return;
+    const routineMs = isAlone ? aloneIntervalMs : intervalMs;
+    const delayMs = isMissing ? backoffDelayMs(searchBackoff, this.#searchCount) : routineMs;
     if (runtime.clock.nowMs() - this.#searchedAtMs < delayMs) return;
     this.#searchCount++;
     this.search().catch(runtime.onFatal);
@@ -84,7 +81,7 @@ export class PeerLocator {
     const others = config.initialCluster.filter(({ name }) => name !== config.name);
     const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers }).look(others);
     if (!live.isServing || live.stopping) return [];
-    const lineage = { ...this.#identity, members: live.state.members.records() };
+    const lineage = this.#lineage();
     const foreign = running.filter((member) => isForeign(lineage, member));
     this.#reportForeign(lineage, foreign);
     const found = running.filter((member) => !foreign.includes(member) && member.memberId !== memberId);
@@ -92,12 +89,16 @@ export class PeerLocator {
     return found;
   }
 
+  #lineage(): Lineage {
+    return { ...this.#identity, members: this.#options.live.state.members.records() };
+  }
+
   #reportForeign(own: Lineage, foreign: readonly FoundReplica[]): void {
     const { config, runtime } = this.#options;
     const names = settingNamesOf(runtime);
     const rival = foreign.find(canServe);
-    // The voters of a fleet would have stopped its startup, had they been reachable then.
-    if (rival !== undefined && isSoleVoter(own) && (config.discovery?.fleet?.voters ?? 1) > 1) {
+    // That cluster would have stopped its startup, had it been reachable then.
+    if (rival !== undefined && isUnexpectedlyAlone(own, config)) {
       runtime.onFatal(new StartError(secondClusterText(describeMember(rival), names)));
       return;
     }

@@ -12,6 +12,7 @@ import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { FoundReplica, SeatedMember } from '../runtime.ts';
 import { fleetStatusOf, seatlessInfoOf } from './fleet-status.ts';
 import type { JoinServerOptions } from './join-server.ts';
+import { descendsFrom } from './lineage.ts';
 import type { PeerLocator } from './peer-locator.ts';
 import { nextSeatStep, type SeatHolder, type SeatStep, type SeatView } from './seat-rules.ts';
 
@@ -72,6 +73,10 @@ export class SeatKeeper implements SeatedMember {
     const { leadership, live, reads } = this.#options;
     const { memberId } = request;
     if (!leadership.isLeader) return this.view();
+    if (!this.#isOwn(request)) {
+      await caughtUp(reads);
+      if (!this.#isOwn(request)) return PeerSeatResponse.create({ isForeign: true });
+    }
     this.#record(request);
     if (live.state.members.wasRemoved(memberId)) {
       // The replica discards its vote next, so the removal must survive a crash of this member, and
@@ -86,6 +91,11 @@ export class SeatKeeper implements SeatedMember {
     if (wasMember && !live.state.members.has(memberId)) return this.report(request);
     const serving = this.#members().filter((member) => this.#isServing(member));
     return { ...this.view(), ...this.#statusFor(request), confirmed: true, serving: serving.map(({ id }) => id) };
+  }
+
+  #isOwn({ knownMembers }: PeerSeatRequest): boolean {
+    const { members } = this.#options.live.state;
+    return descendsFrom(knownMembers, members.records(), (id) => members.wasRemoved(id));
   }
 
   #statusFor({ listsReplicas }: PeerSeatRequest): Pick<PeerSeatResponse, 'status' | 'replicaCount' | 'hasAllReports'> {

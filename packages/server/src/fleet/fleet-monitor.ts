@@ -1,5 +1,5 @@
 /** Exports the state of a fleet as metrics on each replica, and warns when a voter is down. */
-import { type Clock, type Logger, type Meter, Problems } from '@quorate/base';
+import { type Clock, formatId, type Logger, type Meter, Problems } from '@quorate/base';
 import type { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
 import { downMs } from '../discovery/seat-rules.ts';
 
@@ -44,7 +44,7 @@ export class FleetMonitor {
       down[0] && {
         level: 'warn',
         message: 'a voter of the fleet is down; do not stop another replica until it is back or replaced',
-        facts: { voters: down.map(({ name }) => name).join(), spares },
+        facts: { voters: down.map(({ name, memberID }) => name || formatId(memberID)).join(), spares },
         solution: 'all voters of the fleet are running',
       },
     );

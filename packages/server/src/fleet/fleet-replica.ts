@@ -16,6 +16,7 @@ import {
   type FleetStatusResponse,
   KvError,
   kvService,
+  PeerMember,
   PeerSeatRequest,
   type PeerSeatResponse,
   RangeRequest,
@@ -25,8 +26,10 @@ import { type ServiceMethod, StatusError } from '@quorate/rpc';
 import { type FleetSettings, type MemberConfig, requestTimeoutMs } from '../config.ts';
 import { ownUrlsOf } from '../discovery/discover.ts';
 import { isNewReplica, unmarkNewReplica } from '../discovery/discovery-file.ts';
+import { knownMembersOf } from '../discovery/lineage.ts';
 import { reportIntervalMs } from '../discovery/seat-keeper.ts';
 import { sharesAddress } from '../discovery/seat-rules.ts';
+import type { KnownMember } from '../peers/peer-transport.ts';
 import { failingChannel, MovableChannel } from '../replica/movable-channel.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from '../replica/replica.ts';
 import type { FleetHooks, Runtime, SeatedMember } from '../runtime.ts';
@@ -34,7 +37,7 @@ import { walDirectory } from '../start/bootstrap.ts';
 import { retire } from '../start/retirement.ts';
 import { Departure } from './departure.ts';
 import { FleetMonitor } from './fleet-monitor.ts';
-import { LeaderFinder, unmanagedReason } from './leader-finder.ts';
+import { foreignReason, LeaderFinder, unmanagedReason } from './leader-finder.ts';
 import { OpeningGate, type OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
@@ -118,6 +121,7 @@ export class FleetReplica implements Replica {
   #cycle: Cycle = { stop: new AbortController() };
   #running: Promise<void> = Promise.resolve();
   #clusterId = 0n;
+  #knownMembers: readonly KnownMember[] = [];
   #wasConfirmed = false;
   #leader = noMember;
   #nextSeat = new Deferred<bigint | string>();
@@ -241,10 +245,14 @@ export class FleetReplica implements Replica {
       get clusterId() {
         return replica.#wasConfirmed ? replica.#clusterId : 0n;
       },
+      get knownMembers() {
+        return replica.#knownMembers;
+      },
       get voterUrls() {
         return replica.#finder.memberUrls;
       },
-      found: (members, own) => {
+      found: (members, own, known = []) => {
+        if (!this.#wasConfirmed) this.#knownMembers = known;
         cycle.own = own;
         this.#clusterId = members[0]!.clusterId;
         this.#finder.sighted(members);
@@ -332,6 +340,7 @@ export class FleetReplica implements Replica {
       memberId: member?.identity.memberId ?? noMember,
       voters,
       leaving,
+      knownMembers: this.#membersOf(cycle).map((known) => PeerMember.create(known)),
     });
     const response = await this.#finder.report(request, this.#clusterId, member, this.#closed.signal);
     if (this.#closed.signal.aborted) return false;
@@ -343,7 +352,12 @@ export class FleetReplica implements Replica {
     return typeof response !== 'string';
   }
 
+  #membersOf({ member }: Cycle): readonly KnownMember[] {
+    return this.#wasConfirmed || member === undefined ? this.#knownMembers : knownMembersOf(member.view().members);
+  }
+
   #unconfirmed(reason: string, cycle: Cycle): void {
+    if (reason === foreignReason) this.#remote.update(this.#clusterId, []);
     this.#leader = noMember;
     this.#gate.lostLeader();
     this.#announceSeat(reason);
@@ -355,6 +369,7 @@ export class FleetReplica implements Replica {
   #actOn(response: PeerSeatResponse, { replica, memberId, leaving }: PeerSeatRequest, cycle: Cycle): void {
     const { leader, members, serving } = response;
     this.#wasConfirmed = true;
+    this.#knownMembers = knownMembersOf(members);
     this.#leader = leader;
     this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
     if (replica === undefined) return;

@@ -12,6 +12,9 @@ const timeoutMs = 2_000;
 export const unmanagedReason: string =
   'the leader does not manage seats: all members must run quorate 0.10.0 or later with cluster.voters';
 
+export const foreignReason: string =
+  'the replica belongs to another cluster than the one that it found. To join that one, start it with an empty data directory';
+
 export class LeaderFinder {
   readonly #open: OpenPeerChannel;
   /** The members in the last confirmed response, and those heard of since. */
@@ -62,6 +65,7 @@ export class LeaderFinder {
       try {
         const isLocal = target.id === local?.identity.memberId;
         const response = await (isLocal ? local.report(request) : this.#send(target, request, clusterId, signal));
+        if (response.isForeign) reason = foreignReason;
         if (response.confirmed) {
           this.#members.clear();
           this.#found.clear();
@@ -70,7 +74,7 @@ export class LeaderFinder {
         if (response.confirmed) return response;
       } catch (error) {
         this.close();
-        if (target.id !== this.#leader) continue;
+        if (target.id !== this.#leader || reason === foreignReason) continue;
         const isUnmanaged = error instanceof RpcError && error.status === Status.UNIMPLEMENTED;
         reason = isUnmanaged ? unmanagedReason : `the leader at ${target.url} did not respond: ${String(error)}`;
       }

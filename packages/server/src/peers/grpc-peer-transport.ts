@@ -54,6 +54,8 @@ export interface GrpcPeerTransportOptions {
    * URLs.
    */
   readonly advertiseUrls?: readonly string[] | undefined;
+  /** Whether the cluster registers those URLs by itself, so that no operator has to. */
+  readonly updatesUrls?: boolean | undefined;
   /** Source address for outgoing connections. By default the operating system chooses. */
   readonly localAddress?: string | undefined;
   readonly clock: Clock;
@@ -168,7 +170,7 @@ export class GrpcPeerTransport implements PeerTransport {
     }
     for (const { id } of peers) this.#connect(id);
     this.#server.closeRejected();
-    this.#checkListedUrls();
+    if (this.#options.updatesUrls !== true) this.#checkListedUrls();
   }
 
   found(id: MemberId, url: string): void {

@@ -28,6 +28,9 @@ export interface PeerIdentity {
   readonly incarnation: bigint;
 }
 
+/** Identifies a member in all clusters, because its incarnation is random. */
+export type KnownMember = Pick<PeerMember, 'id' | 'incarnation'>;
+
 /** A peer and its URLs. */
 export interface PeerAddress {
   readonly id: MemberId;

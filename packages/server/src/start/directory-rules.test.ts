@@ -3,8 +3,9 @@ import { describe, expect, test } from 'vitest';
 import { kvdSettingNames } from '../common/setting-names.ts';
 import { memberDefaults } from '../config.ts';
 import { type Lineage, standalonePeerUrl } from '../discovery/lineage.ts';
+import type { StartSettings } from '../discovery/start-settings.ts';
 import type { FoundReplica } from '../runtime.ts';
-import { decideStart, dependsOnNeighbors, type Neighbors, noNeighbors, type StartSettings } from './directory-rules.ts';
+import { decideStart, dependsOnNeighbors, type Neighbors, noNeighbors } from './directory-rules.ts';
 
 const urlOf = (id: bigint): string => `http://h${id}:2380`;
 const member = (id: bigint): PeerMember => PeerMember.create({ id, peerUrls: [urlOf(id)], incarnation: 10n + id });
@@ -34,7 +35,7 @@ function decide(own: Lineage, given: StartSettings, neighbors: Partial<Neighbors
   return decision.at === 'reject' ? decision.reason : decision.at;
 }
 
-const secondCluster = /leads to another cluster/;
+const secondCluster = /lead to another cluster/;
 
 describe('a standalone store that joins a fleet', () => {
   const client = (clusterId: bigint): BootstrapState =>
@@ -62,7 +63,16 @@ test('a restored member starts next to the remains of its old cluster, but not n
   expect(decide(soleVoter, fleet(), { running: [running()] })).toMatch(secondCluster);
 });
 
+test('an embedded member does not serve alone next to a cluster that its new peers bootstrapped', () => {
+  const neighbors = { running: [running()] };
+  const members = settings([1n, 2n, 3n], { embedded: 'clustered' });
+  const join = settings([1n], { embedded: 'clustered', discovery: { expected: 3, rejoins: false } });
+  expect(decide(soleVoter, members, neighbors)).toMatch(/lead to another cluster.*cluster.join and cluster.voters/);
+  expect(decide(standalone, join, neighbors)).toMatch(secondCluster);
+});
+
 test('an ordinary restart polls no peer', () => {
+  expect(dependsOnNeighbors(soleVoter, fleet(1n, 1))).toBe(false);
   expect(dependsOnNeighbors(voter, fleet())).toBe(false);
   expect(dependsOnNeighbors(soleVoter, settings([1n]))).toBe(false);
 });

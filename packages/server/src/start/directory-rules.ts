@@ -4,7 +4,6 @@
  */
 import { formatId } from '@quorate/base';
 import type { SettingNames } from '../common/setting-names.ts';
-import type { MemberConfig } from '../config.ts';
 import {
   canServe,
   describeMember,
@@ -15,7 +14,13 @@ import {
   secondClusterText,
 } from '../discovery/lineage.ts';
 import type { FoundMember, SearchResult } from '../discovery/peer-search.ts';
-import { isBootstrappedBy } from '../membership/member-ids.ts';
+import {
+  isCreatedWith,
+  isFleet,
+  isReconfigured,
+  isUnexpectedlyAlone,
+  type StartSettings,
+} from '../discovery/start-settings.ts';
 
 /** What a data directory holds. */
 export type Directory =
@@ -23,17 +28,6 @@ export type Directory =
   /** It has no data, but belongs to a cluster or has promised to bootstrap one. */
   | { readonly kind: 'seatless' }
   | ({ readonly kind: 'member' } & Lineage);
-
-export type StartSettings = Pick<
-  MemberConfig,
-  | 'name'
-  | 'initialCluster'
-  | 'initialClusterState'
-  | 'initialClusterToken'
-  | 'discovery'
-  | 'embedded'
-  | 'forceNewCluster'
->;
 
 /** The other processes at the addresses that the settings and the directory name. */
 export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
@@ -51,7 +45,7 @@ const start: StartDecision = { at: 'start' };
 /** Whether {@link decideStart} depends on the neighbors. An ordinary restart waits for none. */
 export function dependsOnNeighbors(own: Lineage, settings: StartSettings): boolean {
   if (settings.embedded === 'standalone') return false;
-  return hasMoved(own, settings) || isReconfigured(own, settings) || (isSoleVoter(own) && isFleet(settings));
+  return hasMoved(own, settings) || isReconfigured(own, settings) || isUnexpectedlyAlone(own, settings);
 }
 
 export function decideStart(
@@ -119,16 +113,16 @@ function checkOtherClusters(
 ): StartDecision | undefined {
   const members = [...running, ...starting];
   const foreign = members.filter((member) => isForeign(own, member));
-  if (isFleet(settings)) {
-    // Without a quorum of its own, a member serves nothing. It reports what it finds later.
-    if (!isSoleVoter(own) || (settings.discovery!.fleet!.voters === 1 && !isStandalone(own))) return undefined;
+  if (isUnexpectedlyAlone(own, settings)) {
     // A restored store has not run yet, and may start before the remains of its cluster are gone.
     const hasRunAlone = isStandalone(own) && own.members[0]!.incarnation !== 0n;
-    const member = foreign.find((one) => hasRunAlone || canServe(one));
+    const member = foreign.find((one) => hasRunAlone || canServe(one) || isReconfigured(own, settings));
     const client = others.find(({ clusterId }) => hasRunAlone && clusterId !== 0n && clusterId !== own.clusterId);
     const rival = member === undefined ? client?.own?.peerUrls.join() : describeMember(member);
     return rival === undefined ? undefined : reject(secondClusterText(rival, names));
   }
+  // Without a quorum of its own, a member serves nothing. It reports what it finds later.
+  if (isFleet(settings)) return undefined;
   // The settings may be outdated, so one member of this cluster outweighs any number of others.
   const other = foreign.find(({ clusterId }) => clusterId !== own.clusterId);
   if (other === undefined || !isReconfigured(own, settings) || foreign.length < members.length) return undefined;
@@ -151,26 +145,14 @@ function warnOfIgnoredSettings(own: Lineage, settings: StartSettings, names: Set
 }
 
 const growthAdvice =
-  'To grow it and keep its data, open all replicas with cluster.join and cluster.voters, this one first';
+  'To grow it and keep its data, stop the other replicas and empty their directories, in case they have bootstrapped a ' +
+  'cluster without it. Then open all replicas with cluster.join and cluster.voters, this one first';
 
 /** Whether the member starts at another address than the one that the cluster knows it by. */
 function hasMoved({ memberId, members }: Lineage, { name, initialCluster, forceNewCluster }: StartSettings): boolean {
   const listed = members.find(({ id }) => id === memberId)?.peerUrls;
   const urls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
   return !forceNewCluster && listed !== undefined && !listed.some((url) => urls.includes(url));
-}
-
-/** Whether the settings list other members, but not those that the cluster was created with. */
-function isReconfigured(own: Lineage, settings: StartSettings): boolean {
-  return settings.initialCluster.length > 1 && !isCreatedWith(own, settings);
-}
-
-function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialClusterToken }: StartSettings): boolean {
-  return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
-}
-
-function isFleet({ discovery }: StartSettings): boolean {
-  return discovery?.fleet !== undefined;
 }
 
 function reject(reason: string): StartDecision {
