@@ -106,6 +106,8 @@ export interface FleetHooks {
    * with the reason why no leader responded.
    */
   nextSeat(): Promise<bigint | string>;
+  /** Called once the directory of a replica without data durably names its cluster. */
+  recorded(): void;
   started(member: SeatedMember): void;
   /** Fetches the status of the fleet from its leader. Rejects with KvError or StatusError. */
   status(): Promise<FleetStatusResponse>;

@@ -297,6 +297,7 @@ class Discovery {
       if (this.#record.knownMembers === undefined) {
         await this.#write({ ...this.#record, clusterId: cluster.clusterId, knownMembers: fleet.knownMembers });
       }
+      fleet.recorded();
       if (seat !== noMember) return this.#begin(cluster, seat);
       this.#reason = '';
       this.#log.resolved();

@@ -42,7 +42,9 @@ test('leave() waits for the removal of a learner whose member is still starting'
   const members = [voter];
   const opening = openReplica(clock, members, ({ runtime, stop }) => {
     const found = { clusterId: 7n, memberId: voter.id, url: voter.peerUrls[0], leader: voter.id, members };
-    runtime({ disk: new MemoryDisk() } as unknown as Runtime).fleet!.found([found as unknown as FoundReplica], own);
+    const fleet = runtime({ disk: new MemoryDisk() } as unknown as Runtime).fleet!;
+    fleet.found([found as unknown as FoundReplica], own);
+    fleet.recorded();
     return unlessAborted(new Promise<never>(() => {}), stop);
   });
   const [replica] = await Promise.all([opening, clock.run(1_000)]);

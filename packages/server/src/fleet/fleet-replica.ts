@@ -84,6 +84,8 @@ interface Cycle {
   runtime?: Runtime;
   /** The replica's identity, once discovery has found the cluster or the member is running. */
   own?: BootstrapPeer;
+  /** Whether the directory names the cluster, so that it cannot start another one. */
+  isRecorded?: boolean;
   member?: SeatedMember;
   /** The member, once it is published. */
   published?: Replica;
@@ -260,6 +262,10 @@ export class FleetReplica implements Replica {
       },
       status: () => this.#fetchStatus(cycle),
       nextSeat: () => this.#nextSeat.promise,
+      recorded: () => {
+        if (cycle.isRecorded !== true) this.#wakeup.resolve();
+        cycle.isRecorded = true;
+      },
       started: (member) => {
         const { incarnation, clusterId } = member.identity;
         cycle.member = member;
@@ -407,9 +413,13 @@ export class FleetReplica implements Replica {
     );
   }
 
-  async #mayOpen({ runtime, own }: Cycle, response: PeerSeatResponse | undefined): Promise<boolean> {
+  async #mayOpen(
+    { runtime, own, member, isRecorded }: Cycle,
+    response: PeerSeatResponse | undefined,
+  ): Promise<boolean> {
     const { disk } = runtime!;
     if (!(await isNewReplica(disk))) return true;
+    if (member === undefined && isRecorded !== true) return false;
     const { signal } = this.#closed;
     const view = response && { response, own: own!, voters: this.#options.settings.voters };
     const mayOpen = view === undefined ? this.#isUnmanaged : await this.#gate.admits(view, this.#clusterId, signal);
