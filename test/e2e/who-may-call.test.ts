@@ -90,7 +90,7 @@ const rows: readonly Row[] = [
   row('Lease/LeaseLeases', readers),
   row('Lease/LeaseKeepAlive', writers, { id: 7n }),
   row('Cluster/MemberList', anyUser),
-  row('Cluster/FleetStatus', anyUser),
+  row('Cluster/FleetStatus', anyUser, {}, 'ok', 'none'),
   row('Cluster/MemberAdd', root, {}, 'memberBadUrls'),
   row('Cluster/MemberRemove', root, { id: 5n }, 'memberNotFound'),
   row('Cluster/MemberUpdate', root, { id: 5n, peerURLs: ['http://127.0.0.1:1'] }, 'memberNotFound'),

@@ -60,6 +60,7 @@ export class CachingProxy {
     const name = request.toString('latin1');
     const stored = this.#cache.get(name) ?? (await this.#request(headers, request));
     this.#cache.set(name, stored);
+    if (stream.closed || stream.destroyed) return;
     stream.respond(stored.headers, { waitForTrailers: true });
     stream.once('wantTrailers', () => stream.sendTrailers(stored.trailers));
     stream.end(stored.body);
@@ -80,6 +81,7 @@ export class CachingProxy {
       trailers = given;
     });
     call.once('response', (given) => {
+      if (stream.closed || stream.destroyed) return;
       stream.respond(given, { waitForTrailers: true });
       stream.once('wantTrailers', () => stream.sendTrailers(trailers));
       call.pipe(stream);
