@@ -94,7 +94,7 @@ export class EmbeddedMember implements Replica {
       const member = await platform.startMember(config, runtime);
       started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });
       const known = published(member, context);
-      await unlessAborted(server?.serve(member, known) ?? known, AbortSignal.any([stop, broken]));
+      await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
       return started;
     } catch (error) {
       if (started === undefined) {

@@ -82,7 +82,7 @@ export class SharedReplica implements Replica {
       if (!shared.isOwner) options.notices.warn('open() is still waiting for the process that owns the data directory');
     });
     try {
-      await unlessAborted(shared.#opened.promise, AbortSignal.any([stop, options.broken]));
+      await unlessAborted(unlessAborted(shared.#opened.promise, stop), options.broken);
       return shared;
     } catch (error) {
       await shared.close();
