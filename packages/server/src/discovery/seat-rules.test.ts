@@ -62,6 +62,13 @@ test('promotes the successor of a leaving voter first', () => {
   expect(stepOf([leaving, member(4)])).toMatchObject({ at: 'remove', id: 3n });
 });
 
+test('never leaves a leaving voter as one of two', () => {
+  const members = [member(1), member(2, { leaving: true }), member(3, { absentMs: graceMs })];
+  const view = { voters: 3, graceMs, leader: 1n, candidates: [] };
+  expect(nextSeatStep({ ...view, members: [...members, learner] })).toEqual({ at: 'promote', id: 4n });
+  expect(nextSeatStep({ ...view, members: [...members, member(4)] })).toMatchObject({ at: 'remove', id: 3n });
+});
+
 test('keeps a leaving voter that the quorum needs', () => {
   const members = [member(1), member(2, { absentMs: 100 }), member(3, { leaving: true }), member(4, { absentMs: 100 })];
   expect(nextSeatStep({ voters: 3, graceMs, leader: 1n, members, candidates: [] })).toBeUndefined();

@@ -9,7 +9,9 @@
  * | returns without its data | remove the voter, add a learner, promote it | 3, 2, 3 |
  *
  * A voter that is down is removed before the promotion, because a fourth voter would raise the
- * quorum. It keeps its seat until a successor has caught up, because it may still return.
+ * quorum. It keeps its seat until a successor has caught up, because it may still return. While
+ * another voter is leaving, the promotion comes first: two voters would not survive that one's
+ * loss.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { BootstrapPeer, MemberRecord, PeerSeatRequest } from '@quorate/proto';
@@ -69,7 +71,9 @@ export function nextSeatStep(view: SeatView): SeatStep | undefined {
   if (isLeaving(learner)) return removal(view, learner, 'it is leaving');
   if (isAbsentFor(learner, learnerGraceMs)) return removal(view, learner, 'it is unreachable');
   if (learner.log !== 'current' || learner.absentMs !== undefined || voters.length > target) return undefined;
-  if (voters.length === target && expired.length > 0) return removal(view, expired[0]!, 'its grace period expired');
+  const isAnyLeaving = voters.some((voter) => isLeaving(voter) && !expired.includes(voter));
+  if (voters.length === target && expired.length > 0 && !isAnyLeaving)
+    return removal(view, expired[0]!, 'its grace period expired');
   return { at: 'promote', id: learner.id };
 }
 

@@ -54,11 +54,13 @@ async function roll({ site, random, code }: OperationContext, keepsDisks: boolea
  * Starts each replica before it stops an old one. Like a Kubernetes Deployment, it may start the
  * next while that one is still terminating, which the manual allows only with `leave()`.
  */
-async function surge({ site, random, code }: OperationContext, image?: Volume): Promise<void> {
+async function surge({ site, random, code }: OperationContext, image?: ContainerSpec): Promise<void> {
   const overlaps = code.leaves && chance(random, 70);
   const exits: Promise<void>[] = [];
   for (const old of shuffled(random, site.containers)) {
-    await site.ready([site.create({ volume: (await image?.clone()) ?? new Volume() })]);
+    // At the address of its original, a copy could not be told from a restart.
+    const copy = image && { volume: await image.volume.clone(), address: site.freeAddress([image.address]) };
+    await site.ready([site.create(copy)]);
     exits.push(site.destroy(old, code));
     if (!overlaps) await exits.at(-1);
   }
@@ -70,9 +72,8 @@ async function surgeFromImage(context: OperationContext): Promise<void> {
   const template = site.create();
   await site.ready([template]);
   await site.stop(template, code);
-  const { volume } = template.spec;
-  if (await volume.hasLog()) await site.ready([site.create(template.spec)]);
-  else await surge(context, volume);
+  if (await template.spec.volume.hasLog()) await site.ready([site.create(template.spec)]);
+  else await surge(context, template.spec);
 }
 
 /** Starts a whole new set of replicas, and then stops all old ones, which must call `leave()`. */
