@@ -125,3 +125,8 @@ test('messages allocated from the same slab do not overlap', () => {
     { numRuns: 30 },
   );
 });
+
+test('keeps encoding after a message whose size is not a number', () => {
+  expect(() => RangeRequest.encode(RangeRequest.create({ key: 5 as never }))).toThrow();
+  expect(RangeRequest.encode(RangeRequest.create({ key: Buffer.from('k') }))).toEqual(Buffer.from('\n\x01k'));
+});

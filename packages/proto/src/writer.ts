@@ -32,7 +32,9 @@ export class Slab {
   }
 
   allocate(sizeBytes: number): Buffer {
-    if (sizeBytes > this.cutBytesMax) return Buffer.allocUnsafeSlow(sizeBytes);
+    // NaN, the size of a malformed message, throws here. In `used`, it would break all later
+    // messages.
+    if (!(sizeBytes <= this.cutBytesMax)) return Buffer.allocUnsafeSlow(sizeBytes);
     if (this.used + sizeBytes > this.memory.length) {
       this.memory = Buffer.allocUnsafeSlow(this.slabBytes);
       this.used = 0;
