@@ -42,6 +42,8 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
   cancelled = false;
   cancelListeners: (() => void)[] | undefined = undefined;
   queuedBytes = 0;
+  /** Called when the call gets its final status. */
+  onFinish: () => void = ignore;
   readonly #method: ServiceMethod;
   readonly #native: NativeCall;
   /** Completes a call with a single response. Undefined if the response is a stream. */
@@ -249,6 +251,7 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     }
     if (this.#headers !== undefined) this.sendHeaders();
     this.#responded = true;
+    this.onFinish();
     return true;
   }
 

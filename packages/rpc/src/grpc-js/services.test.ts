@@ -1,4 +1,4 @@
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { promisify } from 'node:util';
 import { Client, credentials, Metadata, Server, ServerCredentials } from '@grpc/grpc-js';
 import { Deferred } from '@quorate/base';
@@ -7,6 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { StatusError } from '../error-status.ts';
 import type { BidiHandler, MethodKind, ServerCall, ServiceMethod, UnaryHandler } from '../service.ts';
 import { callUnary, MemoryLogger, realClock } from '../testing/served.ts';
+import { GrpcJsCall } from './call.ts';
 import { GrpcJsServices } from './services.ts';
 
 const path = '/test.Service/Method';
@@ -145,4 +146,18 @@ test('registers nothing if a method is already taken', async () => {
   expect(() => new GrpcJsServices(server, methods, settings)).toThrow(`already has a handler for ${path}`);
   await expect(callUnary(client, '/test.Service/Other', empty)).rejects.toMatchObject({ code: Status.UNIMPLEMENTED });
   expect(await callUnary(client, path, Buffer.from('x'))).toEqual(Buffer.from('x'));
+});
+
+test('releases a completed call without the `cancelled` event, which grpc-js 1.9 does not emit', () => {
+  const register = vi.fn((_path: string, _handler: (native: unknown, respond: unknown) => void) => true);
+  const echo: UnaryHandler<Buffer, Buffer> = (request, _call, reply) => reply.ok(request);
+  const services = new GrpcJsServices({ register } as unknown as Server, [methodOf('unary', echo)], settings);
+  const native = { request: empty, getPeer: () => '', getDeadline: () => Number.POSITIVE_INFINITY };
+  const respond = vi.fn();
+  register.mock.calls[0]![1](Object.assign(new EventEmitter(), native), respond);
+  const abort = vi.spyOn(GrpcJsCall.prototype, 'abort');
+  onTestFinished(() => abort.mockRestore());
+  services.stop();
+  expect(respond).toHaveBeenCalledOnce();
+  expect(abort).not.toHaveBeenCalled();
 });

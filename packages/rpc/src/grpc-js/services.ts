@@ -52,7 +52,8 @@ export class GrpcJsServices {
       return;
     }
     this.#calls.add(call);
-    // grpc-js emits this event however the call ends.
+    // Before 1.10, grpc-js does not emit `cancelled` for a call that completes.
+    call.onFinish = () => this.#calls.delete(call);
     native.once('cancelled', () => {
       this.#calls.delete(call);
       call.closed();
