@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { parseId } from '@quorate/base';
 import type { Codec, FieldInfo } from '@quorate/proto';
+import { type Bytes, toBuffer } from './bytes.ts';
 import { warnOnce } from './listener.ts';
 
 /**
@@ -111,6 +112,14 @@ export function checkNumber(name: string, value: unknown): void {
   if (!isNumber(value)) throw new TypeError(`${name} must be a number, not ${inspect(value)}`);
 }
 
+/**
+ * Converts a checked number, which may be a bigint or infinite, to one that a 64-bit field can
+ * hold. A member clamps the numbers that it decodes to the same range.
+ */
+export function toInt64(value: number | undefined): number {
+  return Math.max(Math.min(Number(value ?? 0), Number.MAX_SAFE_INTEGER), Number.MIN_SAFE_INTEGER);
+}
+
 function isNumber(value: unknown): boolean {
   return Number.isFinite(value) || isAbsent(value) || Number.isFinite(Number(value));
 }
@@ -167,7 +176,8 @@ function isAbsent(value: unknown): boolean {
 
 /**
  * Normalizes the field names of a request: `ID`, `memberID` and `lease_id` are accepted for `id`,
- * `memberId` and `leaseId`. Throws TypeError for an unknown field or an invalid number.
+ * `memberId` and `leaseId`. Strings are accepted for bytes. Throws TypeError for an unknown field
+ * or a value of the wrong type.
  */
 export function requestOf<T>(codec: Codec<T>, given: Partial<T>): Partial<T> {
   let request: Partial<T> = given;
@@ -199,7 +209,7 @@ function messageOf(codec: Codec<unknown>): string {
 }
 
 function isNumeric({ kind, repeated }: FieldInfo): boolean {
-  return !repeated && (kind === 'int64' || kind === 'uint64' || kind === 'int32' || kind === 'uint32');
+  return !repeated && kind !== 'bool' && kind !== 'bytes' && kind !== 'message' && kind !== 'string';
 }
 
 function ownValue(field: FieldInfo, value: unknown): unknown {
@@ -207,7 +217,11 @@ function ownValue(field: FieldInfo, value: unknown): unknown {
   if (field.repeated && (typeof value === 'string' || !isIterable(value)))
     throw new TypeError(`${field.property} must be a list, not ${typeof value}`);
   if (field.kind === 'message') return nested(field, value);
-  return field.bigint === undefined || field.repeated ? value : idOf(field.property, value);
+  if (field.repeated) return value;
+  // An array of numbers can be encoded as it is.
+  if (field.kind === 'bytes' && !Array.isArray(value)) return toBuffer(value as Bytes, field.property);
+  if (field.bigint !== undefined) return idOf(field.property, value);
+  return isNumeric(field) ? toInt64(value as number) : value;
 }
 
 function nested(field: FieldInfo, value: unknown): unknown {

@@ -13,7 +13,7 @@ import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/c
 import type { Caller } from '../calls/caller.ts';
 import { Turns } from '../calls/conflict-turns.ts';
 import { type Bytes, copyByteFields, copyBytes } from '../common/bytes.ts';
-import { checkArgumentCount, checkNumber, requestOf } from '../common/check-options.ts';
+import { checkArgumentCount, checkNumber, requestOf, toInt64 } from '../common/check-options.ts';
 import { streamRange } from './range-stream.ts';
 import {
   type DeleteOptions,
@@ -121,6 +121,11 @@ export class Kv {
   ): Promise<ResponseWithHeader<CompactionResponse>> {
     checkNumber('revision', revision);
     checkOperation('compact', options, { physical: 'flag' });
-    return invoke(this.#caller, compact, { ...options, revision }, resolveCallOptions(options, call));
+    return invoke(
+      this.#caller,
+      compact,
+      { ...options, revision: toInt64(revision) },
+      resolveCallOptions(options, call),
+    );
   }
 }

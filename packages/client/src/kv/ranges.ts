@@ -11,7 +11,7 @@ import {
 } from '@quorate/proto';
 import { checkOperation } from '../calls/call-options.ts';
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
-import { idOf, type OptionTable, rejectCondition } from '../common/check-options.ts';
+import { idOf, type OptionTable, rejectCondition, toInt64 } from '../common/check-options.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
@@ -79,9 +79,13 @@ export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
   if (options === undefined) return RangeRequest.create({ key: toBuffer(key) });
   checkOperation('get', options, getNames, operationNames);
   const { prefix, fromKey, end, sortBy = 'KEY', order = 'NONE', limit = 0, ...fields } = options;
+  for (const name in fields) {
+    const revision = name as 'revision';
+    if (getNames[revision] === 'number') fields[revision] = toInt64(fields[revision]);
+  }
   return RangeRequest.create({
     ...fields,
-    limit: limit === Number.POSITIVE_INFINITY ? 0 : limit,
+    limit: limit === Number.POSITIVE_INFINITY ? 0 : toInt64(limit),
     ...keyRange(key, { prefix, fromKey, end }),
     sortTarget: numberOf('sortBy', sortBy, RangeRequestSortTarget),
     // Keys are in ascending order anyway. An explicit sort would make the server collect all of

@@ -20,6 +20,7 @@ import {
   type Id,
   idOf,
   type OptionTable,
+  toInt64,
 } from '../common/check-options.ts';
 import { withDefaultTimeout, within } from '../common/time-limits.ts';
 import type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
@@ -69,7 +70,7 @@ export class Lease {
     checkNumber('ttl', ttl);
     checkOperation('grant', options, { id: true });
     const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
-    return invoke(this.#caller, leaseGrant, { ...id, ttl }, resolveCallOptions(options, call));
+    return invoke(this.#caller, leaseGrant, { ...id, ttl: toInt64(ttl) }, resolveCallOptions(options, call));
   }
 
   /** Revokes a lease, which deletes its keys. */

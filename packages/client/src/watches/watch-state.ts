@@ -5,11 +5,13 @@
  * revision is held until the last fragment arrives. It is dropped if the stream breaks first,
  * because it will be sent again.
  */
+
 import { AsyncResource } from 'node:async_hooks';
 import { Deferred } from '@quorate/base';
 import { type Event, type KeyValue, ResponseHeader, WatchCreateRequest, type WatchResponse } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { Bytes } from '../common/bytes.ts';
+import { toInt64 } from '../common/check-options.ts';
 import { ClosedError } from '../common/errors.ts';
 import { Mailbox } from '../common/mailbox.ts';
 import { type Watcher, type WatchOptions, type WatchUpdate, watchRequest } from './watch.ts';
@@ -58,7 +60,7 @@ export class WatchState implements Watcher {
     this.#request = watchRequest(key, options, host.fragmentByDefault);
     // The shared stream runs in the async context of its first watch.
     this.#shouldResume = options.shouldResume && AsyncResource.bind(() => options.shouldResume?.() !== false);
-    this.#nextRevision = options.startRevision ?? 0;
+    this.#nextRevision = toInt64(options.startRevision);
     this.#bufferBytesMax = options.bufferBytesMax ?? bufferBytesDefault;
     this.#updates = new Mailbox({ onTake: (update) => this.#taken(update), onLeave: () => this.#left() });
     options.signal?.addEventListener('abort', this.#abort, { once: true });

@@ -90,6 +90,24 @@ describe.each(handleKinds)('%s', (kind) => {
       expect((await db.kv.put('result', 'two', { prevKv: true })).prevKv).toEqual(stored);
     });
 
+    test('accepts numbers beyond 64 bits and bigints', async () => {
+      await db.text.put('numbers', '');
+      const given = [{ maxModRevision: Number.POSITIVE_INFINITY }, { limit: Number.MAX_VALUE }, { limit: 1n }];
+      const reads = given.map((options) => db.kv.get('numbers', options as object));
+      reads.push(db.rpc.kv.range({ key: Buffer.from('numbers'), limit: 1e30 }) as (typeof reads)[0]);
+      expect((await Promise.all(reads)).map(({ kvs }) => kvs.length)).toEqual([1, 1, 1, 1]);
+      expect(await failureOf(db.lease.grant(1e30))).toMatchObject({ code: 'leaseTtlTooLarge' });
+      expect(await failureOf(db.kv.compact(1e30))).toMatchObject({ code: 'futureRev' });
+      await using watcher = db.watch('numbers', { startRevision: Number.POSITIVE_INFINITY });
+      expect((await watcher.created).revision).toBeGreaterThan(0);
+    });
+
+    test('encodes strings in the bytes fields of a raw request as UTF-8', async () => {
+      await db.rpc.kv.put({ key: 'raw', value: 'é' } as object);
+      await db.kv.txn({ success: [{ requestPut: { key: 'raw/nested', value: 'v' } }] } as object);
+      expect(Object.fromEntries(await db.text.map('raw'))).toEqual({ raw: 'é', 'raw/nested': 'v' });
+    });
+
     test('returns responses that the caller may keep and change', async () => {
       const { header, members } = await db.cluster.memberList();
       const urls = [...members[0]!.peerURLs];
@@ -170,6 +188,8 @@ describe.each(handleKinds)('%s', (kind) => {
         db.kv.get(5 as never),
         db.kv.get('a', {}, { retry: 'twice' as never }),
         db.rpc.kv.put({ kee: '' } as object),
+        db.rpc.kv.put({ key: Buffer.from('a'), value: 5 } as object),
+        db.rpc.kv.range({ key: Buffer.from('a'), sortOrder: 'DESCEND' } as object),
       ];
       expect(await Promise.all(calls.map(failureOf))).toEqual(calls.map(() => expect.any(TypeError)));
     });
