@@ -182,11 +182,28 @@ describe('add', () => {
 });
 
 describe('prepare', () => {
-  test('keeps an existing job with the same id', async () => {
+  test.each([
+    [undefined, 1],
+    ['skip', 0],
+  ] as const)('keeps an existing job with the same id; ifExists %s warns %i times', async (ifExists, count) => {
     const { db, queue } = setUp();
+    const warnings = captureWarnings();
     await queue.add('first', { id: 'a' });
-    await db.kv.txn({ success: queue.prepare('second', { id: 'a' }).ops });
+    for (const data of ['second', 'third'])
+      await db.kv.txn({ success: queue.prepare(data, { id: 'a', ifExists }).ops });
     expect(await collect(queue.list('ready'))).toMatchObject([{ id: 'a', data: 'first' }]);
+    expect(warnings).toEqual(Array(count).fill(expect.stringContaining('a prepared job was not added')));
+  });
+
+  test('warns about a repeated commit while its job is waiting, but not about a retry', async () => {
+    const { cluster, db, queue, failNextWrite } = setUp();
+    const warnings = captureWarnings();
+    const txn = { success: queue.prepare('a').ops };
+    failNextWrite('after');
+    await cluster.settle(db.kv.txn(txn, { retry: 'always' }));
+    expect(warnings).toEqual([]);
+    await db.kv.txn(txn);
+    expect(warnings).toEqual([expect.stringContaining('its id is in use')]);
   });
 
   test.each(['by the client', 'by the caller'])('adds one job when it is retried %s after it has run', async (who) => {

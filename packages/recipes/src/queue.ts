@@ -56,6 +56,12 @@ export interface AddCallOptions extends AddOptions, Limits {
   readonly ifExists?: 'skip' | 'reject' | undefined;
 }
 
+/** Options of {@link Queue.prepare}. */
+export interface PrepareOptions extends AddOptions {
+  /** `skip` suppresses the warning that the job was not added because its id is in use. */
+  readonly ifExists?: 'skip' | undefined;
+}
+
 /** Options of {@link Queue.addAll}. `timeoutMs` limits the whole call. */
 export interface AddAllOptions<Data> extends JobOptions, Limits {
   /** Returns the options of one job, which override the shared ones. */
@@ -101,11 +107,15 @@ export interface JobCounts {
 }
 
 const addNames: OptionTable<AddCallOptions> = { ...jobNames, ...limitNames, ifExists: ['skip', 'reject'] };
+const prepareNames: OptionTable<PrepareOptions> = { ...jobNames, ifExists: ['skip'] };
 const addAllNames: OptionTable<AddAllOptions<unknown>> = { ...jobNames, ...limitNames, optionsFor: true };
 const listNames: OptionTable<ListOptions> = { ...limitNames, limit: 'number' };
 const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
 /** Describes `add` to callers who may have passed a job name first. */
 const namelessAdd = 'add(data, options), which unlike BullMQ takes no job name,';
+const duplicateWarning =
+  'a prepared job was not added, because its id is in use by a waiting, active or dead job; ' +
+  "prepare it with another id, or with ifExists: 'skip' if this is intended";
 
 /**
  * A job queue shared by any number of producers and workers. A job is retried when its handler
@@ -159,8 +169,9 @@ export class Queue<Data = any> {
 
   /**
    * Returns the operations that add a job, to commit atomically with other writes (a transactional
-   * outbox). They do nothing if the id is in use. Retrying them within ten minutes after an unknown
-   * outcome adds no second job; committing them again after `kv.txn` has succeeded does.
+   * outbox). If the id is in use, they add no job and cause a warning. Retrying them within ten
+   * minutes after an unknown outcome adds no second job; committing them again after `kv.txn` has
+   * succeeded does.
    *
    * @example
    * ```ts
@@ -168,15 +179,16 @@ export class Queue<Data = any> {
    * await db.kv.txn({ success: [op.put(`order/${order.id}`, 'paid'), ...ops] });
    * ```
    */
-  prepare(data: Data, options?: AddOptions): PreparedJob;
-  prepare(data: Data, options: AddOptions = {}, ...extra: unknown[]): PreparedJob {
+  prepare(data: Data, options?: AddOptions | PrepareOptions): PreparedJob;
+  prepare(data: Data, options: PrepareOptions = {}, ...extra: unknown[]): PreparedJob {
     checkArgumentCount('prepare(data, options)', extra);
-    checkOnly('prepare', options, jobNames);
+    checkOnly('prepare', options, prepareNames);
     const id = this.#newJobId(options);
     const event = this.#traceEvent(id);
     const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
     const job = event === undefined ? build() : traceSync(addChannel, event, build);
-    return { id, ops: [this.#producer.prepare(job, options)] };
+    const onDuplicate = options.ifExists === 'skip' ? undefined : () => this.#warnOnce(duplicateWarning);
+    return { id, ops: [this.#producer.prepare(job, options, onDuplicate)] };
   }
 
   /**

@@ -12,14 +12,18 @@ interface Prepared {
   /** The operation to send, or undefined if the last one is known to have been committed. */
   current: RequestOp | undefined;
   readonly rebuild: () => RequestOp;
+  readonly onDuplicate: (() => void) | undefined;
 }
 
 /** Maps the operations that applications hold, and their substitutes. */
 const prepared = new WeakMap<RequestOp, Prepared>();
 
-/** Returns `first`. `rebuild` returns the operation that adds the job another time. */
-export function preparedOp(first: RequestOp, rebuild: () => RequestOp): RequestOp {
-  prepared.set(first, { current: first, rebuild });
+/**
+ * Returns `first`. `rebuild` returns the operation that adds the job another time. `onDuplicate` is
+ * called when a commit adds no job because the id is in use.
+ */
+export function preparedOp(first: RequestOp, rebuild: () => RequestOp, onDuplicate?: () => void): RequestOp {
+  prepared.set(first, { current: first, rebuild, onDuplicate });
   interceptTxnsWith(first, commit);
   return first;
 }
@@ -64,7 +68,15 @@ function inPairs(ops: readonly RequestOp[] = []): RequestOp[] {
 function markCommitted(txn: Transaction, { succeeded, responses }: TxnResponse): void {
   for (const [i, one] of (succeeded ? txn.success : txn.failure)!.entries()) {
     const job = prepared.get(one);
-    if (job?.current === one) job.current = undefined;
-    else if (one.requestTxn) markCommitted(one.requestTxn, responses[i]!.responseTxn!);
+    const response = responses[i]?.responseTxn;
+    if (job?.current === one) {
+      job.current = undefined;
+      if (isDuplicate(response!)) job.onDuplicate?.();
+    } else if (one.requestTxn) markCommitted(one.requestTxn, response!);
   }
+}
+
+/** An operation that finds its own receipt is a retry, not a duplicate. */
+function isDuplicate({ succeeded, responses }: TxnResponse): boolean {
+  return !succeeded && responses[0]?.responsePut?.prevKv === undefined;
 }

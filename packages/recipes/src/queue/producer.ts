@@ -97,18 +97,19 @@ export class Producer {
   }
 
   /** Returns an operation that adds the job as part of the application's transaction. */
-  prepare(job: NewJob, options: JobOptions): RequestOp {
+  prepare(job: NewJob, options: JobOptions, onDuplicate?: () => void): RequestOp {
     const again = { ...options, id: job.id };
-    return preparedOp(this.#toOp(job), () => {
+    const rebuild = (): RequestOp => {
       const { data, traceContext }: StoredJob<unknown> = JSON.parse(job.record);
       return this.#toOp(this.build(job.id, data, again, traceContext));
-    });
+    };
+    return preparedOp(this.#toOp(job), rebuild, onDuplicate);
   }
 
   /** The transaction may be resent, so the operation leaves a receipt that disables repetitions. */
   #toOp({ txn }: NewJob): RequestOp {
     const receipt = newExpiringKey(this.#db, this.#keys);
-    const putReceipt = op.put(receipt, '');
+    const putReceipt = op.put(receipt, '', { prevKv: true });
     const conditions = [compare.version(receipt, '=', 0), ...txn.compare];
     return op.txn({ compare: conditions, success: [putReceipt, ...txn.success], failure: [putReceipt] });
   }
