@@ -14,7 +14,7 @@ export { failedCall } from './common/caller-stack.ts';
 export { checkArgumentCount, checkNames, checkOnly, isCollection, type OptionTable } from './common/check-options.ts';
 export { isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
-export { callListener, warn } from './common/listener.ts';
+export { callListener, warn, warnOnce } from './common/listener.ts';
 export { messageFirst } from './common/logger.ts';
 export { Mailbox } from './common/mailbox.ts';
 export { pause, retryDelayMs } from './common/pause.ts';

@@ -352,6 +352,16 @@ describe('failures', () => {
     expect(await queue.get('a')).toMatchObject({ state: 'dead', attempts: 1, maxAttempts: 5, error });
   });
 
+  test('retries after an UnrecoverableError of another library, and warns once', async () => {
+    const { cluster, clock, queue } = setUp();
+    const warnings = captureWarnings();
+    await queue.add('a', { attempts: 2, backoffMs: 10 });
+    cluster.work(() => Promise.reject(Object.assign(new Error('failed'), { name: 'UnrecoverableError' })));
+    await clock.run(1_000);
+    expect(cluster.failures).toMatchObject([{ isDead: false }, { isDead: true }]);
+    expect(warnings).toEqual([expect.stringContaining('import UnrecoverableError from quorate/queue')]);
+  });
+
   test('gives each attempt its own signal, and aborts it when the lease is lost', async () => {
     const { cluster, clock, queue } = setUp();
     await queue.addAll(['a', 'b']);
@@ -415,16 +425,33 @@ describe('onCompleted', () => {
     ]);
   });
 
-  test('is not called by a worker that has lost its claim', async () => {
-    const { cluster, clock, queue } = setUp();
+  test.each(['throws', 'times out'])('follows onFailed if the handler commits its job and then %s', async (how) => {
+    const { cluster, clock, db, queue } = setUp();
+    await queue.add('a', { attemptTimeoutMs: 500 });
+    const events: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<void> => {
+      await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps('committed') });
+      return how === 'throws' ? fail() : cluster.sleep(1_000);
+    };
+    cluster.work(handler, { onFailed: () => events.push('failed'), onCompleted: ({ result }) => events.push(result) });
+    await clock.run(5_000);
+    expect([events, await queue.counts()]).toEqual([['failed', 'committed'], empty]);
+  });
+
+  test.each([false, true])('is not called by a worker that has lost its claim; finishOps: %s', async (commits) => {
+    const { cluster, clock, db, queue } = setUp();
     await queue.add('a', { backoffMs: 1 });
     const attempts: number[] = [];
     const onCompleted = ({ job }: { job: Job<string> }): unknown => attempts.push(job.attempt);
-    cluster.work(({ attempt }) => attempt === 1 && cluster.sleep(20_000), { onCompleted, concurrency: 2 });
+    const handler = async (job: Job<string>): Promise<void> => {
+      if (job.attempt === 1) await cluster.sleep(20_000);
+      if (commits) await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps() });
+    };
+    queue.work(handler, { onCompleted, concurrency: 2, onProblem() {} });
     await clock.run(100);
     for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
     await clock.run(30_000);
-    expect(attempts).toEqual([2]);
+    expect([attempts, queue.attemptCounts]).toEqual([[2], { completed: 1, failed: 1 }]);
   });
 });
 

@@ -1,12 +1,21 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, errorText, isNoSpace, isTooLarge, randomFraction, trace, warn } from '@quorate/client/internal';
+import {
+  callListener,
+  errorText,
+  isNoSpace,
+  isTooLarge,
+  randomFraction,
+  trace,
+  warn,
+  warnOnce,
+} from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { UnrecoverableError } from './errors.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
-import type { Claim, ClaimResult } from './job-store.ts';
+import type { Claim, ClaimResult, FailureResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { invalidRecordMessage, type StoredJob } from './stored-job.ts';
@@ -15,7 +24,7 @@ import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
 type Outcome =
-  | { readonly kind: 'completed'; readonly value: unknown; readonly finish: Requests['finish'] }
+  | { readonly kind: 'completed'; readonly value: unknown }
   | { readonly kind: 'failed'; readonly error: unknown }
   /** Requeues the job without using up an attempt. */
   | { readonly kind: 'released'; readonly delayMs?: number };
@@ -140,18 +149,28 @@ export class Executor<Data> {
 
   /** Runs one attempt in a reserved slot. Returns a claim, with a new slot, to run it again. */
   async #runOnce(session: WorkerSession<Data>, claim: Claim<Data>): Promise<Claim<Data> | undefined> {
-    const { job, outcome } = await this.#attempt(session, claim);
+    const requests: Requests = {};
+    const { job, outcome } = await this.#attempt(session, claim, requests);
     this.#usedSlots--;
     this.wakeup.notify();
     if (outcome.kind === 'completed') {
-      await this.#complete(claim, job, outcome);
+      const isFinished = await this.#finish(claim, outcome.value);
+      // Once the session is lost, another worker may have completed the job.
+      if (!isFinished && session.done.aborted) return undefined;
+      this.#context.attemptCounts.completed++;
+      // The claim is also gone if the handler completed the job, or if a response was lost.
+      if (isFinished) this.#reportCompleted(job, outcome.value);
+      else await this.#reportIfGone(claim, job, requests.finish ?? outcome);
       return undefined;
     }
     const endedMs = this.#context.db.clock.wallMs();
     for (let current = outcome; ; ) {
       try {
         if (current.kind === 'released') await this.#context.store.release(claim, current.delayMs);
-        else await this.#fail(claim, job, current.error, endedMs);
+        else if ((await this.#fail(claim, job, current.error, endedMs)) === 'stale') {
+          // The handler may have completed the job before it failed.
+          if (requests.finish && !session.done.aborted) await this.#reportIfGone(claim, job, requests.finish);
+        }
         return undefined;
       } catch (error) {
         if (!isNoSpace(error)) throw error;
@@ -173,10 +192,13 @@ export class Executor<Data> {
     }
   }
 
-  async #attempt(session: WorkerSession<Data>, claim: Claim<Data>): Promise<{ job: Job<Data>; outcome: Outcome }> {
+  async #attempt(
+    session: WorkerSession<Data>,
+    claim: Claim<Data>,
+    requests: Requests,
+  ): Promise<{ job: Job<Data>; outcome: Outcome }> {
     const attempt: Attempt<Data> = { session, controller: new AbortController(), outcome: new Deferred() };
     const { controller, outcome } = attempt;
-    const requests: Requests = {};
     const job = this.#toJob(claim, controller.signal, requests);
     if (!claim.isValid) return { job, outcome: { kind: 'failed', error: new Error(invalidRecordMessage) } };
     if (this.#isInterrupted || session.done.aborted) return { job, outcome: { kind: 'released' } };
@@ -199,8 +221,8 @@ export class Executor<Data> {
     const run = (): Promise<Outcome> => {
       new Promise((resolve) => resolve(this.#handler(job))).then(
         (value) => {
-          const { snoozeMs: delayMs, finish } = requests;
-          settle(delayMs === undefined ? { kind: 'completed', value, finish } : { kind: 'released', delayMs });
+          const delayMs = requests.snoozeMs;
+          settle(delayMs === undefined ? { kind: 'completed', value } : { kind: 'released', delayMs });
         },
         (error: unknown) => settle({ kind: 'failed', error }),
       );
@@ -259,20 +281,13 @@ export class Executor<Data> {
     };
   }
 
-  async #complete(
-    claim: Claim<Data>,
-    job: Job<Data>,
-    { value, finish }: Outcome & { kind: 'completed' },
-  ): Promise<void> {
-    const { store, attemptCounts } = this.#context;
+  #reportCompleted(job: Job<Data>, result: unknown): void {
     const { onCompleted } = this.#options;
-    const isFinished = await this.#finish(claim, value);
-    attemptCounts.completed++;
-    if (!onCompleted) return;
-    if (isFinished) return callListener(onCompleted, { job, result: value });
-    // The claim is also gone if the handler completed the job, or if a response was lost.
-    if ((finish || !job.signal.aborted) && (await store.isGone(claim)))
-      callListener(onCompleted, { job, result: finish ? finish.value : value });
+    if (onCompleted) callListener(onCompleted, { job, result });
+  }
+
+  async #reportIfGone(claim: Claim<Data>, job: Job<Data>, { value }: { readonly value: unknown }): Promise<void> {
+    if (this.#options.onCompleted && (await this.#context.store.isGone(claim))) this.#reportCompleted(job, value);
   }
 
   /** A job whose result cannot be stored still completes, because its effects have happened. */
@@ -290,10 +305,16 @@ export class Executor<Data> {
     }
   }
 
-  async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown, atMs: number): Promise<void> {
+  async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown, atMs: number): Promise<FailureResult> {
     const isFinal = error instanceof UnrecoverableError;
+    if (!isFinal && error instanceof Error && error.name === 'UnrecoverableError')
+      warnOnce(
+        `queue ${this.#context.keys.name}: an UnrecoverableError of another library does not prevent retries; ` +
+          'import UnrecoverableError from quorate/queue',
+      );
     const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
     this.#report(job, error, result === 'dead');
+    return result;
   }
 
   /** Resolves with false if the worker is closing or the session is over. */
