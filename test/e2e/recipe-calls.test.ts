@@ -131,6 +131,7 @@ test('a ttl that was meant as milliseconds causes one warning', async () => {
     import { Cache } from 'quorate/cache';
     import { SessionStore } from 'quorate/fastify-session';
     import { Queue } from 'quorate/queue';
+    import { RateLimiter } from 'quorate/rate-limiter';
     import { quorateDriver } from 'quorate/unstorage';
     const db = await open({ inMemory: true });
     await new Cache(db, 'a', { ttl: 60_000 }).set('key', 1);
@@ -140,9 +141,12 @@ test('a ttl that was meant as milliseconds causes one warning', async () => {
     const worker = queue.work(() => {}, { ttl: 30_000 });
     await queue.result(await queue.add(1, { keepResultMs: 1_000 }));
     await worker.close();
+    for (const ttl of [1_000, 3_600, 9_000, 86_400, 15_000, 20_000]) await db.lease.grant(ttl);
+    for (const duration of [3_600, 86_400, 900_000]) new RateLimiter(db, 'a', { points: 1, duration });
     await db.close();
   `);
-  expect(stderr.match(/(?<=did you mean ttl: )\d+/g)).toEqual(['60', '1800', '5', '30']);
+  const suggestions = ['ttl: 60', 'ttl: 1800', 'ttl: 5', 'ttl: 30', 'ttl: 15', 'duration: 900'];
+  expect(stderr.match(/(?<=did you mean )\w+: \d+/g)).toEqual(suggestions);
 });
 
 test('the types accept collection callbacks, and hand-written jobs and runs of every release', async () => {

@@ -13,6 +13,7 @@ import {
   limitNames,
   type OptionTable,
   ValueUpdates,
+  warnOfMilliseconds,
 } from '@quorate/client/internal';
 import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
@@ -89,6 +90,7 @@ export class RateLimiter {
     this.#prefix = `rate-limiter/${checkName('a rate limiter', name)}/`;
     this.#points = aboveZero('points', options.points);
     this.#durationMs = aboveZero('duration', options.duration) * 1_000;
+    warnOfMilliseconds('a rate limiter', options.duration, 'duration');
   }
 
   /**

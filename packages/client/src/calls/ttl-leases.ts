@@ -139,19 +139,21 @@ export function checkValueTtl(ttl: number): void {
   warnOfMilliseconds('a value', ttl);
 }
 
-/** Warns once if `ttl` is a round number of milliseconds, but not of hours, days or years. */
-export function warnOfMilliseconds(what: string, ttl: number): void {
+/**
+ * Warns once if `ttl` is a multiple of `stepMs`, but not a round number of hours, days or years.
+ */
+export function warnOfMilliseconds(what: string, ttl: number, name = 'ttl', stepMs = 1_000): void {
   if (!(ttl >= 1_000)) return;
-  const key = `ttl of ${what}`;
+  const key = `${name} of ${what}`;
   const [hours, days] = [ttl / 3_600, ttl / 86_400];
   // The application computes its TTLs, so a round one is a coincidence.
   if (ttl % 10 !== 0) markWarned(key);
   const isRoundInSeconds = Number.isInteger(days)
     ? days <= 400 || days % 365 === 0
     : Number.isInteger(hours) && days < 2;
-  if (ttl % 1_000 !== 0 || isRoundInSeconds) return;
+  if (ttl % stepMs !== 0 || isRoundInSeconds) return;
   const duration = days >= 2 ? `${Math.round(days)} days` : `${Math.round(ttl / 60)} minutes`;
-  warnOnce(`the ttl of ${what} is in seconds, so ${ttl} is ${duration}; did you mean ttl: ${ttl / 1_000}?`, key);
+  warnOnce(`the ${key} is in seconds, so ${ttl} is ${duration}; did you mean ${name}: ${ttl / 1_000}?`, key);
 }
 
 /**

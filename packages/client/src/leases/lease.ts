@@ -11,7 +11,7 @@ import {
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
 import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
-import { SharedLeases } from '../calls/ttl-leases.ts';
+import { SharedLeases, warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { withStack } from '../common/caller-stack.ts';
 import {
   checkArgumentCount,
@@ -69,6 +69,9 @@ export class Lease {
   ): Promise<ResponseWithHeader<LeaseGrantResponse>> {
     checkNumber('ttl', ttl);
     checkOperation('grant', options, { id: true });
+    // Sessions, values and tools pass `call`, and have checked or computed their TTL. The larger
+    // step accepts the round numbers that stand for a long lease, such as 1000.
+    if (call === undefined) warnOfMilliseconds('a lease', ttl, 'ttl', 5_000);
     const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
     return invoke(this.#caller, leaseGrant, { ...id, ttl: toInt64(ttl) }, resolveCallOptions(options, call));
   }
