@@ -73,4 +73,5 @@ export {
   type ScanOptions,
   Values,
 } from './values/values.ts';
+export { type MockWatcherMembers, mockWatcher } from './watches/mock-watcher.ts';
 export type { Watcher, WatchOptions, WatchUpdate } from './watches/watch.ts';

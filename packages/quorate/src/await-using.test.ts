@@ -1,5 +1,5 @@
-import { afterAll, beforeAll, expect, test } from 'vitest';
-import { Mutex, open, type Quorate, Session } from './index.ts';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { Mutex, mockWatcher, open, type Quorate, Session } from './index.ts';
 
 let db: Quorate;
 beforeAll(async () => {
@@ -55,4 +55,22 @@ test('cancels watches and closes followed maps', async () => {
   }
   const done = { done: true, value: undefined };
   expect([await watcher.next(), await values.next(), map.done.aborted]).toEqual([done, done, true]);
+});
+
+test('cancels a hand-written watcher', async () => {
+  const cancel = vi.fn();
+  {
+    await using _watcher = mockWatcher({
+      created: new Promise(() => {}),
+      next: async () => ({ done: true, value: undefined }),
+      return: async () => ({ done: true, value: undefined }),
+      [Symbol.asyncIterator]() {
+        return this;
+      },
+      requestProgress() {},
+      cancel,
+    });
+    expect(cancel).not.toHaveBeenCalled();
+  }
+  expect(cancel).toHaveBeenCalledOnce();
 });
