@@ -127,10 +127,12 @@ groups:
           summary: "the backlog of queue {{ $labels.queue }} is growing, and its oldest job has waited {{ $value | humanizeDuration }}"
           runbook: docs/monitoring.md#queue-and-schedule-metrics
       - alert: ScheduleFailing
-        expr: max by (job, schedule) (quorate_schedule_failed_runs) > 0
+        expr: >-
+          max by (job, schedule) (quorate_schedule_failed_runs) > 0
+          or max by (job, schedule) (quorate_schedule_waiting_seconds) > 300
         labels: { severity: warning }
         annotations:
-          summary: "schedule {{ $labels.schedule }} is failing; consecutive failed runs: {{ $value }}"
+          summary: "schedule {{ $labels.schedule }} failed its last run, or a run cannot start"
           runbook: docs/monitoring.md#queue-and-schedule-metrics
 
   # These rules use the metrics of `kvctl standby run --listen-metrics`.

@@ -78,6 +78,7 @@ const healthy: Readonly<Record<string, string>> = {
   'quorate_queue_jobs{queue="imports",state="ready"}': '9000-100x60',
   'quorate_queue_oldest_waiting_seconds{queue="imports"}': '600+60x60',
   'quorate_schedule_failed_runs{schedule="report"}': '0x60',
+  'quorate_schedule_waiting_seconds{schedule="report"}': '1x60',
   'standby_free_roles{group="web"}': '0x60',
   'standby_active{group="web"}': '1x60',
   'standby_members{group="web",condition="standby"}': '1x60',
@@ -141,6 +142,7 @@ test('each failure scenario fires exactly its own alert', needs('promtool'), () 
   try {
     const file = join(directory, 'tests.yml');
     const tests = [firing({}, []), ...Object.entries(failures).map(([alert, series]) => firing(series, [alert]))];
+    tests.push(firing({ 'quorate_schedule_waiting_seconds{schedule="report"}': '0+60x60' }, ['ScheduleFailing']));
     writeFileSync(file, stringify({ rule_files: [alertsFile], evaluation_interval: '1m', tests }));
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
     expect({ status, output: stdout + stderr }).toMatchObject({ status: 0 });

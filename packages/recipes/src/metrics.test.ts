@@ -40,12 +40,24 @@ test('exports the outcomes of a schedule, with each family once and names escape
     'quorate_schedule_failed_runs{schedule="b"} 0',
     String.raw`quorate_schedule_last_success_timestamp_seconds{schedule="a\"\\\n"} 0`,
     `quorate_schedule_last_success_timestamp_seconds{schedule="b"} ${secondRunMs / 1_000}`,
+    String.raw`quorate_schedule_waiting_seconds{schedule="a\"\\\n"} 0`,
+    'quorate_schedule_waiting_seconds{schedule="b"} 0',
     String.raw`quorate_schedule_attempts_total{schedule="a\"\\\n",outcome="completed"} 0`,
     String.raw`quorate_schedule_attempts_total{schedule="a\"\\\n",outcome="failed"} 2`,
     'quorate_schedule_attempts_total{schedule="b",outcome="completed"} 2',
     'quorate_schedule_attempts_total{schedule="b",outcome="failed"} 0',
   ]);
-  expect(text.match(/(?<=^# TYPE \w+ ).*/gm)).toEqual(['gauge', 'gauge', 'counter']);
+  expect(text.match(/(?<=^# TYPE \w+ ).*/gm)).toEqual(['gauge', 'gauge', 'gauge', 'counter']);
+});
+
+test('shows a schedule that is blocked by a handler that timed out', async () => {
+  const { clock, db } = new QueueCluster();
+  const options = { cron: '*/10 * * * * *', attemptTimeoutMs: 1_000, backoffMs: 0, onProblem() {} };
+  const stuck = schedule(db, 'a', options, () => new Promise(() => {}));
+  await clock.run(stuck.next!.getTime() - clock.wallMs() + 61_000);
+  const samples = samplesOf(await exportMetrics([stuck]));
+  expect(samples).toContain('quorate_schedule_failed_runs{schedule="a"} 0');
+  expect(samples).toContain('quorate_schedule_waiting_seconds{schedule="a"} 60');
 });
 
 test('rejects two sources with one name, and anything but a list of sources', async () => {

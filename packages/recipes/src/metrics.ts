@@ -22,6 +22,7 @@ const helpTexts = {
   quorate_queue_attempts_total: 'Attempts that have ended in this process, by outcome.',
   quorate_schedule_failed_runs: 'Runs that have failed their last attempt since a run completed.',
   quorate_schedule_last_success_timestamp_seconds: 'When a run last completed; 0 if none has.',
+  quorate_schedule_waiting_seconds: 'How long a run that is due has been waiting for a free handler.',
   quorate_schedule_attempts_total: 'Attempts that have ended in this process, by outcome.',
 } as const;
 
@@ -64,6 +65,7 @@ async function samplesOf(source: Queue | Schedule, limits: Limits): Promise<Samp
     return [
       { name: 'quorate_schedule_failed_runs', labels, value: failedRuns },
       { name: 'quorate_schedule_last_success_timestamp_seconds', labels, value: lastSuccessMs / 1_000 },
+      { name: 'quorate_schedule_waiting_seconds', labels, value: state.waitMs / 1_000 },
       ...attempts('quorate_schedule_attempts_total', labels),
     ];
   }

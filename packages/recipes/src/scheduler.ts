@@ -19,6 +19,7 @@ import {
 import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
 import { ProblemReports } from './queue/problem-reports.ts';
+import { longestWaitMs } from './queue/scans.ts';
 import type { JobOptions } from './queue/stored-job.ts';
 import type { Worker } from './queue/worker.ts';
 import type { AttemptCounts } from './queue/worker-session.ts';
@@ -196,8 +197,12 @@ export class Schedule {
   }
 
   /** @internal */
-  async readMetrics(limits: Limits): Promise<{ name: string; outcome: RunOutcome | undefined }> {
-    return { name: this.#name, outcome: await this.#outcomes.read(limits) };
+  async readMetrics(limits: Limits): Promise<{ name: string; outcome: RunOutcome | undefined; waitMs: number }> {
+    const [outcome, waitMs] = await Promise.all([
+      this.#outcomes.read(limits),
+      longestWaitMs(this.#db, this.#keys, limits),
+    ]);
+    return { name: this.#name, outcome, waitMs };
   }
 
   /** @internal */
