@@ -239,6 +239,7 @@ describe('prepare', () => {
     expect(await commit({ compare: isFalse, success: ops })).toBe(3);
     expect(await commit({ success: ops })).toBe(3);
     expect(await commit({ success: ops })).toBe(4);
+    expect(await commit({ success: ops.map((one) => ({ ...one })) })).toBe(5);
   });
 });
 

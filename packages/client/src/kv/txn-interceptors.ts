@@ -8,11 +8,12 @@ export type TxnInterceptor = <Response extends TxnResponse>(
   send: (txn: Transaction) => Promise<Response>,
 ) => Promise<Response>;
 
-const interceptors = new WeakMap<RequestOp, TxnInterceptor>();
+/** Keyed by the nested transaction, which a shallow copy of the operation shares. */
+const interceptors = new WeakMap<Transaction, TxnInterceptor>();
 
 /** Makes `Kv.txn` use `interceptor` for transactions that contain `op`, a nested transaction. */
 export function interceptTxnsWith(op: RequestOp, interceptor: TxnInterceptor): void {
-  interceptors.set(op, interceptor);
+  interceptors.set(op.requestTxn!, interceptor);
 }
 
 /** Returns the first interceptor at any depth. It accepts a transaction that is not validated. */
@@ -23,7 +24,7 @@ export function interceptorOf(txn: Transaction | undefined): TxnInterceptor | un
 function firstIn(ops: readonly RequestOp[] | undefined): TxnInterceptor | undefined {
   if (!Array.isArray(ops)) return undefined;
   for (const op of ops as readonly (RequestOp | undefined)[]) {
-    const found = op?.requestTxn && (interceptors.get(op) ?? interceptorOf(op.requestTxn));
+    const found = op?.requestTxn && (interceptors.get(op.requestTxn) ?? interceptorOf(op.requestTxn));
     if (found) return found;
   }
   return undefined;

@@ -15,15 +15,15 @@ interface Prepared {
   readonly onDuplicate: (() => void) | undefined;
 }
 
-/** Maps the operations that applications hold, and their substitutes. */
-const prepared = new WeakMap<RequestOp, Prepared>();
+/** Maps the nested transactions of the operations that applications hold, and of substitutes. */
+const prepared = new WeakMap<Transaction, Prepared>();
 
 /**
  * Returns `first`. `rebuild` returns the operation that adds the job another time. `onDuplicate` is
  * called when a commit adds no job because the id is in use.
  */
 export function preparedOp(first: RequestOp, rebuild: () => RequestOp, onDuplicate?: () => void): RequestOp {
-  prepared.set(first, { current: first, rebuild, onDuplicate });
+  prepared.set(first.requestTxn!, { current: first, rebuild, onDuplicate });
   interceptTxnsWith(first, commit);
   return first;
 }
@@ -53,10 +53,11 @@ function withCurrentOps(txn: Transaction): Transaction {
 }
 
 function currentOp(one: RequestOp): RequestOp {
-  const job = prepared.get(one);
-  if (job === undefined) return one?.requestTxn ? op.txn(withCurrentOps(one.requestTxn)) : one;
+  if (!one?.requestTxn) return one;
+  const job = prepared.get(one.requestTxn);
+  if (job === undefined) return op.txn(withCurrentOps(one.requestTxn));
   job.current ??= job.rebuild();
-  prepared.set(job.current, job);
+  prepared.set(job.current.requestTxn!, job);
   return job.current;
 }
 
@@ -67,12 +68,13 @@ function inPairs(ops: readonly RequestOp[] = []): RequestOp[] {
 /** Visits the operations of the branches that ran. */
 function markCommitted(txn: Transaction, { succeeded, responses }: TxnResponse): void {
   for (const [i, one] of (succeeded ? txn.success : txn.failure)!.entries()) {
-    const job = prepared.get(one);
-    const response = responses[i]?.responseTxn;
+    if (!one.requestTxn) continue;
+    const job = prepared.get(one.requestTxn);
+    const response = responses[i]!.responseTxn!;
     if (job?.current === one) {
       job.current = undefined;
-      if (isDuplicate(response!)) job.onDuplicate?.();
-    } else if (one.requestTxn) markCommitted(one.requestTxn, response!);
+      if (isDuplicate(response)) job.onDuplicate?.();
+    } else markCommitted(one.requestTxn, response);
   }
 }
 
