@@ -12,6 +12,7 @@ import {
   openSessionMethod,
   Status,
   services,
+  type TxnRequest,
 } from '@quorate/proto';
 import { copyByteFields } from '../common/bytes.ts';
 import { failedCall, withStack } from '../common/caller-stack.ts';
@@ -219,7 +220,7 @@ export class Calls implements Caller {
   ): Call {
     const message = method.request.create(request);
     const isReadOnly = isRead(method, message);
-    if (!isReadOnly && options) rejectCondition('a call', options);
+    if (!isReadOnly && options && isUnconditionalWrite(method, message)) rejectCondition('a call', options);
     const call = this.#begin(method, options, this.#timeoutMs);
     call.bytes = method.request.encode(message);
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
@@ -396,6 +397,13 @@ export class Calls implements Caller {
       metadata: options.requireLeader === true ? { ...credentials, hasleader: 'true' } : credentials,
     };
   }
+}
+
+/** Returns true for a write of keys that has no comparisons of its own. */
+function isUnconditionalWrite({ path }: AnyMethod, request: unknown): boolean {
+  const { put, deleteRange, txn } = services.kv.methods;
+  if (path === txn.path) return (request as TxnRequest).compare.length === 0;
+  return path === put.path || path === deleteRange.path;
 }
 
 function sessionOpener(channel: Channel, { metadata }: Attempt): OpenSession {

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
 import { type GetOptions, rangeRequest } from '../kv/ranges.ts';
-import { op } from '../kv/txn.ts';
+import { compare, op } from '../kv/txn.ts';
 import { Election } from '../locks/election.ts';
 import { Mutex } from '../locks/mutex.ts';
 import { Session } from '../locks/session.ts';
@@ -109,6 +109,12 @@ test.each([
   [() => loose.kv['get']!('a', { timeout: 5 }), 'get has no option "timeout"; did you mean timeoutMs?'],
   [() => loose.kv['put']!('a', 'b', { leaseId: 1n }), 'put has no option "leaseId"; did you mean lease?'],
   [() => loose.kv['get']!('a', {}, { traceId: 'x' }), 'a call has no option "traceId"; it has timeoutMs, signal,'],
+  [() => op.txn({ fail: [] } as object), 'op.txn has no option "fail"; did you mean failure?'],
+  [
+    () =>
+      loose.kv['txn']!({ compare: [compare.modRevision('a', '=', 1)], success: [op.put('a', '')] }, { ifRevision: 1 }),
+    'a call has no option "ifRevision"',
+  ],
 ])('accepts any other unknown option, and warns of it once (%#)', async (call, message) => {
   const warnings = await warningsOf(async () => [await call(), await call()]);
   expect(warnings).toEqual([expect.stringContaining(message)]);
@@ -127,6 +133,11 @@ test('does not warn of options that take effect or are undefined', async () => {
 test.each([[['a']], [new Set(['a'])], [new Map([['k', 'a']])]])('accepts the arguments of forEach on %o', (keys) => {
   const remove = (_key: string, ...extra: unknown[]): void => checkArgumentCount('remove(key)', extra);
   expect(() => keys.forEach(remove)).not.toThrow();
+});
+
+test('treats a null ifRevision as absent where the option used to be ignored', async () => {
+  await warningsOf(() => loose.kv['put']!('null', 'b', { ifRevision: null }));
+  expect(await loose.text['touch']!('null', { ttl: 60, ifRevision: null })).toBe(true);
 });
 
 test('accepts null as the options', async () => {

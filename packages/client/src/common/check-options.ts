@@ -79,7 +79,7 @@ function warnOfUnknown(what: string, name: string, known: AnyOptions): void {
 
 /** Throws TypeError if a write that cannot be conditional is given a condition. */
 export function rejectCondition(what: string, options: object): void {
-  if ((options as AnyOptions)['ifRevision'] === undefined) return;
+  if (isAbsent((options as AnyOptions)['ifRevision'])) return;
   throw new TypeError(`${what} has no option "ifRevision"; use text, json or bytes, or txn with compare.modRevision`);
 }
 

@@ -95,13 +95,14 @@ export const op: {
   delete: (key, options) =>
     RequestOp.create({ requestDeleteRange: deleteRequest(copyBytes(key), copyByteFields(options)) }),
   txn: (txn) => {
-    // JavaScript callers may pass nothing.
-    if (txn) checkNames('op.txn', txn, txnNames);
+    // JavaScript callers may pass nothing. Only a misspelled condition gets more than a warning.
+    if (txn) checkNames('op.txn', txn, conditionNames, undefined, branchNames);
     return RequestOp.create({ requestTxn: TxnRequest.create(txn as Partial<TxnRequest>) });
   },
 };
 
-const txnNames: OptionTable<Transaction> = { compare: true, success: true, failure: true };
+const conditionNames: OptionTable<Pick<Transaction, 'compare'>> = { compare: true };
+const branchNames: OptionTable<Omit<Transaction, 'compare'>> = { success: true, failure: true };
 
 function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): Compare {
   const result = results[operator];

@@ -440,7 +440,8 @@ export class Values<Base> {
   ): Promise<number | undefined> {
     checkOnly('put', options, putNames);
     const { ttl, ifRevision, ...call } = options;
-    if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', Number(ifRevision)));
+    // JavaScript callers may pass null to `create` and `touch`.
+    if (ifRevision !== undefined && ifRevision !== null) conditions.push(compare.modRevision(key, '=', ifRevision));
     const put: Put =
       value === keepValue ? { key, value: '', conditions, ignoreValue: true } : { key, value, conditions };
     if (ttl === undefined) return this.#send(put, call);
