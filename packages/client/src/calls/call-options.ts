@@ -39,16 +39,16 @@ export function checkOperation(
 }
 
 /**
- * Returns `call`, or else the call options found in the operation's options. Only the type checker
- * rejects `kv.get('k', { timeoutMs: 500 })`.
+ * Returns `call`, merged with the call options found in the operation's options. Only the type
+ * checker rejects `kv.get('k', { timeoutMs: 500 })`.
  */
 export function resolveCallOptions(
   options: object | undefined,
   call: CallOptions | undefined,
 ): CallOptions | undefined {
   // JavaScript callers may pass null.
-  if (call || !options) return call ?? undefined;
+  if (!options) return call ?? undefined;
   const names = Object.keys(options).filter((name) => name in callNames);
-  if (names.length === 0) return undefined;
-  return Object.fromEntries(names.map((name) => [name, (options as Record<string, unknown>)[name]]));
+  if (names.length === 0) return call ?? undefined;
+  return { ...Object.fromEntries(names.map((name) => [name, (options as Record<string, unknown>)[name]])), ...call };
 }

@@ -150,6 +150,7 @@ test('honors call options passed among the options of the operation', async () =
   await expect(loose.kv['get']!('a', { prefix: true, signal })).rejects.toThrow('before');
   await expect(loose.kv['put']!('a', 'b', { signal })).rejects.toThrow('before');
   await expect(loose.lease['grant']!(5, { signal })).rejects.toThrow('before');
+  await expect(loose.kv['get']!('a', { signal }, { timeoutMs: 500 })).rejects.toThrow('before');
 });
 
 test('many calls can share a signal, and many locks a session, without a listener leak warning', async () => {
