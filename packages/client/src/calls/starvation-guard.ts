@@ -6,6 +6,9 @@
  * The claim is a lease without keys whose id is a hash of the key. Unlike a lock key, it needs no
  * extra permission, is invisible to reads and watches, and works on etcd. It is only advisory:
  * every write still compares the key's revision, so errors here are ignored.
+ *
+ * Checks are counted in writes, and the claim's TTL follows from the duration of its holder's
+ * attempts. All waits derive from that TTL, so the guard works at any latency.
  */
 import { createHash } from 'node:crypto';
 import { type Clock, type Key, keyToBytes } from '@quorate/base';
@@ -26,21 +29,26 @@ export interface ClaimClient {
 
 /** Consecutive conflicts after which a writer claims priority. */
 const conflictsMax = 2;
-/** Seconds after which the claim of a crashed writer expires. */
-const claimTtl = 2;
-/** Longest time that one write waits for claims. */
-const waitMaxMs = 1_000;
 /**
- * How long claims are ignored after a wait has timed out. The holder has crashed, or loses to a
- * writer that never yields, such as an older client.
+ * A claim lasts for this many of its holder's attempts: the others need up to `writesPerCheck`
+ * writes to notice it, and then wait for up to half of its TTL.
  */
-const ignoreMs = 5_000;
+const attemptsPerClaim = 16;
+/** Bounds of a claim's TTL in seconds, after which the claim of a crashed writer expires. */
+const claimTtlMin = 2;
+const claimTtlMax = 120;
+/**
+ * After a wait has timed out, claims are ignored for this many times as long. The holder has
+ * crashed, or loses to a writer that never yields, such as an older client.
+ */
+const ignoredWaits = 5;
 /** A writer checks for a claim, in the background, once per this many writes of a key. */
 const writesPerCheck = 8;
 /**
- * A writer skips the check if those writes had no conflict, were spread over more than `hotRunMs`,
- * and were in progress for less than `hotShare` of that time.
+ * It checks only once per `writesPerColdCheck` if those writes had no conflict, were spread over
+ * more than `hotRunMs`, and were in progress for less than `hotShare` of that time.
  */
+const writesPerColdCheck = 64;
 const hotRunMs = 1_000;
 const hotShare = 0.25;
 /** After a writer has seen a claim, it checks on each of this many writes. */
@@ -59,6 +67,8 @@ interface Contention {
   contendedUntil: number;
   /** Whether the last check found a claim. */
   isClaimed: boolean;
+  /** TTL in seconds of the last claim that was seen or requested. */
+  claimTtl: number;
   ignoreUntilMs: number;
   /** The highest Raft term that a check has seen. */
   term?: number;
@@ -80,6 +90,7 @@ export class StarvationGuard {
         busyMs: 0,
         contendedUntil: 0,
         isClaimed: false,
+        claimTtl: claimTtlMin,
         ignoreUntilMs: Number.NEGATIVE_INFINITY,
       };
       this.#byKey.set(key, contention);
@@ -95,6 +106,11 @@ export class GuardedWrite {
   readonly #contention: Contention;
   readonly #startedMs: number;
   #conflicts = 0;
+  #attemptStartedMs: number;
+  /**
+   * The shortest attempt, because a single slow one says more about an outage than about latency.
+   */
+  #attemptMinMs = Number.POSITIVE_INFINITY;
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
 
@@ -103,6 +119,7 @@ export class GuardedWrite {
     this.#key = key;
     this.#contention = contention;
     this.#startedMs = client.clock.nowMs();
+    this.#attemptStartedMs = this.#startedMs;
   }
 
   /**
@@ -114,15 +131,21 @@ export class GuardedWrite {
     const { isClaimed } = contention;
     if (isClaimed) await this.#waitForRelease();
     contention.writes += 1;
-    if (contention.writes <= contention.contendedUntil || this.#endsHotRun()) void this.#check();
+    if (contention.writes <= contention.contendedUntil || this.#isCheckDue()) void this.#check();
     return isClaimed;
   }
 
   /** Records a failed attempt. */
   conflict(): void {
+    const nowMs = this.#client.clock.nowMs();
+    this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
+    this.#attemptStartedMs = nowMs;
     this.#conflicts += 1;
     this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
     if (this.#conflicts < conflictsMax) return;
+    const neededTtl = Math.ceil((attemptsPerClaim * this.#attemptMinMs) / 1_000);
+    const claimTtl = Math.min(Math.max(neededTtl, claimTtlMin), claimTtlMax);
+    this.#contention.claimTtl = claimTtl;
     // The claim is requested after every conflict: it may have expired, or been released by its
     // holder.
     const granted = this.#client.lease.grant(claimTtl, { id: this.#claimId }).then(
@@ -148,22 +171,24 @@ export class GuardedWrite {
     return BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
   }
 
-  #endsHotRun(): boolean {
+  #isCheckDue(): boolean {
     const contention = this.#contention;
     if (contention.writes % writesPerCheck !== 0) return false;
     const { countedSinceMs, busyMs } = contention;
     contention.countedSinceMs = this.#client.clock.nowMs();
     contention.busyMs = 0;
-    return contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
+    const isHot = contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
+    return isHot || contention.writes % writesPerColdCheck === 0;
   }
 
   async #waitForRelease(): Promise<void> {
     const { clock } = this.#client;
     const startMs = clock.nowMs();
+    const waitMaxMs = (this.#contention.claimTtl * 1_000) / 2;
     await within(this.#client, { timeoutMs: waitMaxMs }, async (signal) => {
       while (!signal.aborted && (await this.#check(signal)))
         await pause(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
-      if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoreMs;
+      if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoredWaits * waitMaxMs;
     });
   }
 
@@ -185,6 +210,7 @@ export class GuardedWrite {
     const { term: lastTerm = term } = this.#contention;
     this.#contention.term = Math.max(term, lastTerm);
     if (grantedTTL <= 0) return false;
+    this.#contention.claimTtl = Math.min(grantedTTL, claimTtlMax);
     if (term > lastTerm) this.#client.lease.revoke(this.#claimId).catch(() => undefined);
     return term <= lastTerm;
   }

@@ -72,6 +72,8 @@ describe('Values.update', () => {
     { latenciesMs: [1, 1, 2, 3, 20], options: {} },
     { latenciesMs: [100, 150, 150], options: {} },
     { latenciesMs: [100, 100], options: { ttl: 60 } },
+    { latenciesMs: [350, 450], options: { ttl: 600 } },
+    { latenciesMs: [1_000, 1_500, 1_500], options: {} },
   ])('no writer of a hot key starves: %o', async ({ latenciesMs, options }) => {
     const cluster = new MiniCluster();
     const { clock } = cluster;
@@ -96,8 +98,21 @@ describe('Values.update', () => {
     expect(cluster.state).toEqual({ 'app/n': String(results.length) });
     // Watchers see nothing but the updates, and every claim was released.
     expect((await cluster.client().kv.get('app/n')).kvs[0]!.version).toBe(cluster.revision - 1);
-    await clock.run(1_000);
+    await clock.run(4 * slowestRoundTripMs);
     expect([...cluster.leases.values()].filter((ttl) => ttl < 60)).toEqual([]);
+  });
+
+  test('a slow writer does not starve behind a fast one that is mostly idle', async () => {
+    const { cluster, client } = setUp();
+    const { clock } = cluster;
+    let isDone = false;
+    const slow = withLatency(cluster, cluster.client(), 450).json.update<number>('n', plusOne);
+    void slow.then(() => (isDone = true));
+    for (let i = 0; i < 80 && !isDone; i++) {
+      await clock.settle(client.json.update<number>('n', plusOne));
+      await clock.run(400);
+    }
+    expect(isDone).toBe(true);
   });
 
   test.each([
