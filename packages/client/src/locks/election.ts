@@ -58,6 +58,7 @@ export class Election {
   static resume(session: Contender, name: Bytes, leader: QueuePosition): Election {
     const election = new Election(session, name);
     election.#position = copyByteFields(leader);
+    election.#queue.resume();
     return election;
   }
 

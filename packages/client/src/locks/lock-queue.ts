@@ -4,15 +4,19 @@
  * predecessor, so a release wakes a single waiter.
  */
 import { inspect } from 'node:util';
-import type { Compare, KeyValue, ResponseHeader } from '@quorate/proto';
+import type { Compare, KeyValue, ResponseHeader, TxnResponse } from '@quorate/proto';
+import type { ResponseWithHeader } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { isUnavailable } from '../calls/call-retry.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
+import { isRejection } from '../common/error-kinds.ts';
 import { CompactedError } from '../common/errors.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
-import { type Contender, SessionExpiredError } from './session.ts';
+import { type Contender, Session, SessionExpiredError } from './session.ts';
+import { StrayKeys } from './stray-keys.ts';
 
 /** A position in the queue of a lock or an election: a key and its create revision. */
 export interface QueuePosition {
@@ -61,11 +65,18 @@ export class Queue {
   readonly key: Buffer;
   /** The last acquired position, or undefined while it is unknown whether there is one. */
   #position: QueuePosition | undefined;
+  /** Undefined for a contender whose lease this process does not renew. */
+  readonly #strays: StrayKeys | undefined;
+  /** Number of `enqueue` calls in progress. */
+  #enqueuing = 0;
+  /** The value of the latest `enqueue`. */
+  #value: Buffer = Buffer.alloc(0);
 
   constructor(session: Contender, name: Bytes) {
     if (typeof session?.lease !== 'bigint')
       throw new TypeError('a lock or an election needs a session: Session.open(client)');
     this.#session = session;
+    this.#strays = session instanceof Session ? StrayKeys.of(session) : undefined;
     this.#prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
     // Format the id as Go prints an int64 in hex, possibly negative, to match the keys of etcd's
     // clients.
@@ -81,24 +92,24 @@ export class Queue {
     return this.#prefix;
   }
 
-  /**
-   * Enqueues the session, or finds its existing position. This is idempotent, so it is retried when
-   * its outcome is unknown. In the worst case, a delayed first attempt is applied after the
-   * position was released, and leaves a key that expires with the session.
-   */
+  /** Records that the session already has a position. */
+  resume(): void {
+    this.#strays?.use(this.key, this);
+  }
+
+  /** Enqueues the session, or finds its existing position. */
   async enqueue(value: Bytes, limits: CallOptions): Promise<Enqueued> {
     const { key } = this;
-    const { kv } = this.#session.space;
     this.#position = undefined;
-    const first = op.get(this.#prefix, oldest);
-    const response = await kv.txn(
-      {
-        compare: [compare.createRevision(key, '=', 0)],
-        success: [op.put(key, value, { lease: this.#session.lease }), first],
-        failure: [op.get(key), first],
-      },
-      { ...limits, retry: 'always' },
-    );
+    this.#value = toBuffer(copyBytes(value));
+    this.#strays?.use(key, this);
+    this.#enqueuing++;
+    let response: ResponseWithHeader<TxnResponse>;
+    try {
+      response = await this.#put(this.#value, limits);
+    } finally {
+      this.#enqueuing--;
+    }
     const mine = response.responses[0]?.responseRange?.kvs[0];
     const revision = mine?.createRevision ?? response.header.revision;
     this.#position = { key, revision };
@@ -154,20 +165,53 @@ export class Queue {
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
       { ...call, retry: 'always' },
     );
+    this.#leave(position);
     return header;
   }
 
   /**
-   * Deletes any key left by an abandoned attempt. If that fails, the key expires with the session.
+   * Deletes any key left by an abandoned attempt. If that fails, it is retried in the background.
    */
   async withdraw(): Promise<void> {
     const limit: CallOptions = { timeoutMs: withdrawTimeoutMs };
+    let position = this.#position;
     try {
-      const position = this.#position ?? (await this.#find(limit));
+      position ??= await this.#find(limit);
       if (position !== undefined) await this.release(position, limit);
     } catch {
-      // The caller reports the original error instead. The key expires with its lease.
+      // The caller reports the original error instead.
+      this.#strays?.suspect(this.#session, this.key, this.#value);
     }
+    this.#leave(position);
+  }
+
+  /** Creates the key unless it exists. This is idempotent, so it is retried after any outage. */
+  async #put(value: Buffer, limits: CallOptions): Promise<ResponseWithHeader<TxnResponse>> {
+    const { key } = this;
+    const { space, lease } = this.#session;
+    const first = op.get(this.#prefix, oldest);
+    const touch = this.#strays?.mayDelete ? [op.put(key, '', { ignoreValue: true, ignoreLease: true })] : [];
+    const txn = {
+      compare: [compare.createRevision(key, '=', 0)],
+      success: [op.put(key, value, { lease }), first],
+      failure: [op.get(key), first, ...touch],
+    };
+    if (this.#strays !== undefined) {
+      try {
+        // If this call succeeds, none of its attempts can be applied later.
+        return await space.kv.txn(txn, limits);
+      } catch (error) {
+        if (!isRejection(error)) this.#strays.suspect(this.#session, key, value);
+        if (!isUnavailable(error)) throw error;
+      }
+    }
+    return space.kv.txn(txn, { ...limits, retry: 'always' });
+  }
+
+  /** Stops using the key, unless a concurrent `enqueue` may have created it again. */
+  #leave(position: QueuePosition | undefined): void {
+    const isLatest = this.#position === undefined || this.#position.revision === position?.revision;
+    if (isLatest && this.#enqueuing === 0) this.#strays?.leave(this.key, this);
   }
 
   /**

@@ -153,6 +153,52 @@ describe('Mutex', () => {
     expect(await mutexes[1]!.tryLock()).toBe(true);
   });
 
+  describe('a request that arrives after the release', () => {
+    async function delayed() {
+      const context = await setup(2);
+      const { cluster, clock, mutexes } = context;
+      const faults: Fault[] = ['before'];
+      cluster.fault = () => faults.shift() ?? 'none';
+      await clock.settle(mutexes[0]!.lock());
+      const { endpoint, path, request } = cluster.network.seen.find((seen) => seen.path.endsWith('Txn'))!;
+      return { ...context, arrive: () => cluster.network.serveUnary(endpoint, path, request) };
+    }
+
+    test('does not block the lock', async () => {
+      const { cluster, clock, mutexes, arrive } = await delayed();
+      await clock.run(5_000);
+      expect(Object.keys(cluster.state)).toHaveLength(1);
+      await mutexes[0]!.unlock();
+      arrive();
+      const next = watched(mutexes[1]!.lock());
+      await clock.run(1_000);
+      expect(next.state).toBe('held');
+    });
+
+    test('does not cost another session with the same lease its lock', async () => {
+      const { cluster, clock, sessions, mutexes } = await delayed();
+      await mutexes[0]!.unlock();
+      const twin = new Mutex(await Session.open(cluster.client(), { lease: sessions[0]!.lease }), 'lock');
+      await twin.lock();
+      await clock.run(60_000);
+      expect(Object.keys(cluster.state)).toEqual([twin.key.toString()]);
+    });
+
+    test('is not cleaned up once its key has been adopted, even by a delayed delete', async () => {
+      const { cluster, clock, mutexes, arrive } = await delayed();
+      const { network } = cluster;
+      await mutexes[0]!.unlock();
+      arrive();
+      network.dropsRequest = (path) => path.endsWith('Txn');
+      await clock.run(1_000);
+      const { endpoint, path, request } = network.seen.findLast((seen) => seen.path.endsWith('Txn'))!;
+      network.dropsRequest = () => false;
+      await clock.settle(mutexes[0]!.lock());
+      network.serveUnary(endpoint, path, request);
+      expect(Object.keys(cluster.state)).toEqual([mutexes[0]!.key.toString()]);
+    });
+  });
+
   test('a transaction with isOwner fails once the lock is lost', async () => {
     const { cluster, client, sessions, mutexes } = await setup(1);
     expect(() => mutexes[0]!.isOwner()).toThrow('the lock is not held');

@@ -1,0 +1,99 @@
+/**
+ * Deletes the lock and election keys that delayed requests create. Without exactly-once writes, a
+ * request whose outcome was unknown may be applied after its caller has released the lock. No
+ * comparison can prevent that, and the key would block the lock until the session ends.
+ */
+import type { Clock } from '@quorate/base';
+import { pause } from '../common/pause.ts';
+import { compare, op } from '../kv/txn.ts';
+import type { Contender } from './session.ts';
+
+/** TCP gives up on a segment after about this long. */
+const delayMaxMs = 15 * 60_000;
+/** Checks start at this interval, and slow down as a delayed request becomes less likely. */
+const intervalMinMs = 1_000;
+const timeoutMs = 5_000;
+
+/** A key that a delayed request may create. */
+interface Suspect {
+  readonly values: Buffer[];
+  sinceMs: number;
+}
+
+/** The keys of one lease. Sessions of one process that have the same lease share them. */
+export class StrayKeys {
+  static readonly #byClock = new WeakMap<Clock, Map<bigint, StrayKeys>>();
+  static readonly #bySession = new WeakMap<Contender, StrayKeys>();
+  /** The handles that hold, wait for or are writing each key. */
+  readonly #users = new Map<string, Set<object>>();
+  readonly #suspects = new Map<string, Suspect>();
+  #sessionCount = 0;
+  #unsettledDeletes = 0;
+
+  static of(session: Contender): StrayKeys {
+    const known = StrayKeys.#bySession.get(session);
+    if (known !== undefined) return known;
+    const { space, lease, done } = session;
+    const byLease = StrayKeys.#byClock.get(space.clock) ?? new Map<bigint, StrayKeys>();
+    const keys = byLease.get(lease) ?? new StrayKeys();
+    StrayKeys.#bySession.set(session, keys);
+    if (done.aborted) return keys;
+    StrayKeys.#byClock.set(space.clock, byLease.set(lease, keys));
+    keys.#sessionCount++;
+    done.addEventListener('abort', () => --keys.#sessionCount === 0 && byLease.delete(lease), { once: true });
+    return keys;
+  }
+
+  /**
+   * True while a delete may still be applied. A caller that adopts an existing key must then modify
+   * it, which makes that delete fail.
+   */
+  get mayDelete(): boolean {
+    return this.#unsettledDeletes > 0;
+  }
+
+  /** Protects a key from deletion until {@link leave}. */
+  use(key: Buffer, user: object): void {
+    const id = key.toString('latin1');
+    this.#users.set(id, (this.#users.get(id) ?? new Set()).add(user));
+  }
+
+  leave(key: Buffer, user: object): void {
+    const id = key.toString('latin1');
+    const users = this.#users.get(id);
+    if (users?.delete(user) === true && users.size === 0) this.#users.delete(id);
+  }
+
+  /** Deletes the key whenever it has this value and no user, until the session ends. */
+  suspect(session: Contender, key: Buffer, value: Buffer): void {
+    const id = key.toString('latin1');
+    const known = this.#suspects.get(id);
+    const suspect = known ?? { values: [], sinceMs: 0 };
+    suspect.sinceMs = session.space.clock.nowMs();
+    if (!suspect.values.some((other) => other.equals(value))) suspect.values.push(value);
+    if (known !== undefined) return;
+    this.#suspects.set(id, suspect);
+    void this.#sweep(session, key, suspect).finally(() => this.#suspects.delete(id));
+  }
+
+  async #sweep(session: Contender, key: Buffer, suspect: Suspect): Promise<void> {
+    const { space, done } = session;
+    for (let ageMs = 0; ageMs < delayMaxMs; ageMs = space.clock.nowMs() - suspect.sinceMs) {
+      await pause(space.clock, Math.max(intervalMinMs, ageMs / 8), done);
+      if (done.aborted) return;
+      // A failed check is repeated at the next interval.
+      await this.#deleteIfStray(session, key, suspect).catch(() => undefined);
+    }
+  }
+
+  async #deleteIfStray({ space, done }: Contender, key: Buffer, { values }: Suspect): Promise<void> {
+    const isUsed = (): boolean => this.#users.has(key.toString('latin1'));
+    if (isUsed()) return;
+    const call = { timeoutMs, signal: done };
+    const [kv] = (await space.kv.get(key, {}, call)).kvs;
+    if (kv === undefined || isUsed() || !values.some((value) => value.equals(kv.value))) return;
+    this.#unsettledDeletes++;
+    await space.kv.txn({ compare: [compare.modRevision(key, '=', kv.modRevision)], success: [op.delete(key)] }, call);
+    this.#unsettledDeletes--;
+  }
+}
