@@ -91,7 +91,7 @@ export const client: readonly Mutant[] = [
     {
       id: 'ticket-after-its-lease',
       fault: 'A waiter that was suspended runs although its lease may have expired.',
-      from: 'if (!lease.isAlive) throw new SessionExpiredError();',
+      from: 'if (!this.#lease.isAlive) throw new SessionExpiredError();',
       to: '',
     },
   ]),
@@ -99,8 +99,8 @@ export const client: readonly Mutant[] = [
     {
       id: 'tickets-share-a-revision',
       fault: 'Two keys of one lock are created in one revision, so both callers hold it with the same token.',
-      from: 'this.#batcher.run(queueId, txn, limits)',
-      to: 'this.#batcher.run(String(key), txn, limits)',
+      from: 'this.#batcher.run(queueId, txn, { timeoutMs })',
+      to: 'this.#batcher.run(String(key), txn, { timeoutMs })',
     },
     {
       id: 'delayed-put-keeps-lock',
@@ -126,8 +126,8 @@ export const client: readonly Mutant[] = [
     {
       id: 'waiter-past-the-queue',
       fault: 'A waiter takes the lock as soon as it sees its own key.',
-      from: 'else if (own === front) turn.resolve();',
-      to: 'else if (front !== undefined) turn.resolve();',
+      from: 'this.#rejectIfDeleted(id, kv.modRevision);',
+      to: 'this.#take(id)?.turn.resolve();',
     },
   ]),
   ...faultsIn('packages/client/src/calls/endpoint-pool.ts', 'packages/client/src/calls/endpoint-pool.test.ts', [

@@ -11,7 +11,7 @@
  */
 import { keyFromBytes, type Timer } from '@quorate/base';
 import { type KeyValue, KvError } from '@quorate/proto';
-import { isRejection } from '../common/error-kinds.ts';
+import { isRejection, isTransient } from '../common/error-kinds.ts';
 import { LeaseLostError } from '../common/errors.ts';
 import { op, type Transaction } from '../kv/txn.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
@@ -28,14 +28,15 @@ export interface LeaseUser {
   abort(reason: unknown): void;
 }
 
-/** Timeout of a request, and of a whole release. */
+/** Timeout of a read or a delete, and of a whole release. */
 const timeoutMs = 5_000;
 const limits = { timeoutMs };
 /** Limits the keys that one revocation or expiry deletes. */
 const usersMax = 1_000;
 /** Renewals continue this long after the last user, so that a loop does not restart them. */
 const lingerMs = 20;
-const sweepIntervalMs = 1_000;
+/** Interval of sweeps, and of attempts to revoke the lease. */
+const retryIntervalMs = 1_000;
 
 export class LockLease {
   /** Resolves when {@link id} is set. */
@@ -49,6 +50,8 @@ export class LockLease {
   readonly #batcher: TxnBatcher;
   /** Keys that may exist without a user. */
   readonly #orphans: Buffer[] = [];
+  #joinCount = 0;
+  #isRetired = false;
   #ttlMs = 0;
   #keepAlive: KeepAlive | undefined;
   /** Set while the lease is not being renewed: its expiry by the monotonic and the wall clock. */
@@ -79,7 +82,12 @@ export class LockLease {
 
   /** True if no new key may be attached to the lease. */
   get isRetired(): boolean {
-    return this.#orphans.length > 0 || this.#done.signal.aborted;
+    return this.#isRetired || this.#done.signal.aborted;
+  }
+
+  /** True if the lease has had more than one user. */
+  get wasShared(): boolean {
+    return this.#joinCount > 1;
   }
 
   get acceptsUsers(): boolean {
@@ -91,7 +99,13 @@ export class LockLease {
     return leftMs >= (this.#ttlMs * 2) / 3;
   }
 
+  /** Accepts no more keys. The locks that are already on the lease are not affected. */
+  retire(): void {
+    this.#isRetired = true;
+  }
+
   join(user: LeaseUser): void {
+    this.#joinCount++;
     this.#users.add(user);
     this.#linger?.cancel();
     this.#linger = undefined;
@@ -102,9 +116,9 @@ export class LockLease {
    * Runs a transaction that puts `key` in the queue `queueId`. Keys of one queue never share a
    * revision, which is their position and their fencing token.
    */
-  async enqueue(queueId: string, key: Buffer, txn: Transaction): Promise<BatchedTxnResult> {
+  async enqueue(queueId: string, key: Buffer, txn: Transaction, timeoutMs: number): Promise<BatchedTxnResult> {
     try {
-      return await this.#batcher.run(queueId, txn, limits);
+      return await this.#batcher.run(queueId, txn, { timeoutMs });
     } catch (error) {
       if (!isRejection(error)) this.#orphan(key);
       else if (isLeaseNotFound(error)) this.#end(new LeaseLostError(this.id, 'gone'));
@@ -153,21 +167,19 @@ export class LockLease {
 
   #orphan(key: Buffer): void {
     if (this.#done.signal.aborted || this.#orphans.includes(key)) return;
+    this.retire();
     if (this.#orphans.push(key) === 1) this.#scheduleSweep();
   }
 
   #scheduleSweep(): void {
-    this.#sweep = this.#space.clock.after(sweepIntervalMs, async () => {
-      const failed = (cause: unknown): void => {
-        // Only the end of the lease can remove a key that this client may not delete.
-        if (isRejection(cause)) this.#end(new LeaseLostError(this.id, 'expired', { cause }));
-      };
+    this.#sweep = this.#space.clock.after(retryIntervalMs, async () => {
       // Reading first keeps the sweep out of the log, however long the other locks are held.
       const sweep = async (key: Buffer): Promise<void> => {
         const { kvs } = await this.#batcher.get(key, limits);
         if (kvs.length > 0) await this.#batcher.delete(key, limits);
       };
-      await Promise.all(this.#orphans.map((key) => sweep(key).catch(failed)));
+      // A key that this client may not delete stays until the other locks are released.
+      await Promise.allSettled(this.#orphans.map(sweep));
       if (!this.#done.signal.aborted) this.#scheduleSweep();
     });
   }
@@ -203,14 +215,26 @@ export class LockLease {
     this.#check?.cancel();
   }
 
-  /** Revokes the lease. If that fails, it expires. */
+  /** Revokes the lease, and waits for the first attempt until the deadline. */
   async #close(deadlineMs: number): Promise<void> {
     const isLost = this.#done.signal.aborted;
     this.#end(new SessionClosedError());
-    const leftMs = deadlineMs - this.#space.clock.nowMs();
-    if (this.id === 0n || leftMs <= 0) return;
-    const revoked = this.#space.lease.revoke(this.id, { timeoutMs: leftMs, retry: 'always' }).catch(() => undefined);
-    if (!isLost) await revoked;
+    if (this.id === 0n) return;
+    const nowMs = this.#space.clock.nowMs();
+    const leftMs = deadlineMs - nowMs;
+    const revoked = this.#revoke(leftMs > 0 ? leftMs : timeoutMs, nowMs + this.#ttlMs);
+    if (!isLost && leftMs > 0) await revoked;
+  }
+
+  /** Makes one attempt, and retries in the background until the lease expires by itself. */
+  async #revoke(timeoutMs: number, expiresAtMs: number): Promise<void> {
+    const { clock, lease } = this.#space;
+    try {
+      await lease.revoke(this.id, { timeoutMs, retry: 'always' });
+    } catch (error) {
+      if (isTransient(error) && clock.nowMs() + retryIntervalMs < expiresAtMs)
+        clock.after(retryIntervalMs, () => void this.#revoke(limits.timeoutMs, expiresAtMs));
+    }
   }
 
   #end(reason: unknown): void {

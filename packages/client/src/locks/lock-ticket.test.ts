@@ -3,7 +3,6 @@ import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import type { Client } from '../client.ts';
-import { LeaseLostError } from '../common/errors.ts';
 import type { Transaction } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Mutex } from './mutex.ts';
@@ -169,16 +168,45 @@ describe('the shared lease', () => {
     expect(lock.isHeld()).toBe(true);
   });
 
-  test('is given up if a key may not be deleted', async () => {
+  test('is revoked in the background if the release of its only lock fails', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const lock = await hold(client, 'lock');
+    cluster.network.dropsRequest = () => true;
+    await lock.release();
+    cluster.network.dropsRequest = () => false;
+    await clock.run(1_000);
+    expect([cluster.state, clock.timerCount]).toEqual([{}, 0]);
+  });
+
+  test('is left to expire if the outage outlasts it', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const lock = await hold(client, 'lock');
+    cluster.network.dropsRequest = () => true;
+    await lock.release();
+    await clock.run(20_000);
+    expect(clock.timerCount).toBe(0);
+  });
+
+  test('keeps its other holders if a key may not be deleted', async () => {
     const { cluster, clock, client, hold } = setUp();
     const [other, lock] = [await hold(client, 'other'), await hold(client, 'lock')];
     deny(client, 'lock');
     await lock.release();
-    await clock.run(1_000);
-    expect([other.isHeld(), clock.timerCount]).toEqual([false, 0]);
-    expect(await other.release()).toMatchObject({ reason: expect.any(LeaseLostError) });
-    await clock.run(0);
-    expect(cluster.state).toEqual({});
+    await clock.run(30_000);
+    expect(other.isHeld()).toBe(true);
+    expect(await other.release()).toMatchObject({ status: 'fulfilled' });
+    expect([cluster.state, clock.timerCount]).toEqual([{}, 0]);
+  });
+
+  test('is replaced if one of its keys makes the cluster deny new ones', async () => {
+    const { cluster, clock, client, hold, calls } = setUp();
+    const lock = await hold(client, 'forbidden');
+    deny(client, `locks/a/${[...cluster.leases.keys()][0]!.toString(16)}`);
+    expect(await clock.settle(client.withLock('locks/a', () => 'held'))).toBe('held');
+    await clock.settle(client.withLock('locks/a', () => {}));
+    calls();
+    await clock.settle(client.withLock('locks/a', () => {}));
+    expect([calls().filter((call) => call !== 'LeaseKeepAlive'), lock.isHeld()]).toEqual([['Txn', 'Txn'], true]);
   });
 
   test('and the other locks of a batch survive a lock that is rejected', async () => {
@@ -281,9 +309,13 @@ describe('waiters', () => {
   });
 
   test('that call at the same time get rising tokens', async () => {
-    const { clock, client } = setUp();
-    const all = Array.from({ length: 5 }, () => client.withLock('lock', ({ token }) => token));
-    const tokens = await clock.settle(Promise.all(all));
+    const { clock, client, hold } = setUp();
+    await hold(client, 'keeps the lease');
+    const tokens: number[] = [];
+    const record = ({ token }: { token: number }) => tokens.push(token);
+    const all = [client.tryWithLock('lock', record), ...[1, 2, 3, 4].map(() => client.withLock('lock', record))];
+    await clock.settle(Promise.all(all));
+    expect(tokens).toHaveLength(5);
     expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
   });
 
@@ -294,6 +326,90 @@ describe('waiters', () => {
     await inner.release();
     await clock.run(0);
     expect([outer.isHeld(), (await hold(client, 'order/8')).isHeld()]).toEqual([true, true]);
+  });
+
+  test('wait for the holder of a nested name that joined in the same batch', async () => {
+    const { clock, client, hold } = setUp();
+    // This name sorts after every key of the outer lock.
+    const [inner, outer] = await Promise.all([hold(client, 'order/x'), hold(client, 'order')]);
+    expect([inner.isHeld(), outer.isHeld()]).toEqual([true, false]);
+    await inner.release();
+    await clock.run(0);
+    expect(outer.isHeld()).toBe(true);
+  });
+});
+
+describe('a long queue', () => {
+  /** Records the number of keys in each range response of a client. */
+  function readSizes({ kv }: Client): number[] {
+    const sizes: number[] = [];
+    const get = kv.get.bind(kv);
+    kv.get = async (...args) => {
+      const response = await get(...args);
+      sizes.push(response.kvs.length);
+      return response;
+    };
+    return sizes;
+  }
+
+  test('runs in the order of the calls, and is read once', async () => {
+    const { clock, client, hold } = setUp();
+    const holder = await hold(client, 'lock');
+    const sizes = readSizes(client);
+    const order: number[] = [];
+    const all = Array.from({ length: 200 }, (_, i) => client.withLock('lock', () => order.push(i)));
+    await clock.run(100);
+    await holder.release();
+    await clock.settle(Promise.all(all));
+    expect([order, sizes.length]).toEqual([[...all.keys()], 1]);
+  });
+
+  test('is not read by a client that has one waiter in it, which keeps its place', async () => {
+    const { cluster, clock, client, hold } = setUp();
+    const holder = await hold(client, 'lock');
+    const other = cluster.client();
+    const sizes = readSizes(other);
+    const order: number[] = [];
+    const all: Promise<unknown>[] = [];
+    for (let i = 0; i < 72; i++) {
+      all.push((i === 70 ? other : client).withLock('lock', () => order.push(i)));
+      await clock.run(1);
+    }
+    await holder.release();
+    await clock.settle(Promise.all(all));
+    expect([order, Math.max(...sizes), cluster.watches.watchCount]).toEqual([[...all.keys()], 2, 0]);
+  });
+
+  test('of ordinary keys is reported without loading it', async () => {
+    const { cluster, clock, client } = setUp();
+    for (let i = 0; i < 20; i++) cluster.put(`orders/${i}`, 'data');
+    const sizes = readSizes(client);
+    const outcomes = await clock.settle(Promise.allSettled([1, 2, 3].map(() => client.withLock('orders', () => {}))));
+    expect(outcomes).toMatchObject(Array(3).fill({ reason: { name: 'LockNameConflictError', key: 'orders/0' } }));
+    expect(Math.max(...sizes)).toBe(2);
+  });
+
+  test('retries only its first call while requests time out', async () => {
+    const { cluster, clock, client } = setUp();
+    cluster.network.dropsRequest = (path) => path.endsWith('Txn');
+    const order: number[] = [];
+    const all = Array.from({ length: 100 }, (_, i) => client.withLock('lock', () => order.push(i)));
+    await clock.run(30_000);
+    expect(cluster.network.seen.filter(({ path }) => path.endsWith('Txn')).length).toBeLessThan(5);
+    cluster.network.dropsRequest = () => false;
+    await clock.settle(Promise.all(all));
+    expect(order).toEqual([...all.keys()]);
+  });
+
+  test('loses a call that gives up before it has joined, without a request', async () => {
+    const { cluster, clock, client } = setUp();
+    cluster.network.dropsRequest = (path) => path.endsWith('Txn');
+    const all = [{}, { timeoutMs: 100 }, {}].map((options) => client.withLock('lock', () => 'held', options));
+    const outcomes = Promise.allSettled(all);
+    await clock.run(1_000);
+    expect(cluster.network.seen.filter(({ path }) => path.endsWith('Txn'))).toHaveLength(1);
+    cluster.network.dropsRequest = () => false;
+    expect(await clock.settle(outcomes)).toMatchObject([{ value: 'held' }, { status: 'rejected' }, { value: 'held' }]);
   });
 });
 

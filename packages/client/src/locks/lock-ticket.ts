@@ -2,19 +2,25 @@
  * Acquires and releases the locks of `withLock`. Every call has a ticket: its own key in the lock's
  * queue, as etcd's clients have, attached to a lease that it shares with other calls. An
  * uncontended lock therefore costs one put and one delete, each batched with those of other locks.
+ *
+ * The put only counts the keys of the queue, so its cost does not depend on their number or size.
+ * Calls that exceed the limits on concurrent puts wait in this process, where nothing times out.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { unlessAborted } from '@quorate/base';
-import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
+import { type Backoff, backoffDelayMs, unlessAborted } from '@quorate/base';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
-import { LeaseLostError } from '../common/errors.ts';
+import { kvCodeOf, LeaseLostError } from '../common/errors.ts';
 import { pause } from '../common/pause.ts';
+import { Semaphore } from '../common/semaphore.ts';
 import { programName } from '../common/system.ts';
-import { compare, op } from '../kv/txn.ts';
+import { within } from '../common/time-limits.ts';
+import { op } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
 import { isLeaseNotFound, type LeaseUser, LockLease } from './lock-lease.ts';
-import { isContender, LockNameConflictError, nameOf, oldest, type QueuePosition } from './lock-queue.ts';
+import { Predecessors } from './lock-predecessors.ts';
+import type { QueuePosition } from './lock-queue.ts';
 import { LockWaiters } from './lock-waiters.ts';
 import { SessionClosedError, SessionExpiredError } from './session.ts';
 
@@ -29,6 +35,13 @@ export interface AcquireOptions {
 interface LocalQueue {
   readonly id: string;
   readonly prefix: Buffer;
+  /** Number of calls that are acquiring the lock, plus the number of tickets. */
+  userCount: number;
+  /**
+   * Waiters join one at a time, which keeps them in the order of their calls. That delays none of
+   * them, because each handover takes a commit too.
+   */
+  readonly joins: Semaphore;
   /**
    * Slots make the keys of concurrent tickets distinct. They are reused, because every deleted key
    * slows down reads of the queue until it is compacted.
@@ -38,7 +51,15 @@ interface LocalQueue {
   waiters: LockWaiters | undefined;
 }
 
-const retryPauseMs = 100;
+/** Limits the puts that a burst of calls has in flight. */
+const joinsMax = 2_000;
+/** Both grow with each failure, so that retries do not add to the load of a slow cluster. */
+const retryPause: Backoff = { initialMs: 100, maxMs: 1_000 };
+const joinTimeout: Backoff = { initialMs: 5_000, maxMs: 20_000 };
+/** Up to this many keys of others are loaded without checking first that they are lock keys. */
+const uncheckedKeysMax = 8;
+/** A client copies a queue only if that costs each of its tickets at most this many keys. */
+const copiedKeysPerTicket = 64;
 /** The abort reason of all released locks: a new stack trace would cost as much as a lock. */
 const released = new SessionClosedError();
 
@@ -51,6 +72,7 @@ export class Locks {
   /** The newest lease of each TTL. */
   readonly #leases = new Map<number, LockLease>();
   readonly #queues = new Map<string, LocalQueue>();
+  readonly #joins = new Semaphore(joinsMax);
 
   private constructor(space: Space) {
     this.space = space;
@@ -71,27 +93,54 @@ export class Locks {
    * lease or response, it starts over with a new ticket.
    */
   async acquire(name: Bytes, options: AcquireOptions): Promise<Ticket | undefined> {
-    const { ttl, signal } = options;
-    const prefix = Buffer.concat([toBuffer(name), slash]);
-    for (;;) {
-      signal?.throwIfAborted();
-      const ticket = new Ticket(this, this.#queueOf(prefix), this.#leaseOf(ttl));
-      try {
-        if (await ticket.acquire(options)) return ticket;
-        await ticket.release();
-        return undefined;
-      } catch (error) {
-        await ticket.release();
-        const isLeaseLost = error instanceof LeaseLostError || isLeaseNotFound(error);
-        if (signal?.aborted || !(isLeaseLost || isTransient(error))) throw withStack(error);
-        if (!isLeaseLost) await pause(this.space.clock, retryPauseMs, signal);
+    const { ttl, mode, signal } = options;
+    const queue = this.#queueOf(Buffer.concat([toBuffer(name), slash]));
+    let hasTurn = false;
+    /** A shared lease on which the put was denied, possibly because of another lock's key. */
+    let deniedOn: LockLease | undefined;
+    queue.userCount++;
+    try {
+      for (let failures = 0; ; ) {
+        signal?.throwIfAborted();
+        if (mode === 'wait' && !hasTurn) {
+          if (!queue.joins.tryAcquire()) await queue.joins.acquire(signal);
+          hasTurn = true;
+        }
+        if (!this.#joins.tryAcquire()) await this.#joins.acquire(signal);
+        const lease = deniedOn === undefined ? this.#leaseOf(ttl) : new LockLease(this.space, ttl, false);
+        const ticket = new Ticket(this, queue, lease);
+        try {
+          let keyCount: number;
+          try {
+            keyCount = await ticket.join(backoffDelayMs(joinTimeout, failures), signal);
+          } finally {
+            this.#joins.release();
+          }
+          deniedOn?.retire();
+          deniedOn = undefined;
+          if (hasTurn) queue.joins.release();
+          hasTurn = false;
+          if (keyCount === 1 || (await ticket.contend(keyCount, options))) return ticket.hold();
+          await ticket.release();
+          return undefined;
+        } catch (error) {
+          await ticket.release();
+          if (signal?.aborted) throw withStack(error);
+          if (error instanceof LeaseLostError || isLeaseNotFound(error)) continue;
+          if (isTransient(error)) await pause(this.space.clock, backoffDelayMs(retryPause, failures++), signal);
+          else if (kvCodeOf(error) === 'permissionDenied' && !ticket.position && lease.wasShared) deniedOn = lease;
+          else throw withStack(error);
+        }
       }
+    } finally {
+      if (hasTurn) queue.joins.release();
+      this.leave(queue);
     }
   }
 
-  /** Frees a ticket's slot, and forgets a queue that has no tickets left. */
-  freeSlot(queue: LocalQueue, slot: number): void {
-    if (queue.freeSlots.push(slot) < queue.slotCount) return;
+  /** Forgets a queue when its last user leaves. */
+  leave(queue: LocalQueue): void {
+    if (--queue.userCount > 0) return;
     queue.waiters?.close();
     this.#queues.delete(queue.id);
   }
@@ -100,7 +149,7 @@ export class Locks {
     const id = prefix.toString('latin1');
     let queue = this.#queues.get(id);
     if (queue === undefined) {
-      queue = { id, prefix, slotCount: 0, freeSlots: [], waiters: undefined };
+      queue = { id, prefix, userCount: 0, joins: new Semaphore(1), slotCount: 0, freeSlots: [], waiters: undefined };
       this.#queues.set(id, queue);
     }
     return queue;
@@ -118,6 +167,7 @@ export class Locks {
 }
 
 const slash = Buffer.from('/');
+const countOnly = { prefix: true, countOnly: true };
 
 /** One attempt to acquire a lock. It must be released, whether it succeeds or not. */
 export class Ticket implements LeaseUser {
@@ -132,6 +182,8 @@ export class Ticket implements LeaseUser {
   #key: Buffer | undefined;
   #aborted: { readonly reason: unknown } | undefined;
   #controller: AbortController | undefined;
+  /** Cancels the requests of a ticket that waits without a copy of the queue. */
+  #reads: AbortController | undefined;
   /** The async context for the signal's listeners. The lease's is that of its first user. */
   #context: AsyncResource | undefined;
 
@@ -140,6 +192,7 @@ export class Ticket implements LeaseUser {
     this.#queue = queue;
     this.#lease = lease;
     this.#slot = queue.freeSlots.pop() ?? queue.slotCount++;
+    queue.userCount++;
     lease.join(this);
   }
 
@@ -165,29 +218,68 @@ export class Ticket implements LeaseUser {
     this.#aborted = { reason };
     this.held = undefined;
     if (this.#key !== undefined) this.#queue.waiters?.cancel(this.#key, reason);
+    this.#reads?.abort(reason);
     this.#context?.runInAsyncScope(() => this.#controller!.abort(reason));
   }
 
-  /** Resolves with true when the lock is held, or with false if a try finds it held. */
-  async acquire({ mode, signal }: AcquireOptions): Promise<boolean> {
+  /** Puts the key, and resolves with the number of keys in the queue, of which it is the last. */
+  async join(timeoutMs: number, signal: AbortSignal | undefined): Promise<number> {
+    const { id, prefix } = this.#queue;
     const lease = this.#lease;
     if (lease.id === 0n) await abortable(lease.granted, signal);
     this.throwIfAborted();
     if (lease.isRetired) throw new SessionExpiredError();
-    const isFirst = await this.#enqueue();
+    // Other clients recognize a contender by the lease id at the end of its key.
+    const key = Buffer.from(`${id}${this.#slot === 0 ? '' : `${this.#slot}.`}${lease.id.toString(16)}`, 'latin1');
+    // Unlike a comparison, the count sees the earlier operations of the batch.
+    const txn = { success: [op.put(key, this.#locks.owner, { lease: lease.id }), op.get(prefix, countOnly)] };
+    this.#key = key;
+    const { revision, responses } = await lease.enqueue(id, key, txn, timeoutMs).catch((error: unknown) => {
+      // etcd applies the write that exceeds its quota, although it reports an error.
+      if (isRejection(error) && !isNoSpace(error)) this.#key = undefined;
+      throw error;
+    });
+    this.position = { key, revision };
+    return responses[1]!.responseRange!.count;
+  }
+
+  /**
+   * Resolves with true when the key is at the front, or with false if a try finds the lock held.
+   */
+  async contend(keyCount: number, { mode, signal }: AcquireOptions): Promise<boolean> {
+    const queue = this.#queue;
+    const { space } = this.#locks;
+    const position = this.position!;
+    const ticketCount = (): number => queue.slotCount - queue.freeSlots.length;
+    const hasCopy = (): boolean => queue.waiters?.isClosed === false;
     this.throwIfAborted();
-    if (!isFirst) {
-      if (mode === 'try') return false;
-      const queue = this.#queue;
-      if (queue.waiters === undefined || queue.waiters.isClosed)
-        queue.waiters = new LockWaiters(this.#locks.space, queue.prefix);
-      await abortable(queue.waiters.wait(this.position!), signal);
+    if (mode === 'try' || !(hasCopy() || keyCount - ticketCount() <= uncheckedKeysMax)) {
+      this.#reads = new AbortController();
+      const scope = { clock: space.clock, others: [this.#reads.signal] };
+      const isFirst = await within(scope, { signal }, async (either) => {
+        const predecessors = new Predecessors(space, queue.prefix, position, either);
+        for (;;) {
+          const holder = await predecessors.holder();
+          if (holder === undefined) return true;
+          if (mode === 'try' || hasCopy() || keyCount <= ticketCount() * copiedKeysPerTicket) return false;
+          await predecessors.waitForPrevious(holder);
+        }
+      });
+      if (isFirst || mode === 'try') return isFirst;
       this.throwIfAborted();
     }
-    // A process that was paused may get here after its lease has expired.
-    if (!lease.isAlive) throw new SessionExpiredError();
-    this.held = this.position;
+    if (!hasCopy()) queue.waiters = new LockWaiters(space, queue.prefix);
+    await abortable(queue.waiters!.wait(position), signal);
     return true;
+  }
+
+  /** Marks a ticket at the front of the queue as the holder. Throws if it may have been lost. */
+  hold(): this {
+    this.throwIfAborted();
+    // A process that was paused may get here after its lease has expired.
+    if (!this.#lease.isAlive) throw new SessionExpiredError();
+    this.held = this.position;
+    return this;
   }
 
   /** Leaves the queue. Never rejects: the lease disposes of a key that cannot be deleted now. */
@@ -197,30 +289,8 @@ export class Ticket implements LeaseUser {
     const { waiters } = this.#queue;
     const successor = await this.#lease.leave(this, this.#key, position && waiters?.successorOf(position));
     if (successor !== undefined) waiters!.released(position!, successor);
-    this.#locks.freeSlot(this.#queue, this.#slot);
-  }
-
-  /** Puts the key, and resolves with true if it is at the front of the queue. */
-  async #enqueue(): Promise<boolean> {
-    const { id, prefix } = this.#queue;
-    const lease = this.#lease;
-    // Other clients recognize a contender by the lease id at the end of its key.
-    const key = Buffer.from(`${id}${this.#slot === 0 ? '' : `${this.#slot}.`}${lease.id.toString(16)}`, 'latin1');
-    const put = op.put(key, this.#locks.owner, { lease: lease.id });
-    const isEmpty = { ...compare.version(prefix, '=', 0), rangeEnd: endOfPrefix(prefix) };
-    const txn = { compare: [isEmpty], success: [put], failure: [put, op.get(prefix, oldest)] };
-    this.#key = key;
-    const { succeeded, revision, responses } = await lease.enqueue(id, key, txn).catch((error: unknown) => {
-      // etcd applies the write that exceeds its quota, although it reports an error.
-      if (isRejection(error) && !isNoSpace(error)) this.#key = undefined;
-      throw error;
-    });
-    this.position = { key, revision };
-    if (succeeded) return true;
-    const front = responses[1]!.responseRange!.kvs[0]!;
-    if (front.createRevision === revision) return true;
-    if (!isContender(front)) throw new LockNameConflictError(nameOf(prefix), front.key.toString());
-    return false;
+    this.#queue.freeSlots.push(this.#slot);
+    this.#locks.leave(this.#queue);
   }
 }
 

@@ -1,15 +1,17 @@
 /**
  * The `withLock` calls of one client that wait for one lock. They share a copy of the lock's queue,
  * kept current by one watch, so the next holder needs no request to learn that it is at the front.
+ * An event costs the same however many calls wait.
  */
 import { Deferred } from '@quorate/base';
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
-import { isTransient } from '../common/error-kinds.ts';
 import { ClosedError } from '../common/errors.ts';
+import { LinkedMap } from '../common/linked-map.ts';
 import { RangeFollower } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
+import { followOptions } from './lock-predecessors.ts';
 import { isContender, LockNameConflictError, nameOf, type QueuePosition } from './lock-queue.ts';
 import { SessionExpiredError } from './session.ts';
 
@@ -18,16 +20,13 @@ interface Waiter {
   readonly turn: Deferred<void>;
 }
 
-const readTimeoutMs = 10_000;
-const progressIntervalMs = 10_000;
-
 export class LockWaiters {
   readonly #space: Space;
   readonly #prefix: Buffer;
   readonly #closed = new AbortController();
   readonly #waiters = new Map<string, Waiter>();
   /** The keys under the prefix, oldest first. */
-  #queue = new Map<string, KeyValue>();
+  #queue = new LinkedMap<string, KeyValue>();
   /** The copy has every key that was created up to this revision and still exists. */
   #revision = 0;
 
@@ -35,10 +34,7 @@ export class LockWaiters {
     this.#space = space;
     this.#prefix = prefix;
     const consumer = { load: this.#load.bind(this), apply: this.#apply.bind(this) };
-    const onProblem = (problem: unknown): void => {
-      if (problem !== undefined && !isTransient(problem)) throw problem;
-    };
-    const options = { prefix, signal: this.#closed.signal, onProblem, readTimeoutMs, progressIntervalMs };
+    const options = { ...followOptions, prefix, signal: this.#closed.signal };
     new RangeFollower(space, consumer, options).follow().then(
       () => this.close(new ClosedError()),
       (error: unknown) => this.close(error),
@@ -55,20 +51,21 @@ export class LockWaiters {
    */
   wait({ key, revision }: QueuePosition): Promise<void> {
     const turn = new Deferred<void>();
-    this.#waiters.set(idOf(key), { revision, turn });
+    const id = idOf(key);
+    this.#waiters.set(id, { revision, turn });
+    this.#rejectIfDeleted(id, this.#revision);
     this.#settle();
     return turn.promise;
   }
 
   /** Rejects the wait for this key, if there is one. */
   cancel(key: Buffer, reason: unknown): void {
-    this.#waiters.get(idOf(key))?.turn.reject(reason);
-    this.#waiters.delete(idOf(key));
+    this.#take(idOf(key))?.turn.reject(reason);
   }
 
   /** Returns the key behind the front position, if it belongs to one of these waiters. */
   successorOf({ revision }: QueuePosition): Buffer | undefined {
-    const [front, next] = this.#queue.values();
+    const { first: front, second: next } = this.#queue;
     return front?.createRevision === revision && next && this.#waiters.has(idOf(next.key)) ? next.key : undefined;
   }
 
@@ -77,7 +74,7 @@ export class LockWaiters {
    * that release, because the copy may still have a key that was deleted earlier.
    */
   released({ revision }: QueuePosition, successor: KeyValue): void {
-    const [front, next] = this.#queue.values();
+    const { first: front, second: next } = this.#queue;
     if (front?.createRevision !== revision || next?.createRevision !== successor.createRevision) return;
     this.#queue.delete(idOf(front.key));
     this.#settle();
@@ -94,35 +91,56 @@ export class LockWaiters {
     // The read decides these waits even if the cluster was restored to an older revision.
     const newest = [...this.#waiters.values()].reduce((max, { revision }) => Math.max(max, revision), 0);
     const { kvs, header } = await this.#space.kv.get(this.#prefix, { prefix: true }, call);
-    kvs.sort((a, b) => a.createRevision - b.createRevision);
-    this.#queue = new Map(kvs.map((kv) => [idOf(kv.key), kv]));
+    // The key of a nested lock is ahead of this lock's key with the same revision.
+    const isNested = ({ key }: KeyValue): number => Number(key.includes('/', this.#prefix.length));
+    kvs.sort((a, b) => a.createRevision - b.createRevision || isNested(b) - isNested(a));
+    this.#queue = new LinkedMap();
+    for (const kv of kvs) this.#queue.set(idOf(kv.key), kv);
     this.#revision = header.revision;
-    this.#settle(Math.max(newest, header.revision));
+    const knownRevision = Math.max(newest, header.revision);
+    for (const id of this.#waiters.keys()) this.#rejectIfDeleted(id, knownRevision);
+    this.#settle();
     return header;
   }
 
   #apply(events: readonly WatchEvent[]): void {
     for (const { type, kv } of events) {
-      if (type === EventEventType.DELETE) this.#queue.delete(idOf(kv.key));
-      else this.#queue.set(idOf(kv.key), kv);
+      const id = idOf(kv.key);
+      if (type === EventEventType.DELETE) this.#queue.delete(id);
+      else this.#queue.set(id, kv);
       this.#revision = kv.modRevision;
+      this.#rejectIfDeleted(id, kv.modRevision);
     }
     this.#settle();
   }
 
-  /** Ends the waits, among the positions up to `knownRevision`, whose outcome the copy shows. */
-  #settle(knownRevision = this.#revision): void {
-    const [front] = this.#queue.values();
-    const conflict = front === undefined || isContender(front) ? undefined : front.key.toString();
-    for (const [id, { revision, turn }] of this.#waiters) {
-      if (revision > knownRevision) continue;
-      const own = this.#queue.get(id);
-      if (own?.createRevision !== revision) turn.reject(new SessionExpiredError());
-      else if (own === front) turn.resolve();
-      else if (conflict !== undefined) turn.reject(new LockNameConflictError(nameOf(this.#prefix), conflict));
-      else continue;
-      this.#waiters.delete(id);
+  /** Rejects the wait for a key that was created up to `knownRevision` and is not in the copy. */
+  #rejectIfDeleted(id: string, knownRevision: number): void {
+    const revision = this.#waiters.get(id)?.revision;
+    if (revision === undefined || revision > knownRevision || this.#queue.get(id)?.createRevision === revision) return;
+    this.#take(id)!.turn.reject(new SessionExpiredError());
+  }
+
+  /** Resolves the wait at the front, or rejects those behind an ordinary key. */
+  #settle(): void {
+    const front = this.#queue.first;
+    if (front === undefined) return;
+    const frontId = idOf(front.key);
+    if (this.#waiters.get(frontId)?.revision === front.createRevision) this.#take(frontId)!.turn.resolve();
+    else if (!isContender(front)) this.#rejectBehind(front);
+  }
+
+  #rejectBehind({ key }: KeyValue): void {
+    for (const [id, { revision }] of this.#waiters) {
+      if (revision > this.#revision) continue;
+      this.#take(id)!.turn.reject(new LockNameConflictError(nameOf(this.#prefix), key.toString()));
     }
+  }
+
+  #take(id: string): Waiter | undefined {
+    const waiter = this.#waiters.get(id);
+    this.#waiters.delete(id);
+    return waiter;
   }
 }
 
