@@ -14,6 +14,7 @@ import { createHash } from 'node:crypto';
 import { type Clock, type Key, keyToBytes } from '@quorate/base';
 import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import { pause } from '../common/pause.ts';
+import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
 import type { CallOptions } from './call-options.ts';
 
@@ -51,6 +52,11 @@ const writesPerCheck = 8;
 const writesPerColdCheck = 64;
 const hotRunMs = 1_000;
 const hotShare = 0.25;
+/**
+ * Slow writes are checked sooner, once they add up to `hotRunMs`. A client has at most this many
+ * such checks in flight, because the writes may be slow from overload.
+ */
+const earlyChecksMax = 8;
 /** After a writer has seen a claim, it checks on each of this many writes. */
 const contendedWrites = 32;
 /** When this many keys are tracked, all are forgotten. */
@@ -77,6 +83,7 @@ interface Contention {
 /** Tracks the keys that one client writes with compare-and-swap. */
 export class StarvationGuard {
   readonly #byKey = new Map<Key, Contention>();
+  readonly #earlyChecks = new Semaphore(earlyChecksMax);
 
   /** Starts a write of `key`, which includes the prefix of any namespace. */
   begin(client: ClaimClient, key: Key): GuardedWrite {
@@ -95,7 +102,7 @@ export class StarvationGuard {
       };
       this.#byKey.set(key, contention);
     }
-    return new GuardedWrite(client, key, contention);
+    return new GuardedWrite(client, key, contention, this.#earlyChecks);
   }
 }
 
@@ -104,6 +111,7 @@ export class GuardedWrite {
   readonly #client: ClaimClient;
   readonly #key: Key;
   readonly #contention: Contention;
+  readonly #earlyChecks: Semaphore;
   readonly #startedMs: number;
   #conflicts = 0;
   #attemptStartedMs: number;
@@ -114,10 +122,11 @@ export class GuardedWrite {
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
 
-  constructor(client: ClaimClient, key: Key, contention: Contention) {
+  constructor(client: ClaimClient, key: Key, contention: Contention, earlyChecks: Semaphore) {
     this.#client = client;
     this.#key = key;
     this.#contention = contention;
+    this.#earlyChecks = earlyChecks;
     this.#startedMs = client.clock.nowMs();
     this.#attemptStartedMs = this.#startedMs;
   }
@@ -132,6 +141,8 @@ export class GuardedWrite {
     if (isClaimed) await this.#waitForRelease();
     contention.writes += 1;
     if (contention.writes <= contention.contendedUntil || this.#isCheckDue()) void this.#check();
+    else if (contention.busyMs >= hotRunMs && this.#earlyChecks.tryAcquire())
+      void this.#check().finally(() => this.#earlyChecks.release());
     return isClaimed;
   }
 

@@ -102,6 +102,19 @@ describe('Values.update', () => {
     expect([...cluster.leases.values()].filter((ttl) => ttl < 60)).toEqual([]);
   });
 
+  test('a writer with slow commits yields after a few writes', async () => {
+    const cluster = new MiniCluster();
+    let isDone = false;
+    const slow = withLatency(cluster, cluster.client(), 450).json.update<number>('n', plusOne, { ttl: 60 });
+    void slow.then(() => (isDone = true));
+    const { json } = withLatency(cluster, cluster.client(), 350);
+    const keepWriting = async (): Promise<void> => {
+      while (!isDone) await json.update<number>('n', plusOne, { ttl: 60 });
+    };
+    await cluster.clock.settle(keepWriting());
+    expect(Number(cluster.state['n'])).toBeLessThan(9);
+  });
+
   test('a slow writer does not starve behind a fast one that is mostly idle', async () => {
     const { cluster, client } = setUp();
     const { clock } = cluster;
