@@ -4,7 +4,7 @@
  * or restored from an older backup, the consumer reloads its state.
  */
 
-import type { Timer } from '@quorate/base';
+import type { Clock, Timer } from '@quorate/base';
 import { KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
@@ -155,7 +155,7 @@ export class RangeFollower {
     const { prefix, signal, progressIntervalMs } = this.#options;
     const options = { startRevision: revision + 1, requireLeader: true, progressNotify: true, signal };
     const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
-    const stalls = new StallDetector(watcher, this.#space, progressIntervalMs);
+    const stalls = new StallDetector(watcher, Ticker.of(this.#space.clock, progressIntervalMs));
     this.#watcher = watcher;
     try {
       for await (const update of watcher) {
@@ -205,16 +205,13 @@ export function isCompacted(error: unknown): boolean {
 class StallDetector {
   isStalled = false;
   readonly #watcher: Watcher;
-  readonly #space: Space;
-  readonly #maxMs: number;
-  #timer: Timer;
+  readonly #ticker: Ticker;
   #hasResponded = true;
 
-  constructor(watcher: Watcher, space: Space, maxMs: number) {
+  constructor(watcher: Watcher, ticker: Ticker) {
     this.#watcher = watcher;
-    this.#space = space;
-    this.#maxMs = maxMs;
-    this.#timer = this.#next();
+    this.#ticker = ticker;
+    ticker.add(this);
   }
 
   responded(): void {
@@ -222,19 +219,58 @@ class StallDetector {
   }
 
   end(): void {
-    this.#timer.cancel();
+    this.#ticker.delete(this);
   }
 
-  #next(): Timer {
-    return this.#space.clock.after(this.#maxMs, () => {
-      if (this.#hasResponded) {
-        this.#hasResponded = false;
-        this.#watcher.requestProgress();
-        this.#timer = this.#next();
-      } else {
-        this.isStalled = true;
-        this.#watcher.cancel();
-      }
+  tick(): void {
+    if (this.#hasResponded) {
+      this.#hasResponded = false;
+      this.#watcher.requestProgress();
+    } else {
+      this.isStalled = true;
+      this.#watcher.cancel();
+    }
+  }
+}
+
+/**
+ * One timer for all detectors with the same interval. A progress response visits every watch of its
+ * stream, so their requests must be made together, which lets the stream send only one.
+ */
+class Ticker {
+  static readonly #byClock = new WeakMap<Clock, Map<number, Ticker>>();
+  readonly #clock: Clock;
+  readonly #intervalMs: number;
+  readonly #detectors = new Set<StallDetector>();
+  #timer: Timer | undefined;
+
+  private constructor(clock: Clock, intervalMs: number) {
+    this.#clock = clock;
+    this.#intervalMs = intervalMs;
+  }
+
+  static of(clock: Clock, intervalMs: number): Ticker {
+    const byInterval = Ticker.#byClock.get(clock) ?? new Map<number, Ticker>();
+    const ticker = byInterval.get(intervalMs) ?? new Ticker(clock, intervalMs);
+    Ticker.#byClock.set(clock, byInterval.set(intervalMs, ticker));
+    return ticker;
+  }
+
+  add(detector: StallDetector): void {
+    if (this.#detectors.add(detector).size === 1) this.#schedule();
+  }
+
+  delete(detector: StallDetector): void {
+    this.#detectors.delete(detector);
+    if (this.#detectors.size > 0) return;
+    this.#timer?.cancel();
+    Ticker.#byClock.get(this.#clock)!.delete(this.#intervalMs);
+  }
+
+  #schedule(): void {
+    this.#timer = this.#clock.after(this.#intervalMs, () => {
+      this.#schedule();
+      for (const detector of this.#detectors) detector.tick();
     });
   }
 }

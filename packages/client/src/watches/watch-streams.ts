@@ -7,7 +7,7 @@
  * watch with a slow reader is canceled on the member and recreated later with a new id; responses
  * for its old id are dropped.
  */
-import type { Timer } from '@quorate/base';
+import { microtask, type Timer } from '@quorate/base';
 import {
   KvError,
   kvErrorCodeOf,
@@ -79,6 +79,10 @@ class SharedStream implements WatchHost {
   /** Fires when a create response is overdue. */
   #overdue: Timer | undefined;
   #isRunning = false;
+  /**
+   * True if the latest request was for progress, and was sent by the code that is still running.
+   */
+  #isProgressRequested = false;
   readonly #check: StoreCheck;
   /** Aborts the current stream or connection attempt when no watches remain. */
   #attempt = new AbortController();
@@ -108,7 +112,12 @@ class SharedStream implements WatchHost {
   }
 
   wantsProgress(): void {
-    this.#call?.send({ progressRequest: {} });
+    if (this.#isProgressRequested || this.#call === undefined) return;
+    this.#isProgressRequested = true;
+    microtask(() => {
+      this.#isProgressRequested = false;
+    });
+    this.#call.send({ progressRequest: {} });
   }
 
   left(watch: WatchState): void {
@@ -184,6 +193,7 @@ class SharedStream implements WatchHost {
   #create(watch: WatchState): void {
     if (this.#call === undefined || watch.isFull) return;
     this.#pending.push(watch);
+    this.#isProgressRequested = false;
     const createRequest: WatchCreateRequest = watch.createRequest();
     this.#call.send({ createRequest });
     this.#overdue ??= this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());

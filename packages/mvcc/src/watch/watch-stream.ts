@@ -110,6 +110,8 @@ export class WatchStream {
   readonly #host: StreamHost;
   readonly #watchers = new Map<bigint, Watcher>();
   #nextId = 0n;
+  /** Watchers whose start revision was in the future when it was last checked. */
+  readonly #future = new Set<Watcher>();
   /** Earliest revision at which a progress request can be fulfilled. */
   #currentFrom = 0;
   #closed = false;
@@ -153,6 +155,7 @@ export class WatchStream {
     const next = startRevision === 0 ? this.revision + 1 : startRevision;
     const watcher = new Watcher(this, this.#idFor(options.id), options, next);
     this.#watchers.set(watcher.id, watcher);
+    if (next > this.revision + 1) this.#future.add(watcher);
     this.#host.enter(watcher);
     return watcher;
   }
@@ -166,7 +169,7 @@ export class WatchStream {
   remove(watcher: Watcher): void {
     if (watcher.state === 'canceled') return;
     this.#watchers.delete(watcher.id);
-    this.#currentFrom = 0;
+    if (this.#future.delete(watcher)) this.#currentFrom = 0;
     this.#host.leave(watcher);
   }
 
@@ -181,9 +184,10 @@ export class WatchStream {
   /** Returns whether every watcher is synced and none has a future start revision. */
   isCurrent(): boolean {
     if (this.unsyncedCount > 0 || this.revision < this.#currentFrom) return false;
-    for (const { next } of this.#watchers.values()) {
-      // Cache the bound to avoid rescanning all watchers at every revision until then.
-      if (next > this.revision + 1) this.#currentFrom = Math.max(this.#currentFrom, next - 1);
+    for (const watcher of this.#future) {
+      // Cache the bound to avoid rescanning these watchers at every revision until then.
+      if (watcher.next > this.revision + 1) this.#currentFrom = Math.max(this.#currentFrom, watcher.next - 1);
+      else this.#future.delete(watcher);
     }
     return this.revision >= this.#currentFrom;
   }
