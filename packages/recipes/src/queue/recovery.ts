@@ -1,7 +1,7 @@
 /** Requeues jobs that no worker is processing, and deletes expired results and receipts. */
 import { unlessAborted } from '@quorate/base';
-import { type Compare, compare, type KeyValue, op } from '@quorate/client';
-import { isNoSpace, pause } from '@quorate/client/internal';
+import { type Compare, compare, type KeyValue } from '@quorate/client';
+import { isNoSpace, pause, TxnBatcher } from '@quorate/client/internal';
 import type { Executor } from './executor.ts';
 import type { Claim } from './job-store.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
@@ -10,12 +10,17 @@ import { Wakeup } from './wakeup.ts';
 import type { WorkerRegistry } from './worker-registry.ts';
 import { probeTimeoutMs, type WorkerContext, type WorkerSession } from './worker-session.ts';
 
+/** Reads keys. The writes that depend on them are guarded, so they need not share a revision. */
+type Read = (keys: readonly string[]) => Promise<(KeyValue | undefined)[]>;
+
 /** Workers start recovery in turn, so that the first one usually does all the work. */
 const staggerMs = 100;
 const staggerStepsMax = 10;
 const sweepIntervalMs = 60_000;
 /** Time for a live worker to notice free space and protect its untracked claims, or abort them. */
 const untrackedGraceMs = probeTimeoutMs + 5_000;
+/** Jobs that are recovered concurrently, in shared requests. Their records are held in memory. */
+const concurrentJobsMax = 32;
 
 export class Recovery<Data> {
   readonly #context: WorkerContext<Data>;
@@ -87,17 +92,14 @@ export class Recovery<Data> {
   async #recoverActive(signal: AbortSignal): Promise<void> {
     const { db, keys, store } = this.#context;
     for await (const entries of scanEntries(db, keys, 'active', { signal })) {
-      for (const { id, key } of entries) {
+      await this.#forEach(entries, signal, async ({ id, key }, read) => {
         const { worker } = keys.parseActive(key);
-        if (this.#registry.has(worker)) continue;
-        const [active, record] = await this.#read([key, keys.job(id)], signal);
-        if (active === undefined) continue;
-        if (record === undefined) await store.deleteKey(active);
-        else
-          await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, [
-            isAbsent(keys.worker(worker)),
-          ]);
-      }
+        if (this.#registry.has(worker)) return;
+        const [active, record] = await read([key, keys.job(id)]);
+        if (active === undefined) return;
+        if (record === undefined) return store.deleteKey(active);
+        await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, [isAbsent(keys.worker(worker))]);
+      });
     }
   }
 
@@ -108,13 +110,13 @@ export class Recovery<Data> {
   async #releaseUnnoticed(signal: AbortSignal): Promise<void> {
     const { db, keys, store } = this.#context;
     for await (const kvs of scan(db, { prefix: keys.active(this.#session.name!, '') }, { signal })) {
-      for (const active of kvs) {
+      await this.#forEach(kvs, signal, async (active, read) => {
         const { id } = keys.parseActive(active.key.toString());
-        if (this.#session.isWorkingOn(id)) continue;
-        const [record] = await this.#read([keys.job(id)], signal);
+        if (this.#session.isWorkingOn(id)) return;
+        const [record] = await read([keys.job(id)]);
         if (record === undefined) await store.deleteKey(active);
         else await this.#requeue(store.trackedClaim(active, record), []);
-      }
+      });
     }
   }
 
@@ -124,12 +126,12 @@ export class Recovery<Data> {
     const untracked = await findUntracked(db, keys, { signal });
     if (untracked.length === 0) return;
     await pause(db.clock, untrackedGraceMs, signal);
-    for (const entry of untracked) await this.#requeueUnlessHeld(entry, signal);
+    await this.#forEach(untracked, signal, (entry, read) => this.#requeueUnlessHeld(entry, read));
   }
 
-  async #requeueUnlessHeld({ id, key, modRevision }: JobEntry, signal: AbortSignal): Promise<void> {
+  async #requeueUnlessHeld({ id, key, modRevision }: JobEntry, read: Read): Promise<void> {
     const { keys, store } = this.#context;
-    const [record, held] = await this.#read([key, keys.held(id)], signal);
+    const [record, held] = await read([key, keys.held(id)]);
     if (record?.modRevision !== modRevision || held !== undefined) return;
     const claim = store.untrackedClaim(record, modRevision);
     await this.#requeue(claim, [isAbsent(claim.key)]);
@@ -152,9 +154,20 @@ export class Recovery<Data> {
     for await (const kvs of scan(db, range, { signal })) await Promise.all(kvs.map((kv) => store.expire(kv)));
   }
 
-  async #read(keys: readonly string[], signal: AbortSignal): Promise<(KeyValue | undefined)[]> {
-    const { responses } = await this.#context.db.kv.txn({ success: keys.map((key) => op.get(key)) }, { signal });
-    return responses.map(({ responseRange }) => responseRange!.kvs[0]);
+  /**
+   * Recovers jobs in groups. After a failure, it rejects once the rest of the group has settled.
+   */
+  async #forEach<Job>(
+    jobs: readonly Job[],
+    signal: AbortSignal,
+    recover: (job: Job, read: Read) => Promise<void>,
+  ): Promise<void> {
+    const batcher = new TxnBatcher(this.#context.db, { signal });
+    const read: Read = (keys) => Promise.all(keys.map(async (key) => (await batcher.get(Buffer.from(key))).kvs[0]));
+    for (let i = 0; i < jobs.length; i += concurrentJobsMax) {
+      const outcomes = await Promise.allSettled(jobs.slice(i, i + concurrentJobsMax).map((job) => recover(job, read)));
+      for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    }
   }
 }
 
