@@ -30,8 +30,8 @@ const serverLiveness: readonly PlantedBug[] = [
     origin: 'the starved watchers of etcd 17529',
     fault: 'After a full stream drains, its watchers get no events until another watcher has to catch up.',
     file: 'packages/mvcc/src/watch/watch-hub.ts',
-    from: "this.#move(watcher, 'unsynced');\n    this.#wake();",
-    to: "this.#move(watcher, 'unsynced');",
+    from: 'this.#resumeSome(stream);\n    this.#wake();',
+    to: 'this.#resumeSome(stream);',
   },
   {
     id: 'expiry-stops-after-timeout',
@@ -136,8 +136,8 @@ const clientSide: readonly PlantedBug[] = [
     origin: 'the shared watch stream of this client',
     fault: 'If a watch is canceled before its create response, the next watch gets its id and its events.',
     file: 'packages/client/src/watches/watch-streams.ts',
-    from: 'this.#pending[index] = undefined;',
-    to: 'this.#pending.splice(index, 1);',
+    from: 'pending.watch = undefined;',
+    to: '{ const rest = [...this.#pending].filter((other) => other !== pending); this.#pending = new Fifo(); for (const other of rest) this.#pending.push(other); }',
   },
   {
     id: 'renewals-stop-after-reconnect',

@@ -7,7 +7,7 @@
  * watch with a slow reader is canceled on the member and recreated later with a new id; responses
  * for its old id are dropped.
  */
-import { microtask, type Timer } from '@quorate/base';
+import { Fifo, microtask, type Timer } from '@quorate/base';
 import {
   KvError,
   kvErrorCodeOf,
@@ -33,6 +33,10 @@ import type { Watcher, WatchOptions } from './watch.ts';
 import { type WatchHost, WatchState } from './watch-state.ts';
 
 type Call = BidiCall<WatchRequest, WatchResponse>;
+
+interface PendingCreate {
+  watch: WatchState | undefined;
+}
 
 const { watch: watchMethod } = watchService.methods;
 
@@ -65,10 +69,9 @@ class SharedStream implements WatchHost {
   readonly #caller: Caller;
   readonly #requireLeader: boolean;
   readonly #watches = new Set<WatchState>();
-  /**
-   * Watches awaiting a create response, in order. An entry is undefined if its watch was withdrawn.
-   */
-  readonly #pending: (WatchState | undefined)[] = [];
+  /** Create requests that await a response, in order. A withdrawn one has no watch. */
+  #pending = new Fifo<PendingCreate>();
+  readonly #pendingByWatch = new Map<WatchState, PendingCreate>();
   readonly #byId = new Map<bigint, WatchState>();
   readonly #ids = new Map<WatchState, bigint>();
   /** Endpoints that reported no leader since the last create response. */
@@ -181,7 +184,8 @@ class SharedStream implements WatchHost {
   /** Detaches all watches from a stream that has ended. */
   #forget(): void {
     this.#call = undefined;
-    this.#pending.length = 0;
+    this.#pending = new Fifo();
+    this.#pendingByWatch.clear();
     this.#overdue?.cancel();
     this.#overdue = undefined;
     this.#byId.clear();
@@ -192,7 +196,9 @@ class SharedStream implements WatchHost {
 
   #create(watch: WatchState): void {
     if (this.#call === undefined || watch.isFull) return;
-    this.#pending.push(watch);
+    const pending = { watch };
+    this.#pending.push(pending);
+    this.#pendingByWatch.set(watch, pending);
     this.#isProgressRequested = false;
     const createRequest: WatchCreateRequest = watch.createRequest();
     this.#call.send({ createRequest });
@@ -207,8 +213,9 @@ class SharedStream implements WatchHost {
   /** Cancels the watch on the member, now or as soon as its id is known. */
   #withdraw(watch: WatchState): void {
     watch.detach();
-    const index = this.#pending.indexOf(watch);
-    if (index >= 0) this.#pending[index] = undefined;
+    const pending = this.#pendingByWatch.get(watch);
+    if (pending !== undefined) pending.watch = undefined;
+    this.#pendingByWatch.delete(watch);
     const id = this.#ids.get(watch);
     if (id !== undefined) this.#cancel(id);
   }
@@ -237,7 +244,8 @@ class SharedStream implements WatchHost {
 
   #created(response: WatchResponse): void {
     this.#foundLeader();
-    const watch = this.#pending.shift();
+    const watch = this.#pending.shift()?.watch;
+    if (watch !== undefined) this.#pendingByWatch.delete(watch);
     this.#overdue?.cancel();
     this.#overdue =
       this.#pending.length === 0 ? undefined : this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());

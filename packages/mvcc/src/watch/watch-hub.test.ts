@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { Fixture } from '../testing/fixture.ts';
 import type { Change } from '../types.ts';
-import { WatchHub } from './watch-hub.ts';
+import { resumedPerSlice, WatchHub } from './watch-hub.ts';
 import type { WatchBatch, Watcher, WatchOptions, WatchSink, WatchStream } from './watch-stream.ts';
 
 interface Given {
@@ -84,6 +84,28 @@ async function begin(): Promise<void> {
 function record(): Recorder {
   return new Recorder(hub, () => fixture.store.compactRevision);
 }
+
+test('a stream that drains resumes its watchers in slices, until it is full again', () => {
+  const sink = record();
+  const watchers = Array.from({ length: 3 * resumedPerSlice }, () => sink.watch({ key: 'a' }));
+  const countIn = (state: string): number => watchers.filter((watcher) => watcher.state === state).length;
+  sink.takes = () => false;
+  fixture.put('a');
+  sink.stream.resume();
+  expect(countIn('unsynced')).toBe(resumedPerSlice);
+  fixture.clock.drain();
+  expect(countIn('synced')).toBe(2);
+
+  sink.takes = () => true;
+  sink.stream.resume();
+  sink.stream.requestProgress();
+  fixture.clock.drain();
+
+  expect([new Set(watchers.map((watcher) => String(sink.lines(watcher)))), sink.progressed]).toEqual([
+    new Set(['2:a']),
+    [2],
+  ]);
+});
 
 describe('a synced watcher', () => {
   test('receives events immediately, batched by revision', () => {

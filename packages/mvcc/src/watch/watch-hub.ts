@@ -32,6 +32,12 @@ import { WatcherGroup } from './watcher-group.ts';
 /** Default limits of one catch-up slice, which takes a few milliseconds. */
 const sliceDefault: ScanLimits = { rowsMax: 1000, sizeBytes: 512 * 1024 };
 
+/**
+ * Blocked watchers of one stream that resume per slice. The stream may soon be full again, and
+ * every watcher that resumed in vain has to be blocked once more.
+ */
+export const resumedPerSlice = 1_024;
+
 /** Dependencies of a hub. */
 export interface WatchHubOptions {
   readonly clock: Clock;
@@ -48,6 +54,8 @@ export class WatchHub {
   readonly #synced = new WatcherGroup<Watcher>();
   readonly #unsynced = new WatcherGroup<Watcher>();
   readonly #blocked = new Set<Watcher>();
+  /** Streams that have drained and still have blocked watchers. */
+  readonly #resuming = new Set<WatchStream>();
   /** Streams with a pending progress request. */
   readonly #awaiting = new Set<WatchStream>();
   readonly #events: Counter;
@@ -158,6 +166,7 @@ export class WatchHub {
         this.#clearPending(stream);
         this.#streamCount--;
         this.#awaiting.delete(stream);
+        this.#resuming.delete(stream);
       },
     };
   }
@@ -283,9 +292,20 @@ export class WatchHub {
 
   #release(stream: WatchStream): void {
     this.#clearPending(stream);
-    for (const watcher of [...stream.blockedWatchers]) this.#move(watcher, 'unsynced');
+    this.#resumeSome(stream);
     this.#wake();
     if (this.#awaiting.size > 0) this.#sendProgress();
+  }
+
+  /** Resumes the watchers that have been blocked the longest, unless the stream is full again. */
+  #resumeSome(stream: WatchStream): void {
+    let left = stream.blocked ? 0 : resumedPerSlice;
+    for (const watcher of stream.blockedWatchers) {
+      if (left-- === 0) break;
+      this.#move(watcher, 'unsynced');
+    }
+    if (stream.blocked || stream.blockedWatchers.size === 0) this.#resuming.delete(stream);
+    else this.#resuming.add(stream);
   }
 
   #clearPending(stream: WatchStream): void {
@@ -306,7 +326,7 @@ export class WatchHub {
 
   /** Schedules a catch-up slice if any watcher is unsynced. */
   #wake(): void {
-    if (this.#sliceIsDue || this.#unsynced.size === 0 || this.#store === undefined) return;
+    if (this.#sliceIsDue || this.#unsynced.size + this.#resuming.size === 0 || this.#store === undefined) return;
     this.#sliceIsDue = true;
     this.#options.clock.soon(() => {
       this.#sliceIsDue = false;
@@ -329,6 +349,7 @@ export class WatchHub {
     this.#cancelCompacted(store.compactRevision);
     if (this.#large === undefined) this.#readHistory(store);
     else this.#continueLarge(store, this.#large);
+    for (const stream of this.#resuming) this.#resumeSome(stream);
     if (this.#awaiting.size > 0) this.#sendProgress();
     this.#wake();
   }
