@@ -95,8 +95,8 @@ export const apply: readonly Mutant[] = [
     {
       id: 'range-compared-by-its-first-key',
       fault: 'A comparison on a range checks only the first key.',
-      from: 'for (const row of rows) if (!holdsFor(row, compare)) return false;',
-      to: 'for (const row of rows) return holdsFor(row, compare);',
+      from: 'if (!rows.every(holds)) return false;',
+      to: 'if (!rows.slice(0, 1).every(holds)) return false;',
     },
   ]),
   ...faultsIn('packages/apply/src/backend-applier.ts', applierTest, [

@@ -37,7 +37,7 @@ const standing = (...types: number[]): Machine['alarms'] =>
 
 function verdict(applier: Applier, fields: Partial<InternalRaftRequest>): string {
   try {
-    return applier.apply(InternalRaftRequest.create(fields), true).op;
+    return applier.apply(InternalRaftRequest.create(fields), Number.POSITIVE_INFINITY).op;
   } catch (error) {
     if (error instanceof KvError) return error.code;
     throw error;

@@ -17,10 +17,10 @@ export class AlarmGuard implements Applier {
     this.#alarms = alarms;
   }
 
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished {
     if (this.#alarms.any(AlarmType.CORRUPT) && kindOf(request)?.touchesData === true) throw new KvError('corrupt');
     const isFull = this.#alarms.any(AlarmType.NOSPACE) || request.requestId?.isOverQuota === true;
     if (isFull && costOf(request) > 0) throw new KvError('noSpace');
-    return this.#inner.apply(request, hasCaller);
+    return this.#inner.apply(request, responseBytesMax);
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Interfaces of the appliers that execute committed requests. Appliers are decorators: guards wrap
- * the one that changes the state. An outcome must depend only on the replicated state and the
+ * the one that changes the state. An effect must depend only on the replicated state and the
  * request, never on time, configuration or whether a local caller is waiting.
  */
 import type { Key, LeaseId, Steps } from '@quorate/base';
@@ -13,6 +13,8 @@ export type Outcome =
   | { readonly op: 'compaction'; readonly revision: number; readonly physical: Promise<void> }
   /** A response message, whose header is added on delivery. */
   | { readonly op: 'message'; readonly revision: number; readonly encode: () => Buffer }
+  /** The request was executed, but its response exceeds the limit and was not built. */
+  | { readonly op: 'oversized'; readonly revision: number }
   /** A result that consists only of the revision. */
   | { readonly op: 'done'; readonly revision: number };
 
@@ -35,10 +37,11 @@ export interface Unfinished {
 export interface Applier {
   /**
    * Applies a request. If it is rejected, throws KvError without changing anything; any other error
-   * means that the state can no longer be trusted. When `hasCaller` is false, reads that only serve
-   * the response may be skipped and omitted from the outcome.
+   * means that the state can no longer be trusted. Reads that only serve the response stop
+   * after about `responseBytesMax`, and the outcome is then `oversized`. With 0, nothing needs the
+   * response, and they are skipped.
    */
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished;
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished;
 }
 
 /** The replicated key-value store that appliers read and write. */

@@ -52,7 +52,7 @@ import { ConsistentIndex } from './consistent-index.ts';
 import { changeOriginOf, membershipChangeOf } from './membership-change.ts';
 import type { MembershipStore } from './membership-store.ts';
 import type { MeteredApplier } from './metered-applier.ts';
-import { type ApplyResult, encodeOutcome } from './response.ts';
+import { type ApplyResult, encodeOutcome, oversizedResult, resultBytesOf } from './response.ts';
 import type { WriteSessions } from './write-sessions.ts';
 
 /** Callbacks from the apply loop to the rest of the server. */
@@ -62,6 +62,11 @@ export interface ApplyHooks {
    * restart, whose callers are gone. `nowMs` is the latest clock reading, if one was taken.
    */
   resolve(requestId: number, result: ApplyResult, nowMs?: number): void;
+  /**
+   * Returns the size of the largest response to build for the local proposal `requestId`, or 0 if
+   * no caller is waiting for it. Not called for a put that returns only a header.
+   */
+  responseBytesMax(requestId: number): number;
   /** Returns the response header fields other than the revision. Called for every response. */
   headerPrefix(): HeaderPrefix;
   /** Passes an accepted configuration change to Raft and returns the new configuration. */
@@ -123,6 +128,9 @@ export class ApplyLoop {
   readonly #sliceMs: number;
   /** The partially applied entry that the next call resumes. */
   #open: OpenEntry | undefined;
+  /** The response limit of the entry being applied, and the store's revision before it. */
+  #responseBytesMax = 0;
+  #revisionBefore = 0;
 
   /** Resumes from the backend's consistent index. Throws CorruptionError if it is invalid. */
   constructor(options: ApplyLoopOptions) {
@@ -204,7 +212,9 @@ export class ApplyLoop {
     const request = this.#decode(entry);
     const { header } = request;
     const hasCaller = header !== undefined && header.proposer === this.#memberId;
-    const outcome = this.#outcomeOf(entry, request, hasCaller);
+    this.#responseBytesMax = hasCaller ? this.#responseBytesMaxOf(request) : 0;
+    this.#revisionBefore = this.#store.currentRevision;
+    const outcome = this.#outcomeOf(entry, request);
     if (!(outcome instanceof KvError) && outcome.op === 'steps') {
       this.#open = { entry, request, hasCaller, steps: outcome.steps };
     } else {
@@ -231,9 +241,22 @@ export class ApplyLoop {
       this.#hooks.membersChanged();
     }
     if (!hasCaller) return;
-    const result = outcome instanceof KvError ? outcome : encodeOutcome(outcome, this.#hooks.headerPrefix());
+    const result = outcome instanceof KvError ? outcome : this.#resultOf(outcome);
     this.#crash.hit('applyBeforeRespond');
     this.#hooks.resolve(request.header!.id, result, this.#chain.nowMs);
+  }
+
+  #responseBytesMaxOf({ put, header }: InternalRaftRequest): number {
+    return put?.prevKv === false ? Number.POSITIVE_INFINITY : this.#hooks.responseBytesMax(header!.id);
+  }
+
+  /** A complete outcome can exceed the limit too: by its last row, or if a session stores it. */
+  #resultOf(outcome: Outcome): ApplyResult {
+    const { revision } = outcome;
+    const headerPrefix = this.#hooks.headerPrefix();
+    const fits = outcome.op !== 'oversized' && resultBytesOf(outcome) <= this.#responseBytesMax;
+    if (fits) return encodeOutcome(outcome, headerPrefix);
+    return oversizedResult(revision, revision !== this.#revisionBefore, headerPrefix);
   }
 
   #decode(entry: Entry): InternalRaftRequest {
@@ -244,10 +267,10 @@ export class ApplyLoop {
     }
   }
 
-  #outcomeOf(entry: Entry, request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished | KvError {
+  #outcomeOf(entry: Entry, request: InternalRaftRequest): Outcome | Unfinished | KvError {
     try {
       checkTerm(entry, request);
-      return this.#chain.apply(request, hasCaller);
+      return this.#chain.apply(request, this.#responseBytesMax);
     } catch (error) {
       return rejectionOf(entry, error);
     }

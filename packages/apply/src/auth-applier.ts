@@ -47,12 +47,12 @@ export class AuthApplier implements Applier {
     this.#listener = options.listener ?? noopListener;
   }
 
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished {
     const action = kindOf(request)?.authorizeOnApply;
     if (action !== undefined) mustBeAllowed(decide(this.#auth, request.header ?? anonymous, action, request));
     if (action === 'administer') return this.#change(authRequestIn(request), request);
     if (request.authenticate !== undefined) return this.#logIn(request.authenticate);
-    return this.#inner.apply(request, hasCaller);
+    return this.#inner.apply(request, responseBytesMax);
   }
 
   #change(name: keyof AuthRequests, request: InternalRaftRequest): Outcome {

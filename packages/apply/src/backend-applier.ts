@@ -33,7 +33,8 @@ import {
   type Unfinished,
 } from './applier.ts';
 import type { MembershipStore } from './membership-store.ts';
-import { rangeParts } from './range.ts';
+import { rangeInSteps } from './range.ts';
+import { ResponseLimit } from './response-limit.ts';
 import { SlicedSort } from './sliced-sort.ts';
 import { applyTxn } from './txn.ts';
 import {
@@ -57,13 +58,14 @@ export interface ReplicatedState {
   readonly leases: LeaseTable;
 }
 
-/** All request kinds except the hot-path ones and those that the outer appliers handle. */
+/** All request kinds except the key-value ones and those that the outer appliers handle. */
 type OtherRequests = Omit<
   Defined<InternalRaftRequest>,
   | 'header'
   | 'put'
   | 'txn'
   | 'deleteRange'
+  | 'range'
   | 'authenticate'
   | keyof AuthRequests
   | 'requestId'
@@ -95,7 +97,6 @@ export class BackendApplier implements Applier {
     const others: { readonly [Kind in keyof OtherRequests]: (request: OtherRequests[Kind]) => Outcome | Unfinished } = {
       compaction: (request) => this.#compaction(request),
       alarm: (request) => this.#alarm(request),
-      range: (request) => this.#range(request),
       leaseGrant: (request) => this.#leaseGrant(request),
       leaseRevoke: ({ id }) => begin(this.#leaseRevoke(id)),
       leaseCheckpoint: (request) => this.#leaseCheckpoint(request),
@@ -106,10 +107,13 @@ export class BackendApplier implements Applier {
     this.#others = Object.entries(others) as never;
   }
 
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
-    if (request.put !== undefined) return this.#put(request.put, hasCaller);
-    if (request.txn !== undefined) return begin(applyTxn(this.#state, request.txn, hasCaller, this.#keysMax));
-    if (request.deleteRange !== undefined) return begin(this.#deleteRange(request.deleteRange, hasCaller));
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished {
+    if (request.put !== undefined) return this.#put(request.put, responseBytesMax);
+    if (request.txn !== undefined) {
+      return begin(applyTxn(this.#state, request.txn, new ResponseLimit(responseBytesMax), this.#keysMax));
+    }
+    if (request.deleteRange !== undefined) return begin(this.#deleteRange(request.deleteRange, responseBytesMax));
+    if (request.range !== undefined) return begin(this.#range(request.range, responseBytesMax));
     for (const [kind, handler] of this.#others) {
       const asked = request[kind];
       if (asked !== undefined) return handler(asked as never);
@@ -118,22 +122,29 @@ export class BackendApplier implements Applier {
   }
 
   /** Applies a put, checking the lease before the key as etcd does. */
-  #put(request: PutRequest, hasCaller: boolean): Outcome {
+  #put(request: PutRequest, responseBytesMax: number): Outcome {
     mustHaveKey(request.key);
     if (request.lease !== noLease) checkLease(request, this.#leases);
     if (needsPrevious(request)) checkPrevious(request, this.#store.read());
-    return inWriteTxn(this.#store, executePut, request, hasCaller);
+    return inWriteTxn(this.#store, executePut, request, request.prevKv && responseBytesMax > 0);
   }
 
-  *#deleteRange(request: DeleteRangeRequest, hasCaller: boolean): Steps<Outcome> {
+  *#deleteRange(request: DeleteRangeRequest, responseBytesMax: number): Steps<Outcome> {
     mustHaveKey(request.key);
     const keysMax = this.#keysMax;
-    return yield* inLongWriteTxn(this.#store, (txn) => executeDeleteRange(txn, request, hasCaller, keysMax), keysMax);
+    const limit = new ResponseLimit(responseBytesMax);
+    const parts = yield* inLongWriteTxn(
+      this.#store,
+      (txn) => executeDeleteRange(txn, request, limit, keysMax),
+      keysMax,
+    );
+    return limit.outcomeOf(parts);
   }
 
-  #range(request: RangeRequest): Outcome {
+  *#range(request: RangeRequest, responseBytesMax: number): Steps<Outcome> {
     mustHaveKey(request.key);
-    return rangeParts(this.#store.read(), request);
+    const limit = new ResponseLimit(responseBytesMax);
+    return limit.outcomeOf(yield* rangeInSteps(this.#store.read(), request, this.#keysMax, limit));
   }
 
   /**

@@ -8,39 +8,26 @@
  * as zero or empty.
  */
 import type { Key, Steps } from '@quorate/base';
-import type { KeyVersion, ReadTxn } from '@quorate/mvcc';
+import type { KeyVersion, RangeResult, ReadTxn } from '@quorate/mvcc';
 import {
   type Compare,
   CompareCompareResult,
   CompareCompareTarget,
   emptyBytes,
-  readKeyValueCreateRevision,
   readKeyValueLease,
-  readKeyValueModRevision,
   readKeyValueValue,
-  readKeyValueVersion,
 } from '@quorate/proto';
 import { keyOf, rangeEndOf } from './keys.ts';
 
-/**
- * Number of records read per chunk, so that a comparison that fails early does not read a whole
- * large range.
- */
-const chunkRowsMax = 256;
+/** Limits of one step, which also keep a comparison that fails early from reading a whole range. */
+const indexChunk = { keysMax: 256, skipCount: true } as const;
+const recordChunk = { ...indexChunk, sizeBytesMax: 256 * 1024 } as const;
 
-/**
- * A numeric comparison target. `name` is its field in both the index and the comparison, and `read`
- * extracts it from an encoded record.
- */
-interface VersionField {
-  readonly name: keyof KeyVersion;
-  readonly read: (record: Buffer) => number;
-}
-
-const versionFields: Readonly<Partial<Record<number, VersionField>>> = {
-  [CompareCompareTarget.VERSION]: { name: 'version', read: readKeyValueVersion },
-  [CompareCompareTarget.CREATE]: { name: 'createRevision', read: readKeyValueCreateRevision },
-  [CompareCompareTarget.MOD]: { name: 'modRevision', read: readKeyValueModRevision },
+/** The comparison targets that the index holds, by their field in both it and the comparison. */
+const versionFields: Readonly<Partial<Record<number, keyof KeyVersion>>> = {
+  [CompareCompareTarget.VERSION]: 'version',
+  [CompareCompareTarget.CREATE]: 'createRevision',
+  [CompareCompareTarget.MOD]: 'modRevision',
 };
 
 /**
@@ -57,26 +44,32 @@ export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<
 
 function holdsForKey(view: ReadTxn, compare: Compare): boolean {
   const field = versionFields[compare.target];
-  if (field !== undefined) {
-    // Use the index, which avoids reading a possibly large value.
-    const found = view.versionOf(keyOf(compare.key))?.[field.name] ?? 0;
-    return holdsInOrder(found - (compare[field.name] ?? 0), compare);
-  }
+  if (field !== undefined) return holdsForVersion(view.versionOf(keyOf(compare.key)), field, compare);
   const record = view.range(keyOf(compare.key), undefined).rows[0];
   return record === undefined ? holdsForNone(compare) : holdsFor(record, compare);
 }
 
+function holdsForVersion(found: KeyVersion | undefined, field: keyof KeyVersion, compare: Compare): boolean {
+  return holdsInOrder((found?.[field] ?? 0) - (compare[field] ?? 0), compare);
+}
+
 function holdsForNone(compare: Compare): boolean {
+  const field = versionFields[compare.target];
+  if (field !== undefined) return holdsForVersion(undefined, field, compare);
   return compare.target !== CompareCompareTarget.VALUE && holdsFor(emptyBytes, compare);
 }
 
 function* holdsForAll(view: ReadTxn, compare: Compare): Steps<boolean> {
   const end = rangeEndOf(compare.rangeEnd);
+  const field = versionFields[compare.target];
   let from: Key | undefined = keyOf(compare.key);
   let exists = false;
   while (from !== undefined) {
-    const { rows, next } = view.range(from, end, { limit: chunkRowsMax, skipCount: true });
-    for (const row of rows) if (!holdsFor(row, compare)) return false;
+    const { rows, next }: RangeResult<Buffer | KeyVersion> =
+      field === undefined ? view.range(from, end, recordChunk) : view.versions(from, end, indexChunk);
+    const holds = (row: Buffer | KeyVersion): boolean =>
+      Buffer.isBuffer(row) ? holdsFor(row, compare) : holdsForVersion(row, field!, compare);
+    if (!rows.every(holds)) return false;
     exists ||= rows.length > 0;
     from = next;
     if (from !== undefined) yield;
@@ -109,8 +102,6 @@ function holdsInOrder(order: number, compare: Compare): boolean {
  * number.
  */
 function orderOf(record: Buffer, compare: Compare): number {
-  const field = versionFields[compare.target];
-  if (field !== undefined) return field.read(record) - (compare[field.name] ?? 0);
   switch (compare.target) {
     case CompareCompareTarget.VALUE:
       return readKeyValueValue(record).compare(compare.value ?? emptyBytes);

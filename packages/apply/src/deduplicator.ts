@@ -23,7 +23,7 @@ import {
 } from '@quorate/proto';
 import { type Applier, messageOutcome, type Outcome, type ReplicatedStore, type Unfinished } from './applier.ts';
 import { kindOf } from './request-kinds.ts';
-import type { Session, Slot, WriteSessions } from './write-sessions.ts';
+import { resultBytesMaxOf, type Session, type Slot, type WriteSessions } from './write-sessions.ts';
 
 export interface DeduplicatorOptions {
   readonly sessions: WriteSessions;
@@ -42,10 +42,10 @@ export class Deduplicator implements Applier {
     this.#options = options;
   }
 
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
-    if (request.requestId !== undefined) return this.#write(request, request.requestId);
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished {
+    if (request.requestId !== undefined) return this.#write(request, request.requestId, responseBytesMax);
     if (request.sessionOpen !== undefined) return this.#open(request.sessionOpen, usernameOf(request));
-    if (request.sessionExpiry === undefined) return this.#inner.apply(request, hasCaller);
+    if (request.sessionExpiry === undefined) return this.#inner.apply(request, responseBytesMax);
     this.#options.sessions.expire(request.sessionExpiry.index);
     return { op: 'done', revision: this.#options.store.currentRevision };
   }
@@ -57,15 +57,15 @@ export class Deduplicator implements Applier {
     return messageOutcome(store.currentRevision, OpenSessionResponse, { session, secret: record.secret });
   }
 
-  #write(request: InternalRaftRequest, id: RequestId): Outcome | Unfinished {
+  #write(request: InternalRaftRequest, id: RequestId, responseBytesMax: number): Outcome | Unfinished {
     const session = this.#options.sessions.find(id, usernameOf(request));
     if (session === undefined || id.slot >= sessionSlotsMax) throw new KvError('requestIdExpired');
     const slot = session.slots.get(id.slot);
-    if (slot === undefined || id.sequence > slot.sequence) return this.#execute(request, session);
+    if (slot === undefined || id.sequence > slot.sequence) return this.#execute(request, session, responseBytesMax);
     if (id.sequence < slot.sequence) throw new KvError('requestIdExpired');
     if (slot.revision !== 0) return this.#replay(request, slot);
     if (id.attempt <= slot.attempt) throw new KvError('requestIdExpired');
-    return this.#execute(request, session);
+    return this.#execute(request, session, responseBytesMax);
   }
 
   #replay(request: InternalRaftRequest, slot: Slot): Outcome {
@@ -77,11 +77,11 @@ export class Deduplicator implements Applier {
     return { op: 'message', revision: slot.revision, encode: () => sessions.resultOf(slot) };
   }
 
-  #execute(request: InternalRaftRequest, session: Session): Outcome | Unfinished {
+  #execute(request: InternalRaftRequest, session: Session, responseBytesMax: number): Outcome | Unfinished {
     const before = this.#options.store.currentRevision;
     try {
-      // Every member builds the result, because a retry may reach any of them.
-      const outcome = this.#inner.apply(request, true);
+      // Every member builds a result that can be stored, because a retry may reach any of them.
+      const outcome = this.#inner.apply(request, Math.max(responseBytesMax, resultBytesMaxOf(session), 1));
       if (outcome.op === 'steps') return { op: 'steps', steps: this.#finish(outcome.steps, request, session, before) };
       return this.#applied(outcome, request, session, before);
     } catch (error) {

@@ -25,5 +25,6 @@ export {
 export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
+export { ResponseLimit } from './response-limit.ts';
 export { readonlyTxnResponse } from './txn.ts';
 export { createdByKey, WriteSessions } from './write-sessions.ts';

@@ -42,6 +42,6 @@ test('times a request from the end of the previous one or the start of its batch
   const metered = new MeteredApplier(inner, clock, meter);
   nowMs += 5_000;
   metered.begin();
-  for (let i = 0; i < 2; i++) metered.apply(InternalRaftRequest.create({ put: put('a') }), true);
+  for (let i = 0; i < 2; i++) metered.apply(InternalRaftRequest.create({ put: put('a') }), 0);
   expect(seconds).toEqual([0.002, 0.002]);
 });

@@ -37,9 +37,9 @@ export class MeteredApplier implements Applier {
     this.#sinceMs = this.#clock.nowMs();
   }
 
-  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
+  apply(request: InternalRaftRequest, responseBytesMax: number): Outcome | Unfinished {
     try {
-      const outcome = this.#next.apply(request, hasCaller);
+      const outcome = this.#next.apply(request, responseBytesMax);
       if (outcome.op !== 'steps') this.#observe(request, true);
       return outcome;
     } catch (error) {

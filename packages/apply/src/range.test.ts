@@ -123,7 +123,8 @@ describe('scanning one row per step gives the same response for any order and li
       while (!scan.step({ sizeBytesMax: 1 })) steps++;
       expect(scan.step()).toBe(true);
       expect(scan.parts()).toEqual(rangeParts(machine.store.read(), request));
-      expect(steps).toBeLessThanOrEqual(6);
+      // Sorting by value reads each row once to sort it, and once to return it.
+      expect(steps).toBeLessThanOrEqual(option.sortTarget === 0 ? 6 : 9);
       const taken = new RangeScan(machine.store.read(), request);
       const kvs: Buffer[] = [];
       for (let done = false; !done || taken.readyCount > 0; kvs.push(...taken.take(1))) {

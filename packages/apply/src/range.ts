@@ -1,11 +1,11 @@
 /**
  * Executes range requests, standalone or in a transaction: limit, sorting, revision filters,
- * `keys_only` and `count_only`. Stored records are copied into the response verbatim, and a field
- * is only decoded when a filter or sort needs it.
+ * `keys_only` and `count_only`. Stored records are copied into the response verbatim. Filters and
+ * sorting use the index, so only the returned rows are read, unless the sort target is the value.
  *
- * The request determines which rows are read from the store:
+ * The request determines which keys are visited:
  *
- * | filters | sort target | order | rows read | then |
+ * | filters | sort target | order | keys visited | then |
  * |---|---|---|---|---|
  * | no | key | any | limit, in that order | – |
  * | no | other | none | limit + 1, by key | sort ascending, truncate |
@@ -20,7 +20,7 @@
  * this, but behaves the same for short responses.
  */
 import type { Key, Steps } from '@quorate/base';
-import type { RangeRest, RangeResult, ReadTxn } from '@quorate/mvcc';
+import type { KeyVersion, RangeOptions, RangeRest, RangeResult, ReadTxn, StoredVersion } from '@quorate/mvcc';
 import {
   encodeRangeResponse,
   type HeaderPrefix,
@@ -30,11 +30,11 @@ import {
   type RangeRequest,
   RangeRequestSortOrder,
   RangeRequestSortTarget,
-  readKeyValueCreateRevision,
-  readKeyValueModRevision,
+  readKeyValueValue,
 } from '@quorate/proto';
 import { hasKnownSort } from './check.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
+import { type ResponseLimit, rowOverheadBytes } from './response-limit.ts';
 import { RowSorter } from './row-sorter.ts';
 
 /** The components of a range response. */
@@ -63,11 +63,30 @@ export function rangeParts(view: ReadTxn, request: RangeRequest): RangeOp {
 /** Bytes of records read in one step of a range. */
 const stepBytesMax = 256 * 1024;
 
-/** {@link rangeParts} in steps of about `keysMax` keys. */
-export function* rangeInSteps(view: ReadTxn, request: RangeRequest, keysMax: number): Steps<RangeOp> {
-  const scan = new RangeScan(view, request);
-  while (!scan.step({ sizeBytesMax: stepBytesMax, keysMax })) yield;
-  return scan.parts();
+/** Memory for the values that a sort compares: this much, or a share of a larger response limit. */
+const sortBytesMin = 8 * 1024 * 1024;
+const sortShare = 1 / 4;
+/** The size of a record with a one-byte key, no value and one-byte revisions. */
+const recordBytesMin = 9;
+
+/** {@link rangeParts} in steps of about `keysMax` keys. It stops early if it exceeds `limit`. */
+export function* rangeInSteps(
+  view: ReadTxn,
+  request: RangeRequest,
+  keysMax: number,
+  limit: ResponseLimit,
+): Steps<RangeOp> {
+  const scan = new RangeScan(view, request, limit.bytesMax);
+  const kvs: Buffer[] = [];
+  while (limit.allowsMore(scan.unreadBytesMin)) {
+    const isDone = scan.step({ sizeBytesMax: stepBytesMax, keysMax });
+    const rows = scan.take();
+    limit.addRows(rows, scan.sorterBytes);
+    for (const row of rows) kvs.push(row);
+    if (isDone) break;
+    yield;
+  }
+  return { op: 'range', revision: scan.revision, kvs, ...scan.summary };
 }
 
 /** Work limits for one step of a scan. */
@@ -87,8 +106,13 @@ export class RangeScan {
   readonly #view: ReadTxn;
   readonly #request: RangeRequest;
   readonly #descending: boolean;
-  /** In-memory sorter, or undefined if the store's key order is already correct. */
-  readonly #sorter: RowSorter | undefined;
+  /** Whether the order differs from the store's key order. */
+  readonly #isSorted: boolean;
+  readonly #sortBytesMax: number;
+  /** Created once the number of keys is known. */
+  #sorter: RowSorter | undefined;
+  /** Number of sorted rows that have been read. */
+  #fetched = 0;
   readonly #filtered: boolean;
   /** Maximum number of rows in the response. */
   readonly #most: number;
@@ -96,9 +120,7 @@ export class RangeScan {
   #end: Key | undefined;
   /** Number of rows left to read from the store, or 0 for no limit. */
   #limit: number;
-  /**
-   * Response rows in order, of which those from `#taken` on are not yet taken. Unused when sorting.
-   */
+  /** Response rows in order, of which those from `#taken` on are not yet taken. */
   #ready: Buffer[] = [];
   #taken = 0;
   /** Rows that passed the filters. */
@@ -106,12 +128,11 @@ export class RangeScan {
   #headerRevision = 0;
   #count = 0;
   #isCounted = false;
-  #isReserved = false;
   #counting: Steps<number> | undefined;
-  #phase: 'start' | 'rows' | 'count' | 'sort' | 'done' = 'start';
+  #phase: 'start' | 'rows' | 'count' | 'sort' | 'fetch' | 'done' = 'start';
 
-  /** Throws KvError invalidSortOption. */
-  constructor(view: ReadTxn, request: RangeRequest) {
+  /** `responseBytesMax` scales the memory for sorting. Throws KvError invalidSortOption. */
+  constructor(view: ReadTxn, request: RangeRequest, responseBytesMax: number = Number.POSITIVE_INFINITY) {
     if (!hasKnownSort(request)) throw new KvError('invalidSortOption');
     const byKey = request.sortTarget === RangeRequestSortTarget.KEY;
     const isDescending = request.sortOrder === RangeRequestSortOrder.DESCEND;
@@ -119,7 +140,8 @@ export class RangeScan {
     this.#view = view;
     this.#request = request;
     this.#descending = byKey && isDescending;
-    this.#sorter = byKey ? undefined : new RowSorter(request.sortTarget, isDescending);
+    this.#isSorted = !byKey;
+    this.#sortBytesMax = Math.max(sortBytesMin, responseBytesMax * sortShare);
     this.#filtered = hasFilter(request);
     this.#most = limit === 0 ? Number.POSITIVE_INFINITY : limit;
     this.#key = keyOf(request.key);
@@ -138,7 +160,8 @@ export class RangeScan {
     if (this.#phase === 'count') this.#countStep();
     // Start reading in the step that finishes the count, since counting is comparatively cheap.
     if (this.#phase === 'rows') this.#read(limits);
-    else if (this.#phase === 'sort') this.#sortStep(limits.keysMax);
+    else if (this.#phase === 'sort') this.#sortStep(limits);
+    if (this.#phase === 'fetch') this.#fetch(limits);
     return this.#phase === 'done';
   }
 
@@ -147,12 +170,11 @@ export class RangeScan {
    * rows go into the response unfiltered and in store order.
    */
   get rest(): RangeRest | undefined {
-    if (this.#phase !== 'rows' || !this.#isCounted || this.#sorter !== undefined || this.#filtered) return undefined;
-    const { revision } = this.#request;
+    if (this.#phase !== 'rows' || !this.#isCounted || this.#isSorted || this.#filtered) return undefined;
     return {
       key: this.#key,
       end: this.#end === '\0' ? undefined : this.#end,
-      at: revision > 0 ? revision : this.#headerRevision,
+      at: this.#at,
       limit: this.#limit,
       descending: this.#descending,
     };
@@ -162,19 +184,28 @@ export class RangeScan {
   take(most: number = Number.POSITIVE_INFINITY): Buffer[] {
     const from = this.#taken;
     const end = from + Math.min(most, this.readyCount);
-    const rows = this.#sorter?.slice(from, end) ?? this.#ready.slice(from, end);
+    const rows = this.#ready.slice(from, end);
     this.#taken = end;
-    if (this.readyCount === 0 && this.#sorter === undefined) {
+    if (this.readyCount === 0) {
       this.#ready = [];
       this.#taken = 0;
     }
-    return this.#request.keysOnly ? rows.map(keyValueWithoutValue) : rows;
+    return rows;
   }
 
   /** Number of rows that {@link take} can return. */
   get readyCount(): number {
-    if (this.#sorter === undefined) return this.#ready.length - this.#taken;
-    return this.#phase === 'done' ? Math.min(this.#sorter.length, this.#most) - this.#taken : 0;
+    return this.#ready.length - this.#taken;
+  }
+
+  /** A lower bound on the size of the rows that are selected but not yet read. */
+  get unreadBytesMin(): number {
+    return ((this.#sorter?.length ?? 0) - this.#fetched) * (rowOverheadBytes + recordBytesMin);
+  }
+
+  /** The memory that is used for sorting. */
+  get sorterBytes(): number {
+    return this.#sorter?.sizeBytes ?? 0;
   }
 
   /** The store's revision; known after the first step. */
@@ -223,48 +254,68 @@ export class RangeScan {
     this.#phase = this.#request.countOnly ? 'done' : 'rows';
   }
 
-  #read({ sizeBytesMax, keysMax }: ScanStep): void {
-    const result = this.#view.range(this.#key, this.#end, {
-      revision: this.#request.revision,
+  /** The revision that is read; known after the first step. */
+  get #at(): number {
+    return this.#request.revision > 0 ? this.#request.revision : this.#headerRevision;
+  }
+
+  #read(limits: ScanStep): void {
+    const { revision, countOnly, sortTarget } = this.#request;
+    const readsRows = !this.#isSorted || sortTarget === RangeRequestSortTarget.VALUE;
+    const options: RangeOptions = {
+      revision,
       limit: this.#limit,
-      sizeBytesMax,
-      keysMax: this.#request.countOnly ? undefined : keysMax,
-      countOnly: this.#request.countOnly,
+      sizeBytesMax: readsRows ? limits.sizeBytesMax : undefined,
+      keysMax: countOnly ? undefined : limits.keysMax,
+      countOnly,
       skipCount: this.#isCounted,
       descending: this.#descending,
+    };
+    if (this.#isSorted || this.#filtered) {
+      const result = this.#counted(this.#view.versions(this.#key, this.#end, options));
+      for (const version of result.rows) if (passes(version, this.#request)) this.#select(version);
+      this.#advance(result, limits);
+    } else {
+      const result = this.#counted(this.#view.range(this.#key, this.#end, options));
+      for (const row of result.rows) this.#keep(row);
+      this.#advance(result, limits);
+    }
+  }
+
+  #counted<Row>(result: RangeResult<Row>): RangeResult<Row> {
+    if (this.#isCounted) return result;
+    this.#headerRevision = result.revision;
+    this.#count = result.count;
+    this.#isCounted = true;
+    return result;
+  }
+
+  #select(version: StoredVersion): void {
+    this.#passed++;
+    if (!this.#isSorted) {
+      if (this.#passed <= this.#most) this.#keep(this.#view.recordOf(version.id, this.#at));
+      return;
+    }
+    this.#sorter ??= new RowSorter({
+      target: this.#request.sortTarget,
+      descending: this.#request.sortOrder === RangeRequestSortOrder.DESCEND,
+      capacity: Math.min(this.#count, this.#most),
+      valueBytesMax: this.#sortBytesMax,
+      valueOf: (id) => readKeyValueValue(this.#view.recordOf(id, this.#at)),
     });
-    if (!this.#isCounted) {
-      this.#headerRevision = result.revision;
-      this.#count = result.count;
-      this.#isCounted = true;
-    }
-    if (!this.#isReserved) this.#reserve();
-    this.#keep(result.rows);
-    this.#advance(result);
+    this.#sorter.add(version);
   }
 
-  /** Reserves sorter capacity once, for the maximum possible number of rows. */
-  #reserve(): void {
-    this.#isReserved = true;
-    if (this.#request.countOnly) return;
-    this.#sorter?.reserve(this.#limit === 0 ? this.#count : Math.min(this.#count, this.#limit));
+  #keep(row: Buffer): void {
+    this.#ready.push(this.#request.keysOnly ? keyValueWithoutValue(row) : row);
   }
 
-  #keep(rows: readonly Buffer[]): void {
-    for (const row of rows) {
-      if (this.#filtered && !passes(row, this.#request)) continue;
-      this.#passed++;
-      if (this.#sorter !== undefined) this.#sorter.add(row);
-      else if (this.#passed <= this.#most) this.#ready.push(row);
-    }
-  }
-
-  #advance({ rows, next }: RangeResult): void {
+  #advance({ rows, next }: RangeResult<unknown>, limits: ScanStep): void {
     const isFull = this.#limit > 0 && rows.length >= this.#limit;
     // One extra match is enough to set `more`, so a filtered scan can stop there.
-    const isFound = this.#sorter === undefined && this.#passed > this.#most;
+    const isFound = !this.#isSorted && this.#passed > this.#most;
     if (next === undefined || isFull || isFound) {
-      this.#allRead();
+      this.#allRead(limits);
       return;
     }
     if (this.#limit > 0) this.#limit -= rows.length;
@@ -272,14 +323,27 @@ export class RangeScan {
     else this.#key = next;
   }
 
-  #allRead(): void {
+  #allRead({ sizeBytesMax, keysMax }: ScanStep): void {
     this.#phase = this.#sorter === undefined ? 'done' : 'sort';
     // Sort short responses in the same step, since yielding would cost more.
-    if (this.#sorter !== undefined && this.#sorter.length <= shortSort) this.#sortStep(undefined);
+    const isShort = this.#sorter !== undefined && (keysMax === undefined || this.#sorter.length <= shortSort);
+    if (isShort) this.#sortStep(sizeBytesMax === undefined ? {} : { sizeBytesMax });
   }
 
-  #sortStep(keysMax: number | undefined): void {
-    if (this.#sorter!.step(keysMax)) this.#phase = 'done';
+  #sortStep({ keysMax, sizeBytesMax }: ScanStep): void {
+    if (this.#sorter!.step(keysMax, sizeBytesMax)) this.#phase = 'fetch';
+  }
+
+  /** Reads the next rows in sorted order. */
+  #fetch({ sizeBytesMax = Number.POSITIVE_INFINITY, keysMax = Number.POSITIVE_INFINITY }: ScanStep): void {
+    const sorter = this.#sorter!;
+    const end = Math.min(sorter.length, this.#fetched + keysMax);
+    for (let sizeBytes = 0; this.#fetched < end && sizeBytes < sizeBytesMax; ) {
+      const row = this.#view.recordOf(sorter.idAt(this.#fetched++), this.#at);
+      sizeBytes += row.length;
+      this.#keep(row);
+    }
+    if (this.#fetched === sorter.length) this.#phase = 'done';
   }
 }
 
@@ -310,17 +374,10 @@ function hasFilter(request: RangeRequest): boolean {
   );
 }
 
-function passes(row: Buffer, request: RangeRequest): boolean {
+function passes({ modRevision, createRevision }: KeyVersion, request: RangeRequest): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
-  if (minModRevision !== 0 || maxModRevision !== 0) {
-    const modRevision = readKeyValueModRevision(row);
-    if (minModRevision !== 0 && modRevision < minModRevision) return false;
-    if (maxModRevision !== 0 && modRevision > maxModRevision) return false;
-  }
-  if (minCreateRevision !== 0 || maxCreateRevision !== 0) {
-    const createRevision = readKeyValueCreateRevision(row);
-    if (minCreateRevision !== 0 && createRevision < minCreateRevision) return false;
-    if (maxCreateRevision !== 0 && createRevision > maxCreateRevision) return false;
-  }
-  return true;
+  if (minModRevision !== 0 && modRevision < minModRevision) return false;
+  if (maxModRevision !== 0 && modRevision > maxModRevision) return false;
+  if (minCreateRevision !== 0 && createRevision < minCreateRevision) return false;
+  return maxCreateRevision === 0 || createRevision <= maxCreateRevision;
 }

@@ -13,6 +13,7 @@ import {
   ResponseHeader,
 } from '@quorate/proto';
 import type { Outcome } from './applier.ts';
+import { rowOverheadBytes } from './response-limit.ts';
 
 /** The result of a successfully applied request. */
 export interface Applied {
@@ -29,6 +30,13 @@ export interface Applied {
    * Set for compactions only. Settles when this member has physically removed the compacted rows.
    */
   readonly physical: Promise<void> | undefined;
+  /** Set if the response was too large to build, and has only its header. */
+  readonly oversized?: Oversized;
+}
+
+export interface Oversized {
+  /** Whether the request changed the store. */
+  readonly hasWritten: boolean;
 }
 
 /** The result for a caller: a response, or the error that rejected the request. */
@@ -64,6 +72,12 @@ export function encodeOutcome(outcome: Outcome, headerPrefix: HeaderPrefix): App
   return { response: encodeResponse(outcome, headerPrefix), revision: outcome.revision, physical };
 }
 
+/** Returns the result of a request whose response is too large. */
+export function oversizedResult(revision: number, hasWritten: boolean, headerPrefix: HeaderPrefix): Applied {
+  const response = encodeHeaderResponse({ headerPrefix, revision });
+  return { response, revision, physical: undefined, oversized: { hasWritten } };
+}
+
 /** Encodes a response that is the same on all members, with only the revision in its header. */
 export function encodeWithoutMember(outcome: Outcome): Buffer {
   return encodeResponse(outcome, noPrefix);
@@ -76,6 +90,7 @@ export function encodeWithoutMember(outcome: Outcome): Buffer {
 export function resultBytesOf(outcome: Outcome): number {
   if (outcome.op === 'done' || outcome.op === 'compaction') return 0;
   if (outcome.op === 'put' && outcome.prevKv === undefined) return 0;
+  if (outcome.op === 'oversized') return Number.POSITIVE_INFINITY;
   return outcome.op === 'message' ? partBytes : bytesOf(outcome);
 }
 
@@ -85,7 +100,10 @@ const partBytes = 32;
 function bytesOf(parts: OpParts): number {
   if (parts.op === 'put') return partBytes + (parts.prevKv?.length ?? 0);
   if (parts.op === 'txn') return parts.responses.reduce((sum, inner) => sum + bytesOf(inner), partBytes);
-  return (parts.op === 'range' ? parts.kvs : parts.prevKvs).reduce((sum, kv) => sum + 4 + kv.length, partBytes);
+  return (parts.op === 'range' ? parts.kvs : parts.prevKvs).reduce(
+    (sum, kv) => sum + rowOverheadBytes + kv.length,
+    partBytes,
+  );
 }
 
 function encodeResponse(outcome: Outcome, headerPrefix: HeaderPrefix): Buffer {

@@ -1,149 +1,211 @@
 /**
- * Sorts the rows of a range by one field, such as the value. Rows are copied into chunks and
- * sorted by index, because garbage collecting a million Buffers would take longer than the sort.
+ * Selects and sorts the rows of a range by one field, such as the create revision. It keeps only as
+ * many entries as the response has rows, in a heap with the last of them on top. An entry is a
+ * version ID and a sort key in typed arrays, because garbage collecting a million objects would
+ * take longer than the sort. Rows are read only to sort by value.
  */
-import {
-  RangeRequestSortTarget,
-  readKeyValueCreateRevision,
-  readKeyValueModRevision,
-  readKeyValueValue,
-  readKeyValueVersion,
-} from '@quorate/proto';
-import { SlicedSort } from './sliced-sort.ts';
+import type { StoredVersion } from '@quorate/mvcc';
+import { RangeRequestSortTarget } from '@quorate/proto';
 
-/** Chunks and arrays start small, because most sorted ranges are the queues of locks. */
+export interface RowSorterOptions {
+  /** A RangeRequestSortTarget other than KEY. Ties keep their insertion order. */
+  readonly target: number;
+  readonly descending: boolean;
+  /** Maximum number of entries to keep. */
+  readonly capacity: number;
+  /** Memory for values. Of a longer value, a prefix is kept, and a tie reads the value again. */
+  readonly valueBytesMax: number;
+  readonly valueOf: (id: number) => Buffer;
+}
+
+/** Size of an entry without its value. */
+const entryBytes = 20;
+/** Chunks start small, because most sorted ranges are short. */
 const chunkBytesMin = 1_024;
 const chunkBytesMax = 1024 * 1024;
-const initialCapacity = 8;
 
 export class RowSorter {
-  readonly #target: number;
-  readonly #descending: boolean;
-  readonly #chunks: Buffer[] = [];
-  /** Free bytes at the end of the last chunk. */
-  #free = 0;
+  readonly #options: RowSorterOptions;
+  readonly #sign: number;
+  /** The slots of the entries: a heap in [0, #unsorted), followed by the sorted ones. */
+  readonly #order: Uint32Array;
+  /** By slot: the version ID, the position in the input, and the sort key or the value's length. */
+  readonly #ids: Uint32Array;
+  readonly #positions: Uint32Array;
+  readonly #numbers: Float64Array;
+  readonly #prefixes: Prefixes | undefined;
+  /** The slot of the next candidate. */
+  #spare = 0;
+  #added = 0;
   #length = 0;
-  /** The chunk and the start and end offsets of each row. */
-  #chunkOf: Uint32Array = new Uint32Array(initialCapacity);
-  #starts: Uint32Array = new Uint32Array(initialCapacity);
-  #ends: Uint32Array = new Uint32Array(initialCapacity);
-  /** The sort key of each row: a number, or the bounds of the value in its chunk. */
-  #numbers: Float64Array;
-  #valueStarts: Uint32Array;
-  #valueEnds: Uint32Array;
-  #sort: SlicedSort | undefined;
+  #unsorted = 0;
+  /** Size of the values that the current step has read to break ties. */
+  #rereadBytes = 0;
 
-  /** `target` is a RangeRequestSortTarget. Ties keep their insertion order. */
-  constructor(target: number, descending: boolean) {
-    const byValue = target === RangeRequestSortTarget.VALUE;
-    this.#target = target;
-    this.#descending = descending;
-    this.#numbers = new Float64Array(byValue ? 0 : initialCapacity);
-    this.#valueStarts = new Uint32Array(byValue ? initialCapacity : 0);
-    this.#valueEnds = new Uint32Array(byValue ? initialCapacity : 0);
-  }
-
-  /**
-   * Reserves capacity for `count` rows, to avoid copying megabytes in one step as the arrays grow.
-   * Call it before adding rows.
-   */
-  reserve(count: number): void {
-    if (count > this.#starts.length) this.#resize(count);
+  constructor(options: RowSorterOptions) {
+    const { target, descending, capacity, valueBytesMax } = options;
+    const slots = capacity + 1;
+    this.#options = options;
+    this.#sign = descending ? -1 : 1;
+    this.#order = new Uint32Array(capacity);
+    this.#ids = new Uint32Array(slots);
+    this.#positions = new Uint32Array(slots);
+    this.#numbers = new Float64Array(slots);
+    if (target === RangeRequestSortTarget.VALUE) this.#prefixes = new Prefixes(slots, valueBytesMax);
   }
 
   get length(): number {
     return this.#length;
   }
 
-  add(row: Buffer): void {
-    const at = this.#length++;
-    if (at === this.#starts.length) this.#resize(at * 2);
-    if (row.length > this.#free) this.#addChunk(row.length);
-    const chunk = this.#chunks.length - 1;
-    const bytes = this.#chunks[chunk]!;
-    const start = bytes.length - this.#free;
-    bytes.set(row, start);
-    this.#free -= row.length;
-    this.#chunkOf[at] = chunk;
-    this.#starts[at] = start;
-    this.#ends[at] = start + row.length;
-    if (this.#target !== RangeRequestSortTarget.VALUE) {
-      this.#numbers[at] = numberOf(row, this.#target);
-      return;
+  /** The approximate memory that the entries use. */
+  get sizeBytes(): number {
+    return this.#length * entryBytes + (this.#prefixes?.sizeBytes ?? 0);
+  }
+
+  /** Adds a candidate. At capacity, it drops the entry that sorts last. */
+  add(version: StoredVersion): void {
+    const slot = this.#spare;
+    const isFull = this.#length === this.#order.length;
+    this.#ids[slot] = version.id;
+    this.#positions[slot] = this.#added++;
+    if (this.#prefixes === undefined) {
+      this.#numbers[slot] = numberOf(version, this.#options.target);
+    } else {
+      const value = this.#options.valueOf(version.id);
+      this.#numbers[slot] = value.length;
+      if (isFull) this.#prefixes.replace(slot, value);
+      else this.#prefixes.append(slot, value);
     }
-    const value = readKeyValueValue(row);
-    const valueStart = value.length === 0 ? start : start + value.byteOffset - row.byteOffset;
-    this.#valueStarts[at] = valueStart;
-    this.#valueEnds[at] = valueStart + value.length;
+    if (!isFull) {
+      this.#siftUp(this.#length, slot);
+      this.#spare = this.#unsorted = ++this.#length;
+    } else if (this.#compare(slot, this.#order[0]!) < 0) {
+      this.#spare = this.#order[0]!;
+      this.#siftDown(slot);
+    }
   }
 
   /**
-   * Continues sorting, moving about `count` rows, and returns true when done. No rows may be added
-   * after the first step.
+   * Sorts up to `count` entries, or until it has read `sizeBytesMax` of values. Returns true when
+   * done. No entries may be added after the first step.
    */
-  step(count?: number): boolean {
-    this.#sort ??= new SlicedSort(this.#length, this.#comparison());
-    return this.#sort.step(count);
-  }
-
-  /** Returns the sorted rows [from, to). Valid once {@link step} has returned true. */
-  slice(from: number, to: number): Buffer[] {
-    if (to <= from) return [];
-    const order = this.#sort!.order;
-    return Array.from({ length: to - from }, (_, i) => this.#row(order[from + i]!));
-  }
-
-  #row(at: number): Buffer {
-    return this.#chunks[this.#chunkOf[at]!]!.subarray(this.#starts[at], this.#ends[at]);
-  }
-
-  #comparison(): (a: number, b: number) => number {
-    const sign = this.#descending ? -1 : 1;
-    if (this.#target !== RangeRequestSortTarget.VALUE) {
-      const numbers = this.#numbers;
-      return (a, b) => sign * (numbers[a]! - numbers[b]!) || a - b;
+  step(count: number = Number.POSITIVE_INFINITY, sizeBytesMax: number = Number.POSITIVE_INFINITY): boolean {
+    const order = this.#order;
+    this.#rereadBytes = 0;
+    for (let i = 0; i < count && this.#unsorted > 1 && this.#rereadBytes < sizeBytesMax; i++) {
+      const last = order[--this.#unsorted]!;
+      order[this.#unsorted] = order[0]!;
+      this.#siftDown(last);
     }
-    const chunks = this.#chunks;
-    const chunkOf = this.#chunkOf;
-    const starts = this.#valueStarts;
-    const ends = this.#valueEnds;
-    return (a, b) => {
-      const other = chunks[chunkOf[b]!]!;
-      const order = chunks[chunkOf[a]!]!.compare(other, starts[b], ends[b], starts[a], ends[a]);
-      return sign * order || a - b;
-    };
+    return this.#unsorted <= 1;
   }
 
-  #addChunk(rowBytes: number): void {
-    const chunkBytes = Math.min(chunkBytesMin * 2 ** this.#chunks.length, chunkBytesMax);
-    const chunk = Buffer.allocUnsafe(Math.max(chunkBytes, rowBytes));
-    this.#chunks.push(chunk);
-    this.#free = chunk.length;
+  /** Returns the version ID at a position. Valid once {@link step} has returned true. */
+  idAt(position: number): number {
+    return this.#ids[this.#order[position]!]!;
   }
 
-  #resize(capacity: number): void {
-    const byValue = this.#target === RangeRequestSortTarget.VALUE;
-    this.#chunkOf = resized(this.#chunkOf, capacity);
-    this.#starts = resized(this.#starts, capacity);
-    this.#ends = resized(this.#ends, capacity);
-    if (byValue) {
-      this.#valueStarts = resized(this.#valueStarts, capacity);
-      this.#valueEnds = resized(this.#valueEnds, capacity);
-      return;
+  #siftUp(from: number, slot: number): void {
+    const order = this.#order;
+    let at = from;
+    while (at > 0 && this.#compare(order[(at - 1) >> 1]!, slot) < 0) {
+      order[at] = order[(at - 1) >> 1]!;
+      at = (at - 1) >> 1;
     }
-    const numbers = new Float64Array(capacity);
-    numbers.set(this.#numbers);
-    this.#numbers = numbers;
+    order[at] = slot;
+  }
+
+  /** Replaces the top. Descending to a leaf first halves the number of comparisons. */
+  #siftDown(slot: number): void {
+    const order = this.#order;
+    let at = 0;
+    for (let child = 1; child < this.#unsorted; child = 2 * at + 1) {
+      if (child + 1 < this.#unsorted && this.#compare(order[child]!, order[child + 1]!) < 0) child++;
+      order[at] = order[child]!;
+      at = child;
+    }
+    this.#siftUp(at, slot);
+  }
+
+  #compare(a: number, b: number): number {
+    const order = this.#prefixes === undefined ? this.#numbers[a]! - this.#numbers[b]! : this.#compareValues(a, b);
+    return this.#sign * order || this.#positions[a]! - this.#positions[b]!;
+  }
+
+  #compareValues(a: number, b: number): number {
+    const prefixes = this.#prefixes!;
+    const order = prefixes.compare(a, b);
+    if (order !== 0) return order;
+    const lengthA = this.#numbers[a]!;
+    const lengthB = this.#numbers[b]!;
+    if (Math.min(lengthA, lengthB) <= prefixes.lengthMax) return lengthA - lengthB;
+    this.#rereadBytes += lengthA + lengthB;
+    const { valueOf: read } = this.#options;
+    return read(this.#ids[a]!).compare(read(this.#ids[b]!));
   }
 }
 
-function resized(array: Uint32Array, length: number): Uint32Array {
-  const capacity = new Uint32Array(length);
-  capacity.set(array);
-  return capacity;
+/** The first bytes of each slot's value. */
+class Prefixes {
+  readonly lengthMax: number;
+  sizeBytes = 0;
+  /** The chunks that {@link append} has filled, followed by one for each replaced slot. */
+  readonly #chunks: Buffer[] = [];
+  #sharedCount = 0;
+  /** Free bytes at the end of the last shared chunk. */
+  #free = 0;
+  readonly #chunkOf: Uint32Array;
+  readonly #starts: Uint32Array;
+  readonly #ends: Uint32Array;
+
+  constructor(slots: number, sizeBytesMax: number) {
+    // A replaced prefix stays in its shared chunk, so a slot can have two.
+    this.lengthMax = Math.floor(sizeBytesMax / (2 * slots));
+    this.#chunkOf = new Uint32Array(slots);
+    this.#starts = new Uint32Array(slots);
+    this.#ends = new Uint32Array(slots);
+  }
+
+  /** Sets the value of a new slot. It must not be called after {@link replace}. */
+  append(slot: number, value: Buffer): void {
+    const length = Math.min(value.length, this.lengthMax);
+    if (length > this.#free || this.#sharedCount === 0) {
+      this.#free = Math.max(Math.min(chunkBytesMin * 2 ** this.#sharedCount, chunkBytesMax), length);
+      this.#sharedCount = this.#chunks.push(Buffer.allocUnsafe(this.#free));
+      this.sizeBytes += this.#free;
+    }
+    const chunk = this.#sharedCount - 1;
+    this.#set(slot, chunk, this.#chunks[chunk]!.length - this.#free, value);
+    this.#free -= length;
+  }
+
+  replace(slot: number, value: Buffer): void {
+    const length = Math.min(value.length, this.lengthMax);
+    const hasOwn = this.#chunkOf[slot]! >= this.#sharedCount;
+    const chunk = hasOwn ? this.#chunkOf[slot]! : this.#chunks.length;
+    const before = this.#chunks[chunk]?.length ?? -1;
+    if (before < length) {
+      this.#chunks[chunk] = Buffer.allocUnsafeSlow(length);
+      this.sizeBytes += length - Math.max(before, 0);
+    }
+    this.#set(slot, chunk, 0, value);
+  }
+
+  compare(a: number, b: number): number {
+    const other = this.#chunks[this.#chunkOf[b]!]!;
+    const own = this.#chunks[this.#chunkOf[a]!]!;
+    return own.compare(other, this.#starts[b], this.#ends[b], this.#starts[a], this.#ends[a]);
+  }
+
+  #set(slot: number, chunk: number, start: number, value: Buffer): void {
+    this.#chunkOf[slot] = chunk;
+    this.#starts[slot] = start;
+    this.#ends[slot] = start + value.copy(this.#chunks[chunk]!, start, 0, Math.min(value.length, this.lengthMax));
+  }
 }
 
-function numberOf(row: Buffer, target: number): number {
-  if (target === RangeRequestSortTarget.VERSION) return readKeyValueVersion(row);
-  return target === RangeRequestSortTarget.CREATE ? readKeyValueCreateRevision(row) : readKeyValueModRevision(row);
+function numberOf({ version, createRevision, modRevision }: StoredVersion, target: number): number {
+  if (target === RangeRequestSortTarget.VERSION) return version;
+  return target === RangeRequestSortTarget.CREATE ? createRevision : modRevision;
 }

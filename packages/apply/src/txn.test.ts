@@ -224,12 +224,12 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
     fc.asyncProperty(requests, fc.integer({ min: 0, max: 4 }), async (history, compactTo) => {
       const outcomes: string[][] = [];
       const states: string[] = [];
-      for (const hasCaller of [true, false]) {
+      for (const responseBytesMax of [Number.POSITIVE_INFINITY, 0]) {
         const one = await Machine.open({ leases: knownLeases });
         for (const key of ['a', 'b', 'ab']) one.do({ put: put(key, key) });
         if (compactTo > 0) one.do({ compaction: { revision: compactTo, physical: false } });
         const applier = new BackendApplier({ ...one, leases: new TestLeases(knownLeases) });
-        outcomes.push(history.map((request) => outcomeOf(applier, request, hasCaller)));
+        outcomes.push(history.map((request) => outcomeOf(applier, request, responseBytesMax)));
         states.push(one.backend.dump());
       }
       expect(outcomes[1]).toEqual(outcomes[0]);
@@ -239,11 +239,11 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
   );
 });
 
-function outcomeOf(applier: BackendApplier, request: TxnRequest, hasCaller: boolean): string {
+function outcomeOf(applier: BackendApplier, request: TxnRequest, responseBytesMax: number): string {
   try {
-    const begun = applier.apply(InternalRaftRequest.create({ txn: request }), hasCaller);
+    const begun = applier.apply(InternalRaftRequest.create({ txn: request }), responseBytesMax);
     const outcome = begun.op === 'steps' ? finishSteps(begun.steps) : begun;
-    return `${outcome.op} ${outcome.revision}`;
+    return `revision ${outcome.revision}`;
   } catch (error) {
     if (error instanceof KvError) return error.code;
     throw error;

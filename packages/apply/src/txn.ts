@@ -7,7 +7,7 @@
  * Range operations run in steps of about `keysMax` keys, because 128 operations on large ranges
  * could block the event loop for minutes.
  */
-import type { Key, Steps } from '@quorate/base';
+import { invariant, type Key, type Steps } from '@quorate/base';
 import type { ReadTxn, WriteTxn } from '@quorate/mvcc';
 import {
   encodeTxnResponse,
@@ -18,11 +18,12 @@ import {
   type RequestOp,
   type TxnRequest,
 } from '@quorate/proto';
-import type { LeaseLookup, ReplicatedStore } from './applier.ts';
+import type { LeaseLookup, Outcome, ReplicatedStore } from './applier.ts';
 import { hasKnownSort } from './check.ts';
 import { compareAll } from './compare.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps, rangeParts } from './range.ts';
+import { ResponseLimit } from './response-limit.ts';
 import {
   checkLease,
   checkPrevious,
@@ -30,7 +31,6 @@ import {
   executePut,
   inLongWriteTxn,
   needsPrevious,
-  type PartsOf,
 } from './write-ops.ts';
 
 /** The branch that a transaction takes, and the branches of its nested transactions in order. */
@@ -44,34 +44,37 @@ interface Branch {
 export function* applyTxn(
   { store, leases }: { readonly store: ReplicatedStore; readonly leases: LeaseLookup },
   request: TxnRequest,
-  hasCaller: boolean,
+  limit: ResponseLimit,
   keysMax: number,
-): Steps<PartsOf<'txn'>> {
+): Steps<Outcome> {
   const view = store.read();
   const branch = yield* resolve(view, request);
   const checks = new Checks(view, leases);
   checks.check(branch);
   if (!checks.writes) {
-    const responses = hasCaller ? yield* readBranch(view, branch, keysMax) : [];
-    return { op: 'txn', revision: view.revision, succeeded: branch.succeeded, responses };
+    const responses = yield* readBranch(view, branch, limit, keysMax);
+    return limit.outcomeOf({ op: 'txn', revision: view.revision, succeeded: branch.succeeded, responses });
   }
-  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, hasCaller, keysMax), keysMax);
-  return { op: 'txn', revision: store.currentRevision, succeeded: branch.succeeded, responses };
+  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, limit, keysMax), keysMax);
+  return limit.outcomeOf({ op: 'txn', revision: store.currentRevision, succeeded: branch.succeeded, responses });
 }
 
 /**
  * Executes a read-only transaction (see isReadonlyTxn) outside the log and returns the encoded
- * TxnResponse. Throws KvError compacted or futureRev.
+ * TxnResponse. The callback of `limit` must throw before the response is truncated. Throws KvError
+ * compacted or futureRev.
  */
 export function* readonlyTxnResponse(
   view: ReadTxn,
   request: TxnRequest,
   headerPrefix: HeaderPrefix,
   keysMax: number,
+  limit: ResponseLimit = new ResponseLimit(Number.POSITIVE_INFINITY),
 ): Steps<Buffer> {
   const branch = yield* resolve(view, request);
   new Checks(view, { has: () => true }).check(branch);
-  const responses = yield* readBranch(view, branch, keysMax);
+  const responses = yield* readBranch(view, branch, limit, keysMax);
+  invariant(!limit.isTruncated, 'read-only transaction exceeded its response limit');
   return encodeTxnResponse({ headerPrefix, revision: view.revision, succeeded: branch.succeeded, responses });
 }
 
@@ -157,35 +160,37 @@ class Checks {
   }
 }
 
-function* readBranch(view: ReadTxn, branch: Branch, keysMax: number): Steps<OpParts[]> {
+function* readBranch(view: ReadTxn, branch: Branch, limit: ResponseLimit, keysMax: number): Steps<OpParts[]> {
   const responses: OpParts[] = [];
   let nestedSeen = 0;
   for (const { requestRange } of branch.ops) {
     if (requestRange !== undefined) {
-      responses.push(yield* executeRange(view, requestRange, keysMax));
+      if (limit.allowsMore()) responses.push(yield* executeRange(view, requestRange, limit, keysMax));
       continue;
     }
     const nested = branch.nested[nestedSeen++]!;
-    const inner = yield* readBranch(view, nested, keysMax);
+    const inner = yield* readBranch(view, nested, limit, keysMax);
     responses.push({ op: 'txn', revision: 0, succeeded: nested.succeeded, responses: inner });
   }
   return responses;
 }
 
-function* executeBranch(txn: WriteTxn, branch: Branch, hasCaller: boolean, keysMax: number): Steps<OpParts[]> {
+function* executeBranch(txn: WriteTxn, branch: Branch, limit: ResponseLimit, keysMax: number): Steps<OpParts[]> {
   const responses: OpParts[] = [];
   let nestedSeen = 0;
   for (const op of branch.ops) {
     if (op.requestRange !== undefined) {
-      if (hasCaller) responses.push(yield* executeRange(txn, op.requestRange, keysMax));
+      if (limit.allowsMore()) responses.push(yield* executeRange(txn, op.requestRange, limit, keysMax));
     } else if (op.requestPut !== undefined) {
-      responses.push(executePut(txn, op.requestPut, hasCaller));
+      const parts = executePut(txn, op.requestPut, op.requestPut.prevKv && limit.allowsMore());
+      if (parts.prevKv !== undefined) limit.add(parts.prevKv.length);
+      responses.push(parts);
     } else if (op.requestDeleteRange !== undefined) {
-      responses.push(yield* executeDeleteRange(txn, op.requestDeleteRange, hasCaller, keysMax));
+      responses.push(yield* executeDeleteRange(txn, op.requestDeleteRange, limit, keysMax));
       if (op.requestDeleteRange.rangeEnd.length > 0) yield;
     } else {
       const nested = branch.nested[nestedSeen++]!;
-      const inner = yield* executeBranch(txn, nested, hasCaller, keysMax);
+      const inner = yield* executeBranch(txn, nested, limit, keysMax);
       responses.push({ op: 'txn', revision: 0, succeeded: nested.succeeded, responses: inner });
     }
   }
@@ -195,9 +200,13 @@ function* executeBranch(txn: WriteTxn, branch: Branch, hasCaller: boolean, keysM
 /**
  * Executes a range and yields afterward, so that many short ranges do not add up to one long step.
  */
-function* executeRange(view: ReadTxn, request: RangeRequest, keysMax: number): Steps<OpParts> {
-  if (request.rangeEnd.length === 0) return rangeParts(view, request);
-  const parts = yield* rangeInSteps(view, request, keysMax);
+function* executeRange(view: ReadTxn, request: RangeRequest, limit: ResponseLimit, keysMax: number): Steps<OpParts> {
+  if (request.rangeEnd.length === 0) {
+    const parts = rangeParts(view, request);
+    limit.addRows(parts.kvs);
+    return parts;
+  }
+  const parts = yield* rangeInSteps(view, request, keysMax, limit);
   yield;
   return parts;
 }

@@ -17,6 +17,7 @@ import {
 import type { LeaseLookup, ReplicatedStore } from './applier.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps } from './range.ts';
+import type { ResponseLimit } from './response-limit.ts';
 
 /** The response components for one kind of operation. */
 export type PartsOf<Op extends OpParts['op']> = Extract<OpParts, { readonly op: Op }>;
@@ -27,13 +28,13 @@ export type PartsOf<Op extends OpParts['op']> = Extract<OpParts, { readonly op: 
  */
 export function inWriteTxn<Request, Parts>(
   store: ReplicatedStore,
-  write: (txn: WriteTxn, request: Request, hasCaller: boolean) => Parts,
+  write: (txn: WriteTxn, request: Request, wantsPrevious: boolean) => Parts,
   request: Request,
-  hasCaller: boolean,
+  wantsPrevious: boolean,
 ): Parts {
   const txn = store.write();
   try {
-    const parts = write(txn, request, hasCaller);
+    const parts = write(txn, request, wantsPrevious);
     txn.end();
     return parts;
   } catch (error) {
@@ -73,10 +74,9 @@ export function checkPrevious(request: PutRequest, view: ReadTxn): void {
   if (view.range(keyOf(request.key), undefined, { countOnly: true }).count === 0) throw new KvError('keyNotFound');
 }
 
-/** Executes a put. The previous version is omitted from the result unless `hasCaller` is true. */
-export function executePut(txn: WriteTxn, request: PutRequest, hasCaller: boolean): PartsOf<'put'> {
+/** Executes a put. The result has the previous version if `wantsPrevious` is true. */
+export function executePut(txn: WriteTxn, request: PutRequest, wantsPrevious: boolean): PartsOf<'put'> {
   const key = keyOf(request.key);
-  const wantsPrevious = hasCaller && request.prevKv;
   if (!wantsPrevious && !needsPrevious(request)) {
     return { op: 'put', revision: txn.put(key, request.value, request.lease), prevKv: undefined };
   }
@@ -91,25 +91,26 @@ export function executePut(txn: WriteTxn, request: PutRequest, hasCaller: boolea
 }
 
 /**
- * Executes a delete in steps of about `keysMax` keys. The deleted versions are omitted from the
- * result unless `hasCaller` is true.
+ * Executes a delete in steps of about `keysMax` keys. The deleted versions are read only within
+ * `limit`.
  */
 export function* executeDeleteRange(
   txn: WriteTxn,
   request: DeleteRangeRequest,
-  hasCaller: boolean,
+  limit: ResponseLimit,
   keysMax: number,
 ): Steps<PartsOf<'deleteRange'>> {
   const key = keyOf(request.key);
   const end = rangeEndOf(request.rangeEnd);
-  const wantsPrevious = hasCaller && request.prevKv;
+  const wantsPrevious = request.prevKv && limit.allowsMore();
   if (end === undefined) {
     const prevKvs = wantsPrevious ? txn.range(key, end).rows : [];
+    limit.addRows(prevKvs);
     const deleted = txn.deleteRange(key, end);
     return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
   }
   const wanted = RangeRequest.create({ key: request.key, rangeEnd: request.rangeEnd });
-  const prevKvs = wantsPrevious ? (yield* rangeInSteps(txn, wanted, keysMax)).kvs : [];
+  const prevKvs = wantsPrevious ? (yield* rangeInSteps(txn, wanted, keysMax, limit)).kvs : [];
   const deleted = yield* txn.deleteInSteps(key, end, keysMax);
   return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
 }

@@ -47,6 +47,11 @@ export interface Slot extends WriteRecord {
   isDirty: boolean;
 }
 
+/** Returns the size of the largest result that a session stores. */
+export function resultBytesMaxOf({ bytesMax }: SessionRecord): number {
+  return bytesMax * resultShare;
+}
+
 export class WriteSessions {
   readonly #backend: Backend;
   readonly #sessions = new Map<number, Session>();
@@ -92,7 +97,7 @@ export class WriteSessions {
   record(session: Session, id: RequestId, index: number, op: string, outcome: Outcome | undefined): void {
     const slot = session.slots.get(id.slot) ?? this.#addSlot(session, id.slot, WriteRecord.create());
     const resultBytes = outcome === undefined ? 0 : resultBytesOf(outcome);
-    const isDropped = resultBytes > session.bytesMax * resultShare;
+    const isDropped = resultBytes > resultBytesMaxOf(session);
     const keptBytes = isDropped ? 0 : resultBytes;
     this.#sizeBytes += keptBytes - slot.resultBytes;
     slot.sequence = id.sequence;

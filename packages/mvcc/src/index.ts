@@ -21,6 +21,7 @@ export {
   type RangeResult,
   type ReadTxn,
   type ScrubSlice,
+  type StoredVersion,
   type StoreOptions,
   type WriteTxn,
 } from './types.ts';

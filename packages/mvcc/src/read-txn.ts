@@ -9,8 +9,9 @@ import type { IndexRange, TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import type { StoreMetrics } from './metrics.ts';
 import type { RangeCounts } from './range-counts.ts';
+import { checksumBytes } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
-import type { KeyVersion, RangeOptions, RangeResult, ReadTxn } from './types.ts';
+import type { KeyVersion, RangeOptions, RangeResult, ReadTxn, StoredVersion } from './types.ts';
 
 /** The parts of the store that its transactions work on. */
 export interface StoreParts {
@@ -32,7 +33,7 @@ export interface RangeSource {
   record(id: number): Buffer;
 }
 
-const noRows: readonly Buffer[] = [];
+const noRows: readonly never[] = [];
 const noOptions: RangeOptions = {};
 
 /** A read view at the revision that was current when it was created. */
@@ -54,6 +55,15 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
   range(key: Key, end: Key | undefined, options: RangeOptions = noOptions): RangeResult {
     this.#parts.metrics.ranges.add();
     return rangeOf(this, key, end, options);
+  }
+
+  versions(key: Key, end: Key | undefined, options: RangeOptions = noOptions): RangeResult<StoredVersion> {
+    this.#parts.metrics.ranges.add();
+    return versionsOf(this, key, end, options);
+  }
+
+  recordOf(id: number, revision: number): Buffer {
+    return recordAt(this, id, revision);
   }
 
   countInSteps(key: Key, end: Key, revision: number, keysMax: number): Steps<number> {
@@ -84,8 +94,45 @@ export function versionOf(source: RangeSource, key: Key): KeyVersion | undefined
 
 /** Implements {@link ReadTxn.range}. */
 export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, options: RangeOptions): RangeResult {
+  return collect(source, key, end, options, readRecord);
+}
+
+/** Implements {@link ReadTxn.versions}. */
+export function versionsOf(
+  source: RangeSource,
+  key: Key,
+  end: Key | undefined,
+  options: RangeOptions,
+): RangeResult<StoredVersion> {
+  return collect(source, key, end, options, readVersion);
+}
+
+/** Implements {@link ReadTxn.recordOf}. */
+export function recordAt(source: RangeSource, id: number, revision: number): Buffer {
+  revisionOf(source, revision);
+  return source.record(id);
+}
+
+type ReadRow<Row> = (source: RangeSource, id: number) => Row;
+
+const readRecord: ReadRow<Buffer> = (source, id) => source.record(id);
+
+const readVersion: ReadRow<StoredVersion> = ({ index: { versions } }, id) => ({
+  id,
+  createRevision: versions.created(id),
+  modRevision: versions.main(id),
+  version: versions.version(id),
+});
+
+function collect<Row>(
+  source: RangeSource,
+  key: Key,
+  end: Key | undefined,
+  options: RangeOptions,
+  read: ReadRow<Row>,
+): RangeResult<Row> {
   const at = revisionOf(source, options.revision ?? 0);
-  if (end === undefined || end === '') return single(source, key, at, options);
+  if (end === undefined || end === '') return single(source, key, at, options, read);
 
   const { index, revision } = source;
   const range = { from: key, to: end === '\0' ? undefined : end, at };
@@ -94,7 +141,7 @@ export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, opt
 
   const limit = options.limit !== undefined && options.limit > 0 ? options.limit : Number.POSITIVE_INFINITY;
   const sizeBytesMax = options.sizeBytesMax ?? Number.POSITIVE_INFINITY;
-  const rows: Buffer[] = [];
+  const rows: Row[] = [];
   let sizeBytes = 0;
   let next: Key | undefined;
   const visit = (id: number, position: Position): boolean => {
@@ -102,9 +149,8 @@ export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, opt
       next = position.key;
       return false;
     }
-    const record = source.record(id);
-    sizeBytes += record.length;
-    rows.push(record);
+    sizeBytes += index.versions.sizeBytes(id) - checksumBytes;
+    rows.push(read(source, id));
     return true;
   };
   const { descending, keysMax } = options;
@@ -137,10 +183,16 @@ function revisionOf({ revision, compactRevision }: RangeSource, asked: number): 
   return at;
 }
 
-function single(source: RangeSource, key: Key, at: number, options: RangeOptions): RangeResult {
+function single<Row>(
+  source: RangeSource,
+  key: Key,
+  at: number,
+  options: RangeOptions,
+  read: ReadRow<Row>,
+): RangeResult<Row> {
   const { index, revision } = source;
   const id = index.find(key, at);
   if (id === none) return { rows: noRows, count: 0, revision, next: undefined };
-  const rows = options.countOnly === true ? noRows : [source.record(id)];
+  const rows = options.countOnly === true ? noRows : [read(source, id)];
   return { rows, count: 1, revision, next: undefined };
 }

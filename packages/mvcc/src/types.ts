@@ -33,12 +33,12 @@ export interface RangeOptions {
 }
 
 /** The result of a range read. */
-export interface RangeResult {
+export interface RangeResult<Row = Buffer> {
   /**
    * Encoded mvccpb.KeyValue messages in key order, with checksums verified and stripped. They must
    * not be modified.
    */
-  readonly rows: readonly Buffer[];
+  readonly rows: readonly Row[];
   /** Number of live keys in the whole range at the revision read, regardless of limits. */
   readonly count: number;
   /** The current revision of the view or write transaction, even if an older one was read. */
@@ -58,6 +58,11 @@ export interface KeyVersion {
   readonly version: number;
 }
 
+/** A live version in the index. Its `id` is valid until the revision that was read is compacted. */
+export interface StoredVersion extends KeyVersion {
+  readonly id: number;
+}
+
 /**
  * A read view at one revision. It stays valid across event loop iterations: later writes are
  * invisible, and once its revision is compacted, reads throw KvError `compacted`.
@@ -73,6 +78,13 @@ export interface ReadTxn {
    * or `futureRev`, and CorruptionError for a missing or corrupt row.
    */
   range(key: Key, end: Key | undefined, options?: RangeOptions): RangeResult;
+  /** Like {@link range}, but reads only the index. `sizeBytesMax` counts the rows' stored size. */
+  versions(key: Key, end: Key | undefined, options?: RangeOptions): RangeResult<StoredVersion>;
+  /**
+   * Reads the record of a version that {@link versions} found at `revision`. Throws the errors of
+   * {@link range}.
+   */
+  recordOf(id: number, revision: number): Buffer;
   /**
    * Counts the keys of a range at `revision`, in steps of about `keysMax` keys, because keys
    * changed since then must be scanned. Any step may throw the errors of {@link range}.

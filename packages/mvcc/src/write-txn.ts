@@ -7,11 +7,27 @@
 import { finishSteps, invariant, type Key, type LeaseId, noLease, type Steps } from '@quorate/base';
 import type { Position } from './index/btree.ts';
 import type { TreeIndex } from './index/tree-index.ts';
-import { countInSteps, type RangeSource, rangeOf, type StoreParts, versionOf } from './read-txn.ts';
+import {
+  countInSteps,
+  type RangeSource,
+  rangeOf,
+  recordAt,
+  type StoreParts,
+  versionOf,
+  versionsOf,
+} from './read-txn.ts';
 import { rowKey } from './revision.ts';
 import { recordOf } from './row-checksum.ts';
 import { encodeDeleted } from './row-store.ts';
-import type { Change, KeyVersion, LeaseAttachments, RangeOptions, RangeResult, WriteTxn } from './types.ts';
+import type {
+  Change,
+  KeyVersion,
+  LeaseAttachments,
+  RangeOptions,
+  RangeResult,
+  StoredVersion,
+  WriteTxn,
+} from './types.ts';
 
 const noOptions: RangeOptions = {};
 
@@ -82,6 +98,17 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     this.operations++;
     this.parts.metrics.ranges.add();
     return rangeOf(this, key, end, options);
+  }
+
+  versions(key: Key, end: Key | undefined, options: RangeOptions = noOptions): RangeResult<StoredVersion> {
+    invariant(this.open, 'write transaction used after its end');
+    this.operations++;
+    this.parts.metrics.ranges.add();
+    return versionsOf(this, key, end, options);
+  }
+
+  recordOf(id: number, revision: number): Buffer {
+    return recordAt(this, id, revision);
   }
 
   countInSteps(key: Key, end: Key, revision: number, keysMax: number): Steps<number> {

@@ -48,6 +48,8 @@ export interface MachineOptions<Behind extends Backend = TestBackend> {
   readonly meter?: Meter;
   /** Default: entries complete in one call, because the clock does not advance. */
   readonly slice?: ApplySlice;
+  /** The limit for responses to local proposals. Default: none. */
+  readonly responseBytesMax?: number;
 }
 
 /**
@@ -153,6 +155,7 @@ export class Machine<Behind extends Backend = TestBackend> {
       slice: options.slice,
       hooks: {
         resolve: (id, result) => this.results.set(id, result),
+        responseBytesMax: () => options.responseBytesMax ?? Number.POSITIVE_INFINITY,
         headerPrefix: () => testPrefix,
         applyConfChange: (entry) => {
           this.confChanges.push(entry.index);

@@ -63,7 +63,13 @@ export async function replayEtcdLog(options: ReplayOptions): Promise<number> {
     // etcd's entries carry no proposer ID, so none can match this one.
     memberId: 1n,
     backend: store,
-    hooks: { resolve: unused, headerPrefix: unused, applyConfChange: unused, membersChanged: unused },
+    hooks: {
+      resolve: unused,
+      responseBytesMax: () => 0,
+      headerPrefix: unused,
+      applyConfChange: unused,
+      membersChanged: unused,
+    },
   });
   try {
     for await (const entry of options.entries) {

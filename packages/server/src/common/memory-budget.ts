@@ -12,8 +12,21 @@ export interface MemoryBudget {
   readonly stagedBytes: number;
   /** Committed entries that are waiting to be applied. Beyond this, the log stops growing. */
   readonly backlogBytes: number;
+  /** A single response. */
+  readonly responseBytes: number;
 }
 
+/**
+ * Requests and responses get at least their share of this limit, below which Node.js cannot run.
+ */
+const callLimitBytesMin = 64 * 1024 * 1024;
+
 export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): MemoryBudget {
-  return { logWindowBytes: limitBytes / 16, stagedBytes: limitBytes / 128, backlogBytes: limitBytes / 32 };
+  const callLimitBytes = Math.max(limitBytes, callLimitBytesMin);
+  return {
+    logWindowBytes: limitBytes / 16,
+    stagedBytes: limitBytes / 128,
+    backlogBytes: limitBytes / 32,
+    responseBytes: callLimitBytes / 8,
+  };
 }

@@ -176,6 +176,11 @@ export class Proposals {
     return this.#pending.count;
   }
 
+  /** Returns whether a caller is waiting for request `id`. */
+  isPending(id: number): boolean {
+    return this.#pending.get(id - this.#idsBefore) !== undefined;
+  }
+
   /**
    * Fills in the header of `request`, proposes it, and calls `done` exactly once, never
    * synchronously. At apply time, the request is rejected if `leaderTerm` is set and differs from

@@ -64,6 +64,11 @@ function counting(view: ReadTxn): ReadTxn {
       rowsRead[rowsRead.length - 1]! += result.rows.length;
       return result;
     },
+    versions: (key, end, options) => view.versions(key, end, options),
+    recordOf: (id, revision) => {
+      rowsRead[rowsRead.length - 1]! += 1;
+      return view.recordOf(id, revision);
+    },
     countInSteps: (key, end, revision, keysMax) => view.countInSteps(key, end, revision, keysMax),
     versionOf: (key) => view.versionOf(key),
   };

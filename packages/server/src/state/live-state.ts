@@ -8,6 +8,7 @@ import { invariant } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, type Message } from '@quorate/proto';
 import type { Wal } from '@quorate/wal';
+import { memoryBudget } from '../common/memory-budget.ts';
 import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
 import { confChangeOf } from '../consensus/conf-change.ts';
@@ -122,6 +123,7 @@ export class LiveState implements ReplicatedStateMachine {
     const { config, runtime, identity } = this.#options;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
+    const { responseBytes } = memoryBudget(runtime.memoryLimitBytes);
     const state = await StateMachine.open({
       config,
       runtime,
@@ -131,6 +133,7 @@ export class LiveState implements ReplicatedStateMachine {
       authListener,
       hooks: {
         resolve: (requestId, result, nowMs) => proposals.resolve(requestId, result, nowMs),
+        responseBytesMax: (requestId) => (proposals.isPending(requestId) ? responseBytes : 0),
         headerPrefix: () => headers.prefix(),
         applyConfChange: (entry) =>
           rawNode.applyConfChange(confChangeOf(entry), entry.index) ?? this.#assertOpen().applyLoop.confState,

@@ -71,6 +71,7 @@ function openState(config: MemberConfig, memberId: MemberId, backend: Backend): 
   };
   const hooks = {
     resolve: () => {},
+    responseBytesMax: () => 0,
     headerPrefix: unused,
     // These replays use a single-member cluster.
     applyConfChange: () => ConfState.create({ voters: [memberId] }),
