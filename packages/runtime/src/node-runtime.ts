@@ -3,7 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
-import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, memoryLimitBytes, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import { type NoteKeeper, type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
@@ -12,7 +12,6 @@ import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
-import { memoryLimitBytes } from './platform/memory-limit.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {

@@ -8,7 +8,7 @@
  * trimmed only beyond twice that size (mallopt(3), M_MMAP_THRESHOLD). The block is never written,
  * so it uses no physical memory. Other C libraries are unaffected.
  */
-import nodeProcess from 'node:process';
+import { memoryLimitBytes } from '@quorate/base/node';
 
 const thresholdBytesMax = 32 * 1024 * 1024;
 /** An upper bound on malloc's header and rounding overhead. */
@@ -26,7 +26,6 @@ let isDone = false;
 export function keepFreedMemory(): void {
   if (isDone) return;
   isDone = true;
-  const limitBytes = nodeProcess.constrainedMemory?.();
-  if (limitBytes > 0 && limitBytes < limitBytesMin) return;
+  if ((memoryLimitBytes() ?? limitBytesMin) < limitBytesMin) return;
   Buffer.allocUnsafeSlow(thresholdBytesMax - overheadBytes);
 }

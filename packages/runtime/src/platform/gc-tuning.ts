@@ -13,7 +13,7 @@
 import { performance } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { memoryLimitBytes } from './memory-limit.ts';
+import { memoryLimitBytes } from '@quorate/base/node';
 
 export interface HeapSample {
   /** Size of all objects, including garbage. */

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { Clock, LogFields, Meter, Problem, Problems, Timer } from '@quorate/base';
-import { memoryLimitBytes } from './memory-limit.ts';
+import { memoryLimitBytes } from '@quorate/base/node';
 
 const pollIntervalMs = 1_000;
 /** The minimum of this many samples approximates the heap usage after garbage collection. */
