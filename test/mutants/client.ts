@@ -157,8 +157,8 @@ export const client: readonly Mutant[] = [
     {
       id: 'unbounded-embedded-writes',
       fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
-      from: 'else if (this.#writesInFlight < writesInFlightMax)',
-      to: 'else if (this.#writesInFlight >= 0)',
+      from: 'this.#writesInFlight >= writesInFlightMax || ',
+      to: '',
     },
   ]),
 ];

@@ -22,7 +22,7 @@ export {
   withNeeded,
   withNewClusterMark,
 } from './membership-store.ts';
-export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
+export { measureRange, RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { ResponseLimit } from './response-limit.ts';

@@ -34,7 +34,7 @@ import {
 } from '@quorate/proto';
 import { hasKnownSort } from './check.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
-import { type ResponseLimit, rowOverheadBytes } from './response-limit.ts';
+import { type ResponseLimit, rowOverheadBytes, sizeOfRows } from './response-limit.ts';
 import { RowSorter } from './row-sorter.ts';
 
 /** The components of a range response. */
@@ -78,15 +78,38 @@ export function* rangeInSteps(
 ): Steps<RangeOp> {
   const scan = new RangeScan(view, request, limit.bytesMax);
   const kvs: Buffer[] = [];
-  while (limit.allowsMore(scan.unreadBytesMin)) {
+  for (let isFirst = true; limit.allowsMore(scan.unreadBytesMin); isFirst = false) {
     const isDone = scan.step({ sizeBytesMax: stepBytesMax, keysMax });
     const rows = scan.take();
     limit.addRows(rows, scan.sorterBytes);
     for (const row of rows) kvs.push(row);
     if (isDone) break;
     yield;
+    if (!isFirst || limit.bytesMax === Number.POSITIVE_INFINITY) continue;
+    // The index shows whether a long range fits, which avoids reading rows only to discard them.
+    const totalBytes = yield* measureRange(view, request, keysMax, limit.bytesMax);
+    limit.allowsMore(totalBytes - sizeOfRows(rows));
   }
   return { op: 'range', revision: scan.revision, kvs, ...scan.summary };
+}
+
+/**
+ * Returns the size of a response's rows from the index, or 0 if the request filters, sorts or trims
+ * them. It stops counting beyond `bytesMax`. Throws KvError compacted or futureRev.
+ */
+export function* measureRange(view: ReadTxn, request: RangeRequest, keysMax: number, bytesMax: number): Steps<number> {
+  if (!isPlain(request)) return 0;
+  const { revision } = request;
+  const end = rangeEndOf(request.rangeEnd);
+  let limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
+  let bytes = 0;
+  for (let from = keyOf(request.key); ; yield) {
+    const { rows, next } = view.versions(from, end, { revision, limit, keysMax, skipCount: true });
+    for (const { sizeBytes } of rows) bytes += rowOverheadBytes + sizeBytes;
+    limit -= rows.length;
+    if (next === undefined || limit === 0 || bytes > bytesMax) return bytes;
+    from = next;
+  }
 }
 
 /** Work limits for one step of a scan. */

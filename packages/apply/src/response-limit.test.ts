@@ -143,7 +143,7 @@ test('the sorter returns the first entries of a stable sort, however little of e
           valueBytesMax,
           valueOf: (id) => bytes(all[id]!),
         });
-        for (const id of all.keys()) sorter.add({ id, createRevision: 1, modRevision: 1, version: 1 });
+        for (const id of all.keys()) sorter.add({ id, sizeBytes: 0, createRevision: 1, modRevision: 1, version: 1 });
         while (!sorter.step(3, 5));
         const expected = [...all.keys()].sort((a, b) => (descending ? -1 : 1) * bytes(all[a]!).compare(bytes(all[b]!)));
         expect(Array.from({ length: capacity }, (_, i) => sorter.idAt(i))).toEqual(expected.slice(0, capacity));

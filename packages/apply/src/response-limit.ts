@@ -9,6 +9,13 @@ import type { Outcome } from './applier.ts';
 /** What a row of a range counts in addition to its record. */
 export const rowOverheadBytes = 4;
 
+/** Returns what the rows of a range count. */
+export function sizeOfRows(rows: readonly Buffer[]): number {
+  let bytes = 0;
+  for (const row of rows) bytes += rowOverheadBytes + row.length;
+  return bytes;
+}
+
 export class ResponseLimit {
   readonly bytesMax: number;
   readonly #onGrowth: ((heldBytes: number) => void) | undefined;
@@ -43,9 +50,7 @@ export class ResponseLimit {
 
   /** Counts the rows of a range. */
   addRows(rows: readonly Buffer[], scratchBytes = 0): void {
-    let bytes = 0;
-    for (const row of rows) bytes += rowOverheadBytes + row.length;
-    this.add(bytes, scratchBytes);
+    this.add(sizeOfRows(rows), scratchBytes);
   }
 
   /** Returns `parts` if they are complete, and otherwise only their revision. */

@@ -13,7 +13,7 @@ import {
   ResponseHeader,
 } from '@quorate/proto';
 import type { Outcome } from './applier.ts';
-import { rowOverheadBytes } from './response-limit.ts';
+import { sizeOfRows } from './response-limit.ts';
 
 /** The result of a successfully applied request. */
 export interface Applied {
@@ -100,10 +100,7 @@ const partBytes = 32;
 function bytesOf(parts: OpParts): number {
   if (parts.op === 'put') return partBytes + (parts.prevKv?.length ?? 0);
   if (parts.op === 'txn') return parts.responses.reduce((sum, inner) => sum + bytesOf(inner), partBytes);
-  return (parts.op === 'range' ? parts.kvs : parts.prevKvs).reduce(
-    (sum, kv) => sum + rowOverheadBytes + kv.length,
-    partBytes,
-  );
+  return partBytes + sizeOfRows(parts.op === 'range' ? parts.kvs : parts.prevKvs);
 }
 
 function encodeResponse(outcome: Outcome, headerPrefix: HeaderPrefix): Buffer {

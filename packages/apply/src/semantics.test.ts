@@ -45,7 +45,7 @@ function actual(machine: Machine, { kind, request }: KvRequest): Result {
       case 'txn':
         checkTxnRequest(request, 128);
         if (!isReadonlyTxn(request)) return decoded(machine.propose({ txn: request }), TxnResponse.decode);
-        return TxnResponse.decode(finishSteps(readonlyTxnResponse(machine.store.read(), request, testPrefix, 500)));
+        return TxnResponse.decode(finishSteps(readonlyTxnResponse(machine.store.read(), request, testPrefix, 500))!);
       case 'compact':
         return decoded(machine.propose({ compaction: request }), CompactionResponse.decode);
     }

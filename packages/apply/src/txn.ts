@@ -7,7 +7,7 @@
  * Range operations run in steps of about `keysMax` keys, because 128 operations on large ranges
  * could block the event loop for minutes.
  */
-import { invariant, type Key, type Steps } from '@quorate/base';
+import type { Key, Steps } from '@quorate/base';
 import type { ReadTxn, WriteTxn } from '@quorate/mvcc';
 import {
   encodeTxnResponse,
@@ -60,9 +60,8 @@ export function* applyTxn(
 }
 
 /**
- * Executes a read-only transaction (see isReadonlyTxn) outside the log and returns the encoded
- * TxnResponse. The callback of `limit` must throw before the response is truncated. Throws KvError
- * compacted or futureRev.
+ * Executes a read-only transaction (see isReadonlyTxn) outside the log. Returns the encoded
+ * TxnResponse, or undefined if it exceeds `limit`. Throws KvError compacted or futureRev.
  */
 export function* readonlyTxnResponse(
   view: ReadTxn,
@@ -70,11 +69,11 @@ export function* readonlyTxnResponse(
   headerPrefix: HeaderPrefix,
   keysMax: number,
   limit: ResponseLimit = new ResponseLimit(Number.POSITIVE_INFINITY),
-): Steps<Buffer> {
+): Steps<Buffer | undefined> {
   const branch = yield* resolve(view, request);
   new Checks(view, { has: () => true }).check(branch);
   const responses = yield* readBranch(view, branch, limit, keysMax);
-  invariant(!limit.isTruncated, 'read-only transaction exceeded its response limit');
+  if (limit.isTruncated) return undefined;
   return encodeTxnResponse({ headerPrefix, revision: view.revision, succeeded: branch.succeeded, responses });
 }
 

@@ -119,6 +119,7 @@ const readRecord: ReadRow<Buffer> = (source, id) => source.record(id);
 
 const readVersion: ReadRow<StoredVersion> = ({ index: { versions } }, id) => ({
   id,
+  sizeBytes: versions.sizeBytes(id) - checksumBytes,
   createRevision: versions.created(id),
   modRevision: versions.main(id),
   version: versions.version(id),

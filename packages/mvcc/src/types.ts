@@ -61,6 +61,8 @@ export interface KeyVersion {
 /** A live version in the index. Its `id` is valid until the revision that was read is compacted. */
 export interface StoredVersion extends KeyVersion {
   readonly id: number;
+  /** The size of its record. */
+  readonly sizeBytes: number;
 }
 
 /**

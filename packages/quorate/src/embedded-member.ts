@@ -113,7 +113,7 @@ export class EmbeddedMember implements Replica {
     this.#calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
     // A standalone member cannot lose the response to a write.
     const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
-    this.channel = new MemberChannel(this.#calls.methods, { clock, logger, usesRequestIds });
+    this.channel = new MemberChannel(this.#calls.methods, { clock, logger, usesRequestIds, load: member });
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', this.#fail);
   }
@@ -130,7 +130,8 @@ export class EmbeddedMember implements Replica {
   /** The settings for serving {@link methods} on another server. */
   get callSettings(): CallSettings {
     const { clock, logger } = this.#parts.runtime;
-    return { clock, logger, receiveBytesMax: this.member.config.maxRequestBytes + requestOverheadBytes };
+    const { budget, config } = this.member;
+    return { clock, logger, budget, receiveBytesMax: config.maxRequestBytes + requestOverheadBytes };
   }
 
   get status(): ReplicaStatus {

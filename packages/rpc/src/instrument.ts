@@ -4,6 +4,7 @@
  */
 import { type Clock, FatalError, type Meter } from '@quorate/base';
 import { KvError, Status, type StatusCode } from '@quorate/proto';
+import type { Account } from './byte-budget.ts';
 import { cancelCall, listenForCancel } from './cancellation.ts';
 import { statusCodeOf } from './error-status.ts';
 import { MethodStats } from './method-stats.ts';
@@ -239,6 +240,9 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   }
   get timeoutMs(): number | undefined {
     return this.#call.timeoutMs;
+  }
+  get account(): Account | undefined {
+    return this.#call.account;
   }
   get queuedBytes(): number {
     return this.#out.queuedBytes;

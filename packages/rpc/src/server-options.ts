@@ -4,6 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
+import type { ByteBudget } from './byte-budget.ts';
 import type { RpcStatus } from './error-status.ts';
 import type { HttpListener } from './http.ts';
 
@@ -54,6 +55,8 @@ export interface ServeOptions {
    * buffered or decompressed. Default: accepts all.
    */
   readonly admit?: (call: IncomingCall) => Admission;
+  /** Limits the requests in flight and the unsent responses. Default: no limit. */
+  readonly budget?: ByteBudget | undefined;
   /** `--max-concurrent-streams`: maximum number of open streams per connection. */
   readonly maxConcurrentStreams: number;
   readonly keepalive: KeepaliveOptions;
@@ -70,7 +73,10 @@ export interface ServeOptions {
 }
 
 /** The options that apply to each call, for servers that manage their own connections. */
-export type CallSettings = Pick<ServeOptions, 'clock' | 'logger' | 'receiveBytesMax' | 'bytesReceived' | 'bytesSent'>;
+export type CallSettings = Pick<
+  ServeOptions,
+  'clock' | 'logger' | 'receiveBytesMax' | 'budget' | 'bytesReceived' | 'bytesSent'
+>;
 
 /** etcd's defaults for a client port. */
 export const serveDefaults: Omit<ServeOptions, 'clock' | 'logger'> = {

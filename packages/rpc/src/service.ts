@@ -5,6 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Codec } from '@quorate/proto';
+import type { Account } from './byte-budget.ts';
 
 /**
  * Request metadata. Names are lowercase, the first value wins, and binary (`-bin`) values are
@@ -33,6 +34,8 @@ export interface ServerCall {
    * deadline.
    */
   readonly timeoutMs: number | undefined;
+  /** The connection's part of the byte budget. Undefined without a memory limit. */
+  readonly account?: Account | undefined;
   /** Whether the caller canceled or the deadline passed. Responses are then discarded. */
   readonly cancelled: boolean;
   /**

@@ -14,6 +14,9 @@ import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
+/** A worker and the freed memory that malloc retains for it can take 100 MB of a smaller limit. */
+const listThreadsLimitMin = 500_000_000;
+
 export interface NodeRuntimeOptions {
   readonly dataDir: DataDir;
   /** The `--wal-dir` directory. If undefined, the WAL is in `wal` under the data directory. */
@@ -45,6 +48,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
       });
   };
   for (const directory of [dataDir, walDir]) directory?.watch({ onReplaced: onFatal, onDeleted });
+  const limitBytes = memoryLimitBytes();
   return {
     clock: nodeClock,
     random: nodeRandom,
@@ -60,8 +64,8 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     pastRevisions: pastRevisionsFile(dataDir.pinned, logger),
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
-    listThreads: new NodeListThreads(logger),
-    memoryLimitBytes: memoryLimitBytes(),
+    listThreads: (limitBytes ?? listThreadsLimitMin) < listThreadsLimitMin ? undefined : new NodeListThreads(logger),
+    memoryLimitBytes: limitBytes,
     checkStorage: stopsIfDeleted ? deletionCheck(dataDir.pinned) : undefined,
     onRejected,
     onFatal,

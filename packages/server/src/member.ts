@@ -17,10 +17,11 @@ import {
 } from '@quorate/proto';
 import { Quota } from '@quorate/quota';
 import type { RaftStatus } from '@quorate/raft';
-import type { ServerCall } from '@quorate/rpc';
+import type { ByteBudget, ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
 import { type Access, accessOf, memberCredentials } from './auth/access.ts';
+import { callBudget } from './common/memory-budget.ts';
 import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
 import { Consensus } from './consensus/consensus.ts';
@@ -107,6 +108,8 @@ export class Member implements MemberServices {
   readonly space: SpaceWatch;
   /** The current problems that an operator should know about. */
   readonly problems: Problems;
+  /** Limits the memory of calls on all transports. Undefined without a memory limit. */
+  readonly budget: ByteBudget | undefined;
   readonly leadership: Leadership;
   readonly headers: HeaderSource;
   /** Linearizable reads: confirm() before reading {@link state}. */
@@ -169,7 +172,9 @@ export class Member implements MemberServices {
     this.problems = runtime.problems ?? new Problems({ clock, logger });
 
     // State machine and consensus.
-    const live = new LiveState({ config, runtime, identity, wal });
+    const budget = callBudget(runtime.memoryLimitBytes, clock, meter);
+    this.budget = budget;
+    const live = new LiveState({ config, runtime, identity, wal, budget });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
     const consensus = new Consensus({ config, runtime, recovered: booted, state: live, historyReaders });
@@ -307,6 +312,11 @@ export class Member implements MemberServices {
   /** A copy of the Raft core's state, for diagnostics and the simulator's checks. */
   get raftStatus(): RaftStatus {
     return this.#layers.consensus.rawNode.status();
+  }
+
+  /** Whether writes are being rejected because too many entries are waiting to be applied. */
+  get isBacklogged(): boolean {
+    return this.#layers.proposals.isBacklogged;
   }
 
   get isLearner(): boolean {

@@ -6,12 +6,13 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { Clock, Logger } from '@quorate/base';
 import { MessageReader, Status, services } from '@quorate/proto';
+import type { ByteBudget } from '../byte-budget.ts';
 import { StatusError } from '../error-status.ts';
 import type { HttpRequest, HttpResponse } from '../http.ts';
 import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '../service.ts';
 import type { CallContext, Exchange } from './calls/http-call.ts';
 import { errorBody, httpStatusOf } from './calls/http-status.ts';
-import { bodyText, firstValue, requestMessage } from './calls/request-message.ts';
+import { bodyText, firstValue, jsonBytesMax, requestMessage } from './calls/request-message.ts';
 import { StreamCall } from './calls/stream-call.ts';
 import { UnaryCall } from './calls/unary-call.ts';
 import { WebSockets } from './web-sockets.ts';
@@ -21,6 +22,7 @@ export interface GatewayOptions {
   readonly logger: Logger;
   /** Maximum size of a request message, the same as for gRPC. */
   readonly receiveBytesMax: number;
+  readonly budget?: ByteBudget | undefined;
 }
 
 export class Gateway {
@@ -85,8 +87,13 @@ export class Gateway {
   /** Reads the single request of a call, then invokes the handler. */
   #withBody(exchange: Exchange, call: UnaryCall | StreamCall, begin: (message: unknown) => void): void {
     const { method, request, readText } = exchange;
-    readText(request, this.#context)
+    const read = (): Promise<string> => readText(request, this.#context);
+    // A body of unknown length counts as the largest one until it has been read.
+    const bytesMax = jsonBytesMax(this.#context);
+    const declaredBytes = Math.min(Number(request.headers['content-length']) >>> 0 || bytesMax, bytesMax);
+    (call.charge?.upload(declaredBytes).then(read) ?? read())
       .then((text) => {
+        call.charge?.received(text.length);
         if (!call.cancelled) begin(requestMessage(method, text, this.#context));
       })
       .catch((error: unknown) => call.abort(error));

@@ -4,6 +4,8 @@
  */
 import type { Metadata as GrpcMetadata, ServerDuplexStream, StatusObject, sendUnaryData } from '@grpc/grpc-js';
 import { Status } from '@quorate/proto';
+import type { Account } from '../byte-budget.ts';
+import { CallCharge } from '../call-charge.ts';
 import { cancelCall, listenForCancel } from '../cancellation.ts';
 import {
   messageBytesLimit,
@@ -49,6 +51,9 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
   /** Completes a call with a single response. Undefined if the response is a stream. */
   readonly #respond: sendUnaryData<Buffer> | undefined;
   readonly #options: CallSettings;
+  readonly #charge: CallCharge | undefined;
+  /** Number of messages that grpc-js has written. */
+  #writtenCount = 0;
   #identity: { readonly commonName: string | undefined } | undefined;
   #headers: GrpcMetadata | undefined;
   #trailers: GrpcMetadata | undefined;
@@ -76,6 +81,9 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     this.#native = native;
     this.#respond = respond;
     this.#options = options;
+    const charged = { progress: () => this.#writtenCount, evict: (error: unknown) => this.abort(error) };
+    // grpc-js can neither hold back a request nor discard a response, so the budget is approximate.
+    this.#charge = options.budget && new CallCharge(options.budget, charged);
   }
 
   /** Runs the handler. */
@@ -83,7 +91,10 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     const { kind, handler } = this.#method;
     const native = this.#native;
     if (kind === 'unary' || kind === 'serverStream') {
-      this.#try(() => (handler as SingleRequestHandler)(this.#decode(native.request!), this, this));
+      this.#try(() => {
+        this.#charge?.received(native.request!.length);
+        (handler as SingleRequestHandler)(this.#decode(native.request!), this, this);
+      });
       return;
     }
     native.on('data', (bytes: Buffer) => this.#try(() => this.#messageListener(this.#decode(bytes))));
@@ -93,6 +104,7 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
 
   /** Cancels the handler, unless it has responded, because grpc-js has closed the stream. */
   closed(): void {
+    this.#charge?.close();
     if (!this.#responded) cancelCall(this);
   }
 
@@ -104,6 +116,10 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
   }
 
   // ---- call
+
+  get account(): Account | undefined {
+    return this.#charge?.account;
+  }
 
   /** Read on first use, because grpc-js parses the certificate each time. */
   get commonName(): string | undefined {
@@ -133,6 +149,7 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
   encoded(bytes: Buffer): void {
     if (!this.#finish()) return;
     this.#options.bytesSent?.add(bytes.length);
+    this.#charge?.setUnsent(bytes.length);
     this.#respond?.(null, bytes, this.#trailers);
   }
 
@@ -164,6 +181,7 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     // The stream's own high-water mark counts messages, however large they are.
     const sizeBytes = bytes.length + messagePrefixBytes;
     this.queuedBytes += sizeBytes;
+    this.#charge?.setUnsent(this.queuedBytes);
     this.#native.write(bytes, () => this.#written(sizeBytes));
     if (this.queuedBytes <= streamQueueBytesMax) return true;
     this.#blocked = true;
@@ -237,6 +255,8 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
 
   #written(sizeBytes: number): void {
     this.queuedBytes -= sizeBytes;
+    this.#writtenCount++;
+    this.#charge?.setUnsent(this.queuedBytes);
     if (!this.#blocked || this.queuedBytes > streamQueueBytesMax / 2) return;
     this.#blocked = false;
     this.#try(this.#drainListener);

@@ -3,7 +3,8 @@
  * pooled, so a handler that responds late or twice cannot affect another call.
  */
 import type { Socket } from 'node:net';
-import { Status } from '@quorate/proto';
+import { KvError, Status } from '@quorate/proto';
+import { type Account, callOverheadBytes, isOverloaded, type Waiter } from '../byte-budget.ts';
 import { cancelCall, listenForCancel } from '../cancellation.ts';
 import {
   messageBytesLimit,
@@ -27,11 +28,12 @@ import type {
   ServiceMethod,
   UnaryHandler,
 } from '../service.ts';
+import { initialWindowOf } from './connection-limits.ts';
 import type { Deadline, DeadlineWheel, Expiring } from './deadline-wheel.ts';
 import { type FieldText, withField } from './hpack-encoder.ts';
 import type { RequestHead } from './request-head.ts';
 import { type ReceivingHost, RequestStream } from './request-stream.ts';
-import { headBlock, trailersBlock, trailersOnlyBlock } from './responses.ts';
+import { headBlock, messagePrefixBytes, trailersBlock, trailersOnlyBlock } from './responses.ts';
 import type { Sender } from './sender.ts';
 import { streamQueueBytesMax } from './stream.ts';
 
@@ -43,6 +45,9 @@ export interface CallHost extends ReceivingHost {
   readonly socket: Socket;
   readonly sender: Sender;
   readonly wheel: DeadlineWheel;
+  readonly account: Account | undefined;
+  /** Briefly stops reading from the client. */
+  throttle(): void;
   /** Schedules a flush of the output. */
   flushLater(): void;
   /** Called when the call has sent its last frame. */
@@ -72,6 +77,9 @@ export class Call
   private started = false;
   /** Whether `send` returned false and the drain listener has not been called since. */
   private blocked = false;
+  /** What the request counts toward the byte budget, and its place in the queue before that. */
+  private chargedBytes = 0;
+  private waiter: Waiter | undefined = undefined;
   private messageListener: (request: unknown) => void = ignore;
   private endListener: () => void = ignore;
   private drainListener: () => void = ignore;
@@ -111,7 +119,25 @@ export class Call
     cancelCall(this);
   }
 
+  /** Whether the client has yet to send the rest of an admitted request. */
+  get isUploading(): boolean {
+    return this.chargedBytes > 0 && !this.started;
+  }
+
+  override onData(bytes: Buffer, start: number, end: number, flowBytes: number): void {
+    const { account } = this.host;
+    if (account !== undefined && this.bodyBytes === 0 && end > start && !this.started && !this.isDone) {
+      const hasPrefix = end - start >= messagePrefixBytes;
+      this.admit(account, hasPrefix ? bytes.readUInt32BE(start + 1) : this.receiveBytesMax);
+    }
+    super.onData(bytes, start, end, flowBytes);
+  }
+
   // ---- call
+
+  get account(): Account | undefined {
+    return this.host.account;
+  }
 
   get peer(): string {
     return this.host.peer;
@@ -233,6 +259,7 @@ export class Call
         this.messageListener(request.decode(message));
       } else if (!this.started) {
         // Methods with a single request ignore any further messages.
+        if (this.chargedBytes > 0 && message.length > this.chargedBytes) this.chargeDecompressed(message.length);
         this.started = true;
         (handler as SingleRequestHandler)(request.decode(message), this, this);
       }
@@ -266,6 +293,56 @@ export class Call
     this.host.callEnded(this);
   }
 
+  /**
+   * Admits a single request of `sizeBytes`. One that exceeds the stream window gets more of it only
+   * when it fits the budget. A smaller one cannot be held back, so it slows down the connection.
+   */
+  private admit(account: Account, sizeBytes: number): void {
+    if (sizeBytes > this.receiveBytesMax) return;
+    const { requests } = account;
+    const windowBytes = initialWindowOf(this.host.limits);
+    const bytes = sizeBytes + callOverheadBytes;
+    if (isOverloaded(account, Math.min(sizeBytes, windowBytes) + callOverheadBytes)) {
+      this.fail(new KvError('tooManyRequests'));
+    } else if (sizeBytes + messagePrefixBytes <= windowBytes) {
+      if (!requests.fits(bytes)) this.host.throttle();
+      this.charge(bytes);
+    } else if (requests.admits(bytes)) {
+      this.charge(bytes);
+      this.extendWindow(sizeBytes + messagePrefixBytes);
+    } else {
+      this.waitForBudget(account, sizeBytes, windowBytes);
+    }
+  }
+
+  private waitForBudget({ requests }: Account, sizeBytes: number, windowBytes: number): void {
+    const bytes = sizeBytes + callOverheadBytes;
+    const start = (): void => {
+      this.chargedBytes = bytes;
+      this.extendWindow(sizeBytes + messagePrefixBytes);
+      this.resume();
+    };
+    this.pause();
+    this.waiter = { bytes, queuedBytes: windowBytes + callOverheadBytes, start, fail: (error) => this.fail(error) };
+    requests.wait(this.waiter);
+  }
+
+  /** Throws KvError tooManyRequests. */
+  private chargeDecompressed(sizeBytes: number): void {
+    const bytes = sizeBytes + callOverheadBytes - this.chargedBytes;
+    if (isOverloaded(this.host.account!, bytes)) throw new KvError('tooManyRequests');
+    this.charge(bytes);
+  }
+
+  private charge(bytes: number): void {
+    this.chargedBytes += bytes;
+    this.host.account!.requests.add(bytes);
+  }
+
+  private releaseRequest(): void {
+    if (this.chargedBytes > 0) this.charge(-this.chargedBytes);
+  }
+
   private try(step: () => void): void {
     try {
       step();
@@ -284,6 +361,7 @@ export class Call
   }
 
   private canRespond(): boolean {
+    this.releaseRequest();
     if (this.cancelled) return false;
     if (!this.responded) return true;
     this.host.options.logger.error('handler responded twice', { path: this.path });
@@ -309,8 +387,13 @@ export class Call
     this.host.flushLater();
   }
 
-  /** Releases the deadline and the buffered request body. */
+  /**
+   * Releases the deadline and the buffered request body. A unary handler holds its request until it
+   * responds, even if the call is canceled.
+   */
   private over(): void {
+    if (this.waiter !== undefined) this.host.account!.requests.cancel(this.waiter);
+    if (!this.started || this.method.kind !== 'unary') this.releaseRequest();
     if (this.deadline !== undefined) this.host.wheel.clear(this.deadline);
     this.dropBody();
   }

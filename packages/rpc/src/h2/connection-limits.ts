@@ -4,7 +4,7 @@
  * receives ENHANCE_YOUR_CALM.
  */
 import type { Clock } from '@quorate/base';
-import { ErrorCode } from './frames.ts';
+import { ErrorCode, windowDefault } from './frames.ts';
 import { ConnectionError } from './h2-errors.ts';
 
 export interface H2Limits {
@@ -22,6 +22,11 @@ export interface H2Limits {
    * consumes it.
    */
   readonly streamWindowBytes: number;
+  /**
+   * A smaller window to announce instead. It is not enforced, because a client may use the default
+   * window until it has received the settings.
+   */
+  readonly announcedWindowBytes?: number;
   /** Size of the connection window, which is replenished as data arrives on any stream. */
   readonly connectionWindowBytes: number;
   /**
@@ -56,6 +61,24 @@ export const h2Limits: H2Limits = {
   socketBytesMax: 256 * 1024,
   socketBytesStop: 1024 * 1024,
 };
+
+/** Returns the stream window that the peer is told. */
+export function initialWindowOf(limits: Pick<H2Limits, 'streamWindowBytes' | 'announcedWindowBytes'>): number {
+  return limits.announcedWindowBytes ?? limits.streamWindowBytes;
+}
+
+/**
+ * A request that waits for the byte budget holds one stream window, so this many windows fill it.
+ */
+const windowsPerBudget = 1_024;
+const announcedWindowBytesMin = 8 * 1024;
+
+/** Shrinks the stream window, so that large requests are sent only once they have been admitted. */
+export function limitsWithin(limits: H2Limits, requestBytes: number): H2Limits {
+  const scaled = Math.max(Math.floor(requestBytes / windowsPerBudget), announcedWindowBytesMin);
+  const announcedWindowBytes = Math.min(scaled, limits.streamWindowBytes);
+  return { ...limits, announcedWindowBytes, streamWindowBytes: Math.max(announcedWindowBytes, windowDefault) };
+}
 
 /** The rate limit of a {@link FloodGuard}. */
 export interface FloodRule {

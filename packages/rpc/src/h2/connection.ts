@@ -10,10 +10,12 @@
  */
 import type { Socket } from 'node:net';
 import { IdTable, type Timer } from '@quorate/base';
+import type { Account } from '../byte-budget.ts';
 import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
 import { commonNameOf } from '../tls/client-rules.ts';
 import { isEncrypted } from '../tls/is-encrypted.ts';
+import { ConnectionAccount } from './connection-account.ts';
 import type { H2Limits } from './connection-limits.ts';
 import { ControlFrames } from './control-writer.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
@@ -68,12 +70,15 @@ export class Connection implements ServerFrameHost {
   readonly sender: Sender;
   readonly control: ControlFrames;
   readonly keepalive: Keepalive;
+  readonly account: Account | undefined;
   heldBytes = 0;
   nowMs = 0;
   /** Once set, incoming frames are ignored. */
   closed = false;
   refusing = false;
   private readonly context: ConnectionContext;
+  private readonly output: Output;
+  private readonly charges: ConnectionAccount | undefined;
   private readonly writer: SocketWriter;
   private readonly reader = new FrameReader(frameBytesDefault);
   private readonly frames: ServerFrames;
@@ -100,6 +105,7 @@ export class Connection implements ServerFrameHost {
     this.wheel = context.wheel;
     this.decompressor = context.decompressor;
     const output = new Output(context.pool);
+    this.output = output;
     this.sender = new Sender(output, limits.socketBytesMax);
     this.control = new ControlFrames(output);
     const flush = (): void => this.flush();
@@ -109,6 +115,8 @@ export class Connection implements ServerFrameHost {
       sendPing: () => this.ping(keepalivePing),
       keepaliveFailed: () => this.fail('keepalive ping timed out'),
     });
+    this.charges = options.budget && new ConnectionAccount(options.budget, this);
+    this.account = this.charges?.account;
     this.frames = new ServerFrames(this);
     this.handshake = options.clock.after(options.handshakeTimeoutMs, () => this.fail('http2 handshake timed out'));
   }
@@ -156,11 +164,17 @@ export class Connection implements ServerFrameHost {
     this.flushScheduled = false;
     if (this.earlyResponses.length > 0) this.resetEarlyResponses();
     this.writer.write();
+    this.charges?.update(0);
   }
 
   // ---- callbacks for calls and frames
 
+  throttle(): void {
+    this.writer.throttle();
+  }
+
   flushLater(): void {
+    this.charges?.update(this.output.sizeBytes);
     if (this.reading || this.flushScheduled) return;
     this.flushScheduled = true;
     this.context.flushSoon(this);
@@ -265,7 +279,7 @@ export class Connection implements ServerFrameHost {
     this.end();
   }
 
-  private fail(reason: string): void {
+  fail(reason: string): void {
     this.options.logger.warn('closing connection', { peer: this.peer, reason });
     this.destroy();
   }
@@ -292,5 +306,6 @@ export class Connection implements ServerFrameHost {
       this.streams.delete(call.id);
       call.abort();
     }
+    this.charges?.update(0);
   }
 }

@@ -7,6 +7,7 @@ import type { Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
 import type { Clock } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse } from '../http.ts';
+import { type H2Limits, initialWindowOf } from './connection-limits.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
 import { type HeaderField, isFieldValue } from './header-field.ts';
@@ -22,7 +23,7 @@ const noTrailers = Buffer.alloc(0);
 /** The connection interface that an exchange uses. */
 export interface HttpHost {
   readonly options: { readonly clock: Clock };
-  readonly limits: { readonly streamWindowBytes: number };
+  readonly limits: Pick<H2Limits, 'streamWindowBytes' | 'announcedWindowBytes'>;
   readonly sender: Sender;
   readonly socket: Socket;
   flushLater(): void;
@@ -127,7 +128,7 @@ export class HttpExchange extends Stream {
   private credit(): void {
     if (this.remoteClosed) return;
     const bytes = this.receivedBytes - this.request.readableLength - this.creditedBytes;
-    if (bytes < this.host.limits.streamWindowBytes / 2) return;
+    if (bytes < initialWindowOf(this.host.limits) / 2) return;
     this.creditedBytes += bytes;
     this.host.sendWindowUpdate(this.id, bytes);
   }

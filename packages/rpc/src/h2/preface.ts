@@ -3,7 +3,7 @@
  * side.
  */
 
-import type { H2Limits } from './connection-limits.ts';
+import { type H2Limits, initialWindowOf } from './connection-limits.ts';
 import type { ControlFrames } from './control-writer.ts';
 import { ErrorCode, prefaceText, Setting, windowDefault } from './frames.ts';
 import { ConnectionError } from './h2-errors.ts';
@@ -31,7 +31,7 @@ export function writeServerPreface(control: ControlFrames, limits: H2Limits, max
     // Omit the setting if unlimited (RFC 9113, 6.5.2). Some clients open as many streams as it
     // allows.
     ...(maxConcurrentStreams === noLimit ? [] : [[Setting.maxConcurrentStreams, maxConcurrentStreams] as const]),
-    [Setting.initialWindowSize, limits.streamWindowBytes],
+    [Setting.initialWindowSize, initialWindowOf(limits)],
     [Setting.maxHeaderListSize, limits.headerListBytesMax],
   ]);
   control.windowUpdate(0, limits.connectionWindowBytes - windowDefault);

@@ -5,7 +5,7 @@
 import { Status } from '@quorate/proto';
 import { StatusError } from '../error-status.ts';
 import type { ServeOptions } from '../server-options.ts';
-import type { H2Limits } from './connection-limits.ts';
+import { type H2Limits, initialWindowOf } from './connection-limits.ts';
 import type { Decompressor } from './decompressor.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
@@ -34,7 +34,7 @@ export abstract class RequestStream extends Stream {
   protected contentBytes: number;
   private body: RequestBody | undefined = undefined;
   /** Content bytes received, including message prefixes. */
-  private bodyBytes = 0;
+  bodyBytes = 0;
   /** Flow-controlled bytes received, and how many of them were credited back. */
   private receivedBytes = 0;
   private creditedBytes = 0;
@@ -98,6 +98,13 @@ export abstract class RequestStream extends Stream {
     this.paused = false;
     this.deliver();
     this.credit();
+  }
+
+  /** Lets the peer send `bytes` more, before they are consumed. */
+  protected extendWindow(bytes: number): void {
+    if (this.remoteClosed) return;
+    this.creditedBytes += bytes;
+    this.receivingHost.sendWindowUpdate(this.id, bytes);
   }
 
   /** Discards the buffered data. */
@@ -186,7 +193,7 @@ export abstract class RequestStream extends Stream {
   private credit(): void {
     if (this.remoteClosed || this.isDone) return;
     const bytes = this.receivedBytes - (this.body?.waitingBytes ?? 0) - this.creditedBytes;
-    if (bytes < this.receivingHost.limits.streamWindowBytes / 2) return;
+    if (bytes < initialWindowOf(this.receivingHost.limits) / 2) return;
     this.creditedBytes += bytes;
     this.receivingHost.sendWindowUpdate(this.id, bytes);
   }

@@ -247,6 +247,7 @@ export class Sender {
       }
     }
     stream.queuedBytes -= size;
+    stream.dequeuedBytes += size;
     this.queuedBytes -= size;
     if (stream.queuedBytes === 0) this.queuedStreams--;
     if (stream.queuedBytes === 0 || size >= usefulBytesMin) this.usefulFramesSent++;

@@ -18,9 +18,13 @@ export interface WriterParts {
   readonly flush: () => void;
 }
 
+/** One read of 64 KiB per pause is 2.6 MB/s. */
+const throttleMs = 25;
+
 export class SocketWriter {
   private readonly parts: WriterParts;
   private readingStopped = false;
+  private isThrottled = false;
   private resumeScheduled = false;
   private closed = false;
 
@@ -38,6 +42,18 @@ export class SocketWriter {
     sender.congested = pendingBytes > limits.socketBytesMax;
     if (pendingBytes > limits.socketBytesStop) this.stopReading();
     if (sender.hasScheduled && !sender.congested && sender.window > 0) this.resumeSoon();
+  }
+
+  /** Stops reading for a moment. A longer pause could withhold the frames that free memory. */
+  throttle(): void {
+    if (this.isThrottled) return;
+    const { socket, clock } = this.parts;
+    this.isThrottled = true;
+    socket.pause();
+    clock.after(throttleMs, () => {
+      this.isThrottled = false;
+      if (!this.readingStopped) socket.resume();
+    });
   }
 
   /** Flushes the output and ends the socket. Nothing is written afterward. */

@@ -19,6 +19,8 @@ export abstract class Stream {
   sendWindow: number;
   /** Number of bytes in {@link queue}. */
   queuedBytes = 0;
+  /** Number of bytes that have been sent from {@link queue}. */
+  dequeuedBytes = 0;
   /** Data that is waiting for flow control or the socket. */
   queue: Buffer[] | undefined = undefined;
   /** Bytes already sent from the first buffer in the queue. */

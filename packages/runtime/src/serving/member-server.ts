@@ -10,6 +10,7 @@
  */
 import { formatId, type Meter } from '@quorate/base';
 import {
+  type ByteBudget,
   clientReserve,
   clientVersionGuard,
   type HttpListener,
@@ -159,7 +160,8 @@ export class MemberServer {
     this.#observe(member);
     const health = this.#healthOf(memberHealth(member, { problems, host: this.#host }));
     const methods = this.#methods(member);
-    const gateway = lazyGateway(methods, { clock, logger, receiveBytesMax: this.#receiveBytesMax });
+    const { budget } = member;
+    const gateway = lazyGateway(methods, { clock, logger, budget, receiveBytesMax: this.#receiveBytesMax });
     const hasClientGateway = hasGateway || dashboardAt === 'client';
     const routes = makeRoutes({
       ...{ health, metrics, meter, logger },
@@ -180,7 +182,7 @@ export class MemberServer {
     for (const { text } of listenMetricsUrls) logger.info('serving metrics', { address: text });
     await published;
     if (this.#isStopping) return;
-    const rpc = await this.#serveRpc(methods);
+    const rpc = await this.#serveRpc(methods, budget);
     if (this.#isStopping) return rpc.close();
     this.#transport = rpc;
     const http = guarded(routes.client, hasClientGateway && !hasGateway);
@@ -249,7 +251,7 @@ export class MemberServer {
     return methods;
   }
 
-  #serveRpc(methods: readonly ServiceMethod[]): RpcTransport | Promise<RpcTransport> {
+  #serveRpc(methods: readonly ServiceMethod[], budget: ByteBudget | undefined): RpcTransport | Promise<RpcTransport> {
     const { clock, logger, meter } = this.#options;
     const { rpcTransport, maxConcurrentStreams, keepalive } = this.#config;
     if (rpcTransport === 'grpc-js' && keepalive.minTimeMs !== serveDefaults.keepalive.minTimeMs) {
@@ -261,6 +263,7 @@ export class MemberServer {
       clock,
       logger,
       receiveBytesMax: this.#receiveBytesMax,
+      budget,
       maxConcurrentStreams,
       keepalive,
       bytesReceived: bytes(

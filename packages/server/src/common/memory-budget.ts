@@ -1,8 +1,11 @@
 /**
- * Divides a container's memory limit among the buffers that grow with the write rate. Together they
- * get less than a quarter of it, because each leaves copies behind until the next garbage
+ * Divides a container's memory limit among the buffers that grow with the load. Together they
+ * get about a third of it, because each leaves copies behind until the next garbage
  * collection, and Node.js and the key index need the rest.
  */
+
+import type { Clock, Meter } from '@quorate/base';
+import { ByteBudget } from '@quorate/rpc';
 
 /** Upper bounds in bytes. Each component also has its own default, and uses the smaller one. */
 export interface MemoryBudget {
@@ -12,7 +15,9 @@ export interface MemoryBudget {
   readonly stagedBytes: number;
   /** Committed entries that are waiting to be applied. Beyond this, the log stops growing. */
   readonly backlogBytes: number;
-  /** A single response. */
+  /** Requests in flight. Each is copied several times, also on the other members. */
+  readonly requestBytes: number;
+  /** Responses that are being built or sent, and also the size of the largest one. */
   readonly responseBytes: number;
 }
 
@@ -27,6 +32,26 @@ export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): Mem
     logWindowBytes: limitBytes / 16,
     stagedBytes: limitBytes / 128,
     backlogBytes: limitBytes / 32,
+    requestBytes: callLimitBytes / 32,
     responseBytes: callLimitBytes / 8,
   };
+}
+
+/** Creates the byte budget of a member's calls and its metrics. There is none without a limit. */
+export function callBudget(limitBytes: number | undefined, clock: Clock, meter: Meter): ByteBudget | undefined {
+  if (limitBytes === undefined) return undefined;
+  const { requestBytes, responseBytes } = memoryBudget(limitBytes);
+  const budget = new ByteBudget(clock, requestBytes, responseBytes);
+  for (const name of ['requests', 'responses'] as const) {
+    const pool = budget[name];
+    const gauge = (metric: string, help: string, read: () => number): void =>
+      meter.observedGauge({ name: metric, help, labels: { pool: name } }, read);
+    gauge('quorate_call_budget_bytes', 'Size of the budget for calls.', () => pool.capacityBytes);
+    gauge(
+      'quorate_call_budget_used_bytes',
+      'Memory of admitted and waiting calls.',
+      () => pool.usedBytes + pool.queuedBytes,
+    );
+  }
+  return budget;
 }

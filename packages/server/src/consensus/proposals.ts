@@ -176,6 +176,11 @@ export class Proposals {
     return this.#pending.count;
   }
 
+  /** Whether the apply backlog is too long for {@link propose}. */
+  get isBacklogged(): boolean {
+    return this.#options.rawNode.committedIndex - this.#options.state.appliedIndex > applyLagMax;
+  }
+
   /** Returns whether a caller is waiting for request `id`. */
   isPending(id: number): boolean {
     return this.#pending.get(id - this.#idsBefore) !== undefined;

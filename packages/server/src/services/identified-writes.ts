@@ -10,7 +10,7 @@ import {
   openSessionMethod,
   RequestId,
 } from '@quorate/proto';
-import type { Metadata, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
+import type { Account, Metadata, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
 import { waitingForTokens } from './auth-waiting.ts';
 import type { MemberServices } from './services.ts';
 
@@ -60,6 +60,10 @@ class IdentifiedCall implements ServerCall {
 
   get socket(): Socket | undefined {
     return this.call.socket;
+  }
+
+  get account(): Account | undefined {
+    return this.call.account;
   }
 
   get timeoutMs(): number | undefined {

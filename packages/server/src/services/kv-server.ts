@@ -41,6 +41,7 @@ import type { StateMachine } from '../state/state-machine.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
 import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
+import { ReservedReply } from './reserved-reply.ts';
 
 export interface KvServerOptions {
   readonly clock: Clock;
@@ -150,7 +151,9 @@ export class KvServer {
         return;
       }
       const timed = this.#times.readonlyTxn(reply);
-      const run = (): void => this.#readonlyTxn(request, timed, call);
+      const share = call?.account?.responses;
+      const read = (out: Reply<TxnResponse>): void => this.#readonlyTxn(request, out, call);
+      const run = (): void => read(share === undefined ? timed : new ReservedReply(share, timed, call!, read));
       if (isSerializableTxn(request)) run();
       else this.#linearizable(timed, run);
     } catch (error) {
@@ -191,6 +194,21 @@ export class KvServer {
   }
 
   #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
+    const share = call?.account?.responses;
+    if (share === undefined) {
+      this.#readRange(request, reply, reply, call);
+      return;
+    }
+    const read = (reserved: Reply<RangeResponse>): void => this.#readRange(request, reply, reserved, call);
+    read(new ReservedReply(share, reply, call!, read));
+  }
+
+  #readRange(
+    request: RangeRequest,
+    timed: TimedReply<RangeResponse>,
+    reply: Reply<RangeResponse>,
+    call?: Credentials & ReadCall,
+  ): void {
     try {
       this.#options.access.check(call, 'range', request);
     } catch (error) {
@@ -198,7 +216,7 @@ export class KvServer {
       return;
     }
     if (request.revision > 0) this.#options.historyReaders.read(request.revision);
-    reply.startReading();
+    timed.startReading();
     this.#ranges.range(request, reply, call);
   }
 

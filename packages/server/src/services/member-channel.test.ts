@@ -44,8 +44,9 @@ function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = 
     ...identifiedWrites(kv),
     { ...openSessionMethod, kind: 'unary', handler: open } as ServiceMethod,
   ];
-  const channel = new MemberChannel(methods, { clock, logger: silentLogger, usesRequestIds });
-  return { clock, channel, received, calls: Calls.embedded(channel, { clock, random: new SeededRandom(1) }) };
+  const load = { isBacklogged: false, budget: undefined };
+  const channel = new MemberChannel(methods, { clock, logger: silentLogger, usesRequestIds, load });
+  return { load, clock, channel, received, calls: Calls.embedded(channel, { clock, random: new SeededRandom(1) }) };
 }
 
 /** Creates a member that fails calls with `code` until `untilMs`, except for the key `local`. */
@@ -142,6 +143,18 @@ describe('beyond the limit of writes in flight', () => {
     await first;
     expect(received).toHaveLength(writesInFlightMax);
   });
+});
+
+test.for([false, true])('writes wait in order while the member is backlogged (request IDs: %s)', async (hasIds) => {
+  const { calls, clock, load, received } = setUp(({ reply }) => reply.ok(PutResponse.create()), hasIds);
+  const send = (key: string): Promise<unknown> => calls.unary(put, { key: Buffer.from(key) });
+  load.isBacklogged = true;
+  const waiting = [send('x'), send('y')];
+  await clock.run(1_000);
+  expect(received).toEqual([]);
+  load.isBacklogged = false;
+  await clock.settle(Promise.all([...waiting, send('z')]));
+  expect(received.map(({ key }) => key)).toEqual(['x', 'y', 'z']);
 });
 
 test('stopping cancels exactly the unfinished calls, which fail with the reason of the handle', async () => {

@@ -21,10 +21,13 @@ import {
   KvError,
   kvService,
   leaseService,
+  openSessionMethod,
   PutResponse,
   Status,
 } from '@quorate/proto';
 import {
+  type Account,
+  type ByteBudget,
   cancelCall,
   listenForCancel,
   type Metadata,
@@ -45,10 +48,15 @@ export interface MemberChannelOptions {
   readonly credentials?: Credentials | undefined;
   /** Whether writes get request IDs, so that they can be retried. Default: false. */
   readonly usesRequestIds?: boolean;
+  /** The member whose load makes calls wait. Default: only the number of writes does. */
+  readonly load?: { readonly isBacklogged: boolean; readonly budget: ByteBudget | undefined };
 }
 
 /** Maximum writes in flight. A member rejects proposals when it is 5,000 entries behind. */
 export const writesInFlightMax = 4_000;
+
+/** How often waiting writes check whether an overloaded member accepts them again. */
+const overloadPollMs = 5;
 
 /** Paths of the writes that block only on the member, unlike lock and election calls. */
 const queuedWrites: ReadonlySet<string> = new Set(
@@ -56,13 +64,17 @@ const queuedWrites: ReadonlySet<string> = new Set(
     .flatMap(({ methods }): AnyMethod[] => Object.values(methods))
     .filter(({ effect, requestStream }) => effect !== 'read' && !requestStream)
     .concat([...identifiedMethods.values()])
-    .map(({ path }) => path),
+    .map(({ path }) => path)
+    .concat(openSessionMethod.path),
 );
 
 const noMetadata = new OwnMetadata();
 const requireLeader = new OwnMetadata({ hasleader: 'true' });
 
-/** Submits calls in order, with at most {@link writesInFlightMax} writes in flight. */
+/**
+ * Submits calls in order. Writes wait while {@link writesInFlightMax} are in flight, the member is
+ * backlogged or the byte budget is used up.
+ */
 export class MemberChannel implements Channel, InProcessChannel {
   readonly inProcess: InProcessChannel = this;
   readonly carriesAnyPath: boolean;
@@ -71,6 +83,7 @@ export class MemberChannel implements Channel, InProcessChannel {
   /** The writes that wait for their turn. Their callers hold the memory anyway. */
   readonly #queued = new Fifo<{ readonly call: UnaryCall; readonly request: Buffer }>();
   #writesInFlight = 0;
+  #poll: Timer | undefined;
   #isStopped = false;
 
   constructor(methods: readonly ServiceMethod[], options: MemberChannelOptions) {
@@ -125,13 +138,35 @@ export class MemberChannel implements Channel, InProcessChannel {
   /** Fails all current and future calls with UNAVAILABLE. */
   stop(): void {
     this.#isStopped = true;
+    this.#poll?.cancel();
     for (const call of this.#calls.all()) call.abort(stopped(call.method !== undefined));
   }
 
   #submit(call: UnaryCall, request: Buffer): void {
     if (!queuedWrites.has(call.path)) this.#start(call, request);
-    else if (this.#writesInFlight < writesInFlightMax) this.#write(call, request);
+    else if (this.#queued.length === 0 && this.#accepts(request)) this.#write(call, request);
+    else this.#enqueue(call, request);
+  }
+
+  #accepts(request: Buffer): boolean {
+    const { account, options } = this.#calls;
+    if (this.#writesInFlight >= writesInFlightMax || options.load?.isBacklogged === true) return false;
+    return account === undefined || account.requests.fits(request.length);
+  }
+
+  #enqueue(call: UnaryCall, request: Buffer): void {
+    if (this.#isStopped) this.#start(call, request);
     else this.#queued.push({ call, request });
+    this.#pollIfIdle();
+  }
+
+  /** With no write in flight, no completion starts the next one. */
+  #pollIfIdle(): void {
+    if (this.#writesInFlight > 0 || this.#queued.length === 0 || this.#isStopped) return;
+    this.#poll ??= this.#calls.options.clock.after(overloadPollMs, () => {
+      this.#poll = undefined;
+      this.#startQueued();
+    });
   }
 
   #start(call: ChannelCall, input: Buffer | RequestQueue<unknown>): void {
@@ -145,22 +180,25 @@ export class MemberChannel implements Channel, InProcessChannel {
   #write(call: UnaryCall, request: Buffer): void {
     this.#writesInFlight++;
     call.onFinish = this.#written;
+    this.#calls.account?.requests.add(request.length);
+    call.requestBytes = request.length;
     this.#start(call, request);
   }
 
-  readonly #written = (): void => {
+  readonly #written = (requestBytes: number): void => {
+    this.#writesInFlight--;
+    this.#calls.account?.requests.add(-requestBytes);
     // A write finishes while its entry is being applied, which is no time to propose the next one.
     if (this.#queued.length > 0) microtask(this.#startQueued);
-    else this.#writesInFlight--;
   };
 
   readonly #startQueued = (): void => {
-    this.#writesInFlight--;
-    for (let next = this.#queued.shift(); next !== undefined; next = this.#queued.shift()) {
-      if (next.call.isOver) continue;
-      this.#write(next.call, next.request);
-      return;
+    for (let next = this.#queued.peek(); next !== undefined; next = this.#queued.peek()) {
+      if (!next.call.isOver && !this.#accepts(next.request)) break;
+      this.#queued.shift();
+      if (!next.call.isOver) this.#write(next.call, next.request);
     }
+    this.#pollIfIdle();
   };
 }
 
@@ -170,10 +208,12 @@ export class MemberChannel implements Channel, InProcessChannel {
  */
 class OpenCalls {
   readonly options: MemberChannelOptions;
+  readonly account: Account | undefined;
   #last: ChannelCall | undefined;
 
   constructor(options: MemberChannelOptions) {
     this.options = options;
+    this.account = options.load?.budget?.open({ waitsForever: true });
   }
 
   add(call: ChannelCall): void {
@@ -207,7 +247,8 @@ abstract class ChannelCall implements ServerCall {
   readonly signal: AbortSignal | undefined;
   /** Undefined until the call has started. */
   method: ServiceMethod | undefined;
-  onFinish: (() => void) | undefined;
+  onFinish: ((requestBytes: number) => void) | undefined;
+  requestBytes = 0;
   isOver = false;
   cancelled = false;
   cancelListeners: (() => void)[] | undefined;
@@ -231,6 +272,10 @@ abstract class ChannelCall implements ServerCall {
 
   get peer(): string {
     return endpoint;
+  }
+
+  get account(): Account | undefined {
+    return this.calls.account;
   }
 
   get commonName(): string | undefined {
@@ -290,7 +335,7 @@ abstract class ChannelCall implements ServerCall {
     this.deadline?.cancel();
     this.signal?.removeEventListener('abort', this);
     this.calls.delete(this);
-    this.onFinish?.();
+    this.onFinish?.(this.requestBytes);
     return true;
   }
 

@@ -4,8 +4,15 @@
  * compaction. A canceled call stops at its next slice. RangeStream sends the same slices as
  * separate messages, paced by the client.
  */
-import { RangeScan, rangeResponse, readonlyTxnResponse, type ScanStep } from '@quorate/apply';
-import type { Clock, Timer } from '@quorate/base';
+import {
+  measureRange,
+  RangeScan,
+  ResponseLimit,
+  rangeResponse,
+  readonlyTxnResponse,
+  type ScanStep,
+} from '@quorate/apply';
+import { type Clock, finishSteps, type Timer } from '@quorate/base';
 import type { PinnedRead, Store } from '@quorate/mvcc';
 import {
   encodeRangeHead,
@@ -23,13 +30,15 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import { type Reply, type ServerCall, type ServerStream, StatusError, type Waiter } from '@quorate/rpc';
 import { SliceQueue } from '../common/slice-queue.ts';
+import { responseTooLarge } from '../consensus/reply.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ExpensiveReads } from './expensive-reads.ts';
 import { readLongList } from './long-list.ts';
+import { ReservedReply } from './reserved-reply.ts';
 
 export interface RangeServerOptions {
   readonly clock: Clock;
@@ -42,7 +51,7 @@ export interface RangeServerOptions {
 }
 
 /** The call that a read serves. Reads from within the member have neither field. */
-export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer'>>;
+export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'account' | 'onCancel'>>;
 
 /**
  * Limits for reading or sorting in one turn. A slice takes about 1 ms, and can delay each step of a
@@ -51,6 +60,8 @@ export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer'>>;
 const slice = { sizeBytesMax: 256 * 1024, keysMax: 250 } as const;
 /** Limits for the first slice when workers are available to read the rest of a large range. */
 const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
+/** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
+const measuredKeysMax = 2_000;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
 /**
@@ -74,7 +85,12 @@ export class RangeServer {
     try {
       const { headers, state } = this.#options;
       if (request.rangeEnd.length === 0 || (request.countOnly && request.revision <= 0)) {
-        reply.encoded(rangeResponse(state().store.read(), request, headers.prefix()));
+        const view = state().store.read();
+        // While reads wait for the budget, a value would probably be read only to be discarded.
+        if (reply instanceof ReservedReply && reply.share.pool.waiting.size > 0) {
+          reply.reserve(finishSteps(measureRange(view, request, 1, reply.bytesMax)), 'final');
+        }
+        reply.encoded(rangeResponse(view, request, headers.prefix()));
       } else {
         this.#scan(request, reply, call);
       }
@@ -88,7 +104,11 @@ export class RangeServer {
     const { clock, headers, state } = this.#options;
     const { store } = state();
     const view = store.pin();
-    const steps = readonlyTxnResponse(view, request, headers.prefix(), slice.keysMax);
+    const limit =
+      reply instanceof ReservedReply
+        ? new ResponseLimit(reply.bytesMax + 1, (bytes) => reply.reserve(bytes, 'growing'))
+        : undefined;
+    const steps = readonlyTxnResponse(view, request, headers.prefix(), slice.keysMax, limit);
     const step = (): void => {
       const startedMs = clock.nowMs();
       try {
@@ -97,6 +117,7 @@ export class RangeServer {
           const { done, value } = steps.next();
           if (done === true) {
             view.release();
+            if (value === undefined) throw responseTooLarge();
             reply.encoded(value);
             return;
           }
@@ -124,8 +145,16 @@ export class RangeServer {
 
   #scan(request: RangeRequest, reply: Reply<RangeResponse>, call: ReadCall | undefined): void {
     const { store } = this.#options.state();
-    const { view, scan } = pinnedScan(store, request);
+    const reserved = reply instanceof ReservedReply ? reply : undefined;
+    const { view, scan } = pinnedScan(store, request, reserved?.bytesMax);
+    let measuring = reserved && measureRange(view, request, measuredKeysMax, reserved.bytesMax);
     const pieces: Buffer[] = [];
+    let bytes = 0;
+    const addPiece = (piece: Buffer): void => {
+      pieces.push(piece);
+      bytes += piece.length;
+      reserved?.reserve(bytes + scan.sorterBytes, 'growing');
+    };
     const { clock, expensive, listThreads } = this.#options;
     let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
     /** When the scan went past its first slice. */
@@ -137,22 +166,29 @@ export class RangeServer {
     const finish = (): void => {
       view.release();
       reply.pieces([this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]);
-      const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
       const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
       expensive.record({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
     };
     const step = (): void => {
       try {
         this.#checkActive(store, call);
+        const measured = measuring?.next();
+        if (measured !== undefined && measured.done !== true) {
+          this.#slices.add(step);
+          return;
+        }
+        measuring = undefined;
+        if (measured !== undefined) reserved!.reserve(measured.value, 'final');
         const isRead = scan.step(limits);
         limits = slice;
+        reserved?.reserve(bytes + scan.sorterBytes, 'growing');
         if (isRead && pieces.length === 0 && scan.readyCount <= slice.keysMax) {
           view.release();
           const headerPrefix = this.#options.headers.prefix();
           reply.encoded(encodeRangeResponse({ headerPrefix, ...scan.parts() }));
           return;
         }
-        if (scan.readyCount > 0) pieces.push(encodeRangePiece(scan.take(slice.keysMax)));
+        if (scan.readyCount > 0) addPiece(encodeRangePiece(scan.take(slice.keysMax)));
         if (isRead && scan.readyCount === 0) {
           finish();
           return;
@@ -168,7 +204,7 @@ export class RangeServer {
             keysOnly: request.keysOnly,
             soon: (next) => this.#slices.add(next),
             checkActive: () => this.#checkActive(store, call),
-            onPiece: (piece) => pieces.push(piece),
+            onPiece: addPiece,
             onEnd: finish,
             onError: fail,
           });
@@ -182,10 +218,29 @@ export class RangeServer {
 
   #stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     const { store } = this.#options.state();
-    const { view, scan } = pinnedScan(store, request);
+    const share = call.account?.responses;
+    const { view, scan } = pinnedScan(store, request, share?.pool.capacityBytes);
     const pin = new StreamPin(view, this.#options.clock);
     let isFirst = true;
+    const fail = (error: unknown): void => {
+      pin.release();
+      stream.fail(error);
+    };
+    const start = (): void => {
+      share!.add(-slice.sizeBytesMax);
+      pin.drained();
+      read();
+    };
+    const waiter: Waiter = { bytes: slice.sizeBytesMax, queuedBytes: 0, start, fail };
     const step = (): void => {
+      if (share === undefined || call.cancelled || share.admits(waiter.bytes)) {
+        read();
+        return;
+      }
+      pin.blocked();
+      share.wait(waiter);
+    };
+    const read = (): void => {
       try {
         this.#checkActive(store, call);
         const isRead = scan.step(slice);
@@ -202,11 +257,13 @@ export class RangeServer {
         if (piece === undefined || stream.sendEncoded(encodeRangeStreamResponse(piece))) this.#slices.add(step);
         else pin.blocked();
       } catch (error) {
-        pin.release();
-        stream.fail(error);
+        fail(error);
       }
     };
-    call.onCancel(() => pin.release());
+    call.onCancel(() => {
+      pin.release();
+      share?.cancel(waiter);
+    });
     stream.onDrain(() => {
       pin.drained();
       this.#slices.add(step);
@@ -241,10 +298,14 @@ export function assertStreamable(request: RangeRequest): void {
 }
 
 /** Throws KvError for an invalid request, leaving nothing pinned. */
-function pinnedScan(store: Store, request: RangeRequest): { readonly view: PinnedRead; readonly scan: RangeScan } {
+function pinnedScan(
+  store: Store,
+  request: RangeRequest,
+  responseBytesMax?: number,
+): { readonly view: PinnedRead; readonly scan: RangeScan } {
   const view = store.pin();
   try {
-    return { view, scan: new RangeScan(view, request) };
+    return { view, scan: new RangeScan(view, request, responseBytesMax) };
   } catch (error) {
     view.release();
     throw error;

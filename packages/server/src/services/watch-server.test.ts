@@ -6,12 +6,13 @@ import { noLeases, Store, WatchHub } from '@quorate/mvcc';
 import {
   EventEventType,
   KvError,
+  Status,
   WatchCreateRequest,
   WatchCreateRequestFilterType,
   WatchRequest,
   WatchResponse,
 } from '@quorate/proto';
-import type { ClientStream, ServerCall, ServerStream } from '@quorate/rpc';
+import { type Account, ByteBudget, type ClientStream, type ServerCall, type ServerStream } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
@@ -83,14 +84,14 @@ class Ends {
   #cancelled: () => void = () => {};
   #drained: () => void = () => {};
 
-  constructor() {
+  constructor(account?: Account) {
     const requests: ClientStream<WatchRequest> = {
       onMessage: (fn) => (this.#take = fn),
       onEnd: () => {},
       pause: () => (this.isPaused = true),
       resume: () => (this.isPaused = false),
     };
-    const call = { onCancel: (fn: () => void) => (this.#cancelled = fn) } as unknown as ServerCall;
+    const call = { account, onCancel: (fn: () => void) => (this.#cancelled = fn) } as unknown as ServerCall;
     const stream = {
       sendHeaders: () => {},
       onDrain: (fn: () => void) => (this.#drained = fn),
@@ -333,4 +334,44 @@ test('fails all watch streams when the member stops, so that clients fail over',
   clock.advance(5 * intervalMs);
   expect(streams[0]!.lines()).toEqual(['0@1 created']);
   expect([hub.watcherCount, hub.streamCount]).toEqual([0, 0]);
+});
+
+describe('while the byte budget is used up', () => {
+  const large = 'v'.repeat(100_000);
+
+  function setUp(keys: readonly string[]) {
+    const budget = new ByteBudget(clock, 0, 1_000_000);
+    const other = budget.open().responses;
+    other.add(1_000_000);
+    const streams = keys.map((key) => {
+      const ends = new Ends(budget.open());
+      ends.create({ key });
+      ends.lines();
+      return ends;
+    });
+    return { pool: budget.responses, other, streams };
+  }
+
+  test('large events wait in shared memory, small ones pass, and none is lost', () => {
+    const { pool, other, streams } = setUp(['a', 'a', 'b']);
+    put(['a', large]);
+    put(['a', 'next'], ['b', 'small']);
+    clock.advance(0);
+    expect(streams.map((ends) => ends.lines())).toEqual([[], [], ['0@3 b=small']]);
+    expect(Math.round(pool.queuedBytes / large.length)).toBe(1);
+    other.add(-1_000_000);
+    clock.advance(0);
+    const both = ['0@2 a=vvvvv', '0@3 a=next'];
+    expect(streams.map((ends) => ends.lines())).toEqual([both, both, []]);
+    expect([pool.usedBytes, pool.queuedBytes, streams[0]!.isPaused]).toEqual([0, 0, false]);
+  });
+
+  test('a stream fails as unavailable if it waits too long, or at the hard limit', () => {
+    const { pool, streams } = setUp(['a', 'b']);
+    put(['a', large], ['b', large.repeat(10)]);
+    expect(streams.map(({ failure }) => failure)).toMatchObject([undefined, { status: Status.UNAVAILABLE }]);
+    clock.advance(15_000);
+    expect(streams[0]!.failure).toMatchObject({ status: Status.UNAVAILABLE });
+    expect([pool.queuedBytes, hub.watcherCount]).toEqual([0, 0]);
+  });
 });

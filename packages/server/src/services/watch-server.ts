@@ -26,6 +26,7 @@ import { type Access, OwnMetadata } from '../auth/access.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
 import { EventBatcher } from './event-batcher.ts';
+import { type HeldEvents, HeldResponses } from './held-responses.ts';
 
 export interface WatchServerOptions {
   readonly clock: Clock;
@@ -98,6 +99,7 @@ export class WatchServer {
   readonly #times: SendTimes;
   readonly #sessions = new Set<WatchSession>();
   readonly #encoder: BatchEncoder;
+  readonly #heldEvents: HeldEvents = new Map();
 
   constructor(options: WatchServerOptions) {
     this.#options = options;
@@ -114,6 +116,7 @@ export class WatchServer {
       stream,
       onClose,
       times: this.#times,
+      heldEvents: this.#heldEvents,
     });
     this.#sessions.add(session);
   };
@@ -153,6 +156,7 @@ interface Ends {
   /** Called once when the session closes. */
   readonly onClose: () => void;
   readonly times: SendTimes;
+  readonly heldEvents: HeldEvents;
 }
 
 /** Options of a watch that the hub does not need. */
@@ -171,13 +175,26 @@ class WatchSession implements WatchSink {
   readonly #watches: ReturnType<WatchHub['open']>;
   readonly #settings = new Map<Watcher, WatchSettings>();
   readonly #ticker: ProgressTicker;
+  readonly #encoder: BatchEncoder;
+  /** Undefined without a byte budget. */
+  readonly #held: HeldResponses | undefined;
+  /** Whether the stream has not drained since it was last full. */
+  #isFull = false;
   #isClosed = false;
 
   constructor(options: WatchServerOptions, encoder: BatchEncoder, ends: Ends) {
     const { requests, call, stream } = ends;
     const { clock, random, progressIntervalMs } = options;
     this.#options = options;
-    this.#batcher = new EventBatcher(clock, (watchId, batch) => this.#sent(encoder.encode(watchId, batch)));
+    this.#batcher = new EventBatcher(clock, (watchId, batch) => this.#sendEvents(watchId, batch));
+    this.#encoder = encoder;
+    this.#held =
+      call.account &&
+      new HeldResponses(call.account.responses, ends.heldEvents, {
+        send: (response) => this.#sent(response),
+        released: () => this.#resume(),
+        fail: (error) => this.#abort(error),
+      });
     this.#ends = ends;
     this.#watches = options.hub.open(this);
     this.#ticker = new ProgressTicker({ clock, random, intervalMs: progressIntervalMs, tick: () => this.#tick() });
@@ -186,9 +203,8 @@ class WatchSession implements WatchSink {
     // handler.
     call.onCancel(() => this.#close());
     stream.onDrain(() => {
-      if (this.#isClosed) return;
-      requests.resume();
-      this.#watches.resume();
+      this.#isFull = false;
+      this.#resume();
     });
     // Clients wait for the headers before they consider the stream open.
     stream.sendHeaders();
@@ -207,6 +223,11 @@ class WatchSession implements WatchSink {
   fail(error: unknown): void {
     if (this.#isClosed) return;
     this.#batcher.flush();
+    this.#abort(error);
+  }
+
+  #abort(error: unknown): void {
+    if (this.#isClosed) return;
     this.#close();
     this.#ends.stream.fail(error);
   }
@@ -354,7 +375,32 @@ class WatchSession implements WatchSink {
 
   #send(parts: Parts): boolean {
     this.#batcher.flush();
-    return this.#sent(encodeWatchResponse({ ...plain, headerPrefix: this.#options.headers.prefix(), ...parts }));
+    const response = { ...plain, headerPrefix: this.#options.headers.prefix(), ...parts };
+    if (this.#held?.mustHold(response.events) !== true) return this.#sent(encodeWatchResponse(response));
+    return this.#hold(response.events, () => encodeWatchResponse(response));
+  }
+
+  #sendEvents(watchId: bigint, batch: WatchBatch): boolean {
+    if (this.#held?.mustHold(batch.events) !== true) return this.#sent(this.#encoder.encode(watchId, batch));
+    return this.#hold(batch.events, this.#encoder.encode.bind(this.#encoder, watchId, batch));
+  }
+
+  #hold(events: readonly Buffer[], encode: () => Buffer): false {
+    if (this.#isClosed) return false;
+    this.#pause();
+    this.#held!.hold(events, encode);
+    return false;
+  }
+
+  #pause(): void {
+    this.#watches.block();
+    this.#ends.requests.pause();
+  }
+
+  #resume(): void {
+    if (this.#isClosed || this.#isFull || this.#held?.isEmpty === false) return;
+    this.#ends.requests.resume();
+    this.#watches.resume();
   }
 
   /** Sends a response. If the stream is full, also pauses requests, since each needs a response. */
@@ -362,8 +408,8 @@ class WatchSession implements WatchSink {
     if (this.#isClosed) return false;
     const takesMore = this.#ends.stream.sendEncoded(bytes);
     if (!takesMore) {
-      this.#watches.block();
-      this.#ends.requests.pause();
+      this.#isFull = true;
+      this.#pause();
     }
     return takesMore;
   }
@@ -373,6 +419,7 @@ class WatchSession implements WatchSink {
     this.#isClosed = true;
     this.#ticker.stop();
     this.#batcher.discard();
+    this.#held?.discard();
     this.#watches.close();
     this.#settings.clear();
     this.#ends.onClose();

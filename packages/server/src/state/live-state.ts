@@ -7,8 +7,8 @@ import type { Backend } from '@quorate/backend';
 import { invariant } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, type Message } from '@quorate/proto';
+import { type ByteBudget, lightBytes } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
-import { memoryBudget } from '../common/memory-budget.ts';
 import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
 import { confChangeOf } from '../consensus/conf-change.ts';
@@ -29,6 +29,7 @@ export interface LiveStateOptions {
   readonly identity: PeerIdentity;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
+  readonly budget?: ByteBudget | undefined;
 }
 
 /** The components that are notified of the effects of applied entries. */
@@ -120,10 +121,9 @@ export class LiveState implements ReplicatedStateMachine {
   }
 
   async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { config, runtime, identity } = this.#options;
+    const { config, runtime, identity, budget } = this.#options;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
-    const { responseBytes } = memoryBudget(runtime.memoryLimitBytes);
     const state = await StateMachine.open({
       config,
       runtime,
@@ -133,7 +133,7 @@ export class LiveState implements ReplicatedStateMachine {
       authListener,
       hooks: {
         resolve: (requestId, result, nowMs) => proposals.resolve(requestId, result, nowMs),
-        responseBytesMax: (requestId) => (proposals.isPending(requestId) ? responseBytes : 0),
+        responseBytesMax: (requestId) => (proposals.isPending(requestId) ? responseBytesMax(budget) : 0),
         headerPrefix: () => headers.prefix(),
         applyConfChange: (entry) =>
           rawNode.applyConfChange(confChangeOf(entry), entry.index) ?? this.#assertOpen().applyLoop.confState,
@@ -239,4 +239,11 @@ export class LiveState implements ReplicatedStateMachine {
     invariant(state !== undefined, 'state machine is not open');
     return state;
   }
+}
+
+/** Apply cannot wait for the budget, so the response to a write may use it up to the hard limit. */
+function responseBytesMax(budget: ByteBudget | undefined): number {
+  if (budget === undefined) return Number.POSITIVE_INFINITY;
+  const { capacityBytes, headroomBytes } = budget.responses;
+  return Math.min(capacityBytes, Math.max(headroomBytes, lightBytes));
 }

@@ -18,7 +18,12 @@ export interface ManualMember {
   readonly receive: (state: SnapshotStream) => ReturnType<PeerHandler['receiveSnapshot']>;
 }
 
-export function manualMember(config: MemberConfig, stores: BackendFactory, disk: Disk): ManualMember {
+export function manualMember(
+  config: MemberConfig,
+  stores: BackendFactory,
+  disk: Disk,
+  memoryLimitBytes?: number,
+): ManualMember {
   const clock = new ManualClock();
   const failures: unknown[] = [];
   let handler: PeerHandler | undefined;
@@ -49,6 +54,7 @@ export function manualMember(config: MemberConfig, stores: BackendFactory, disk:
     peers,
     backends: stores,
     disk,
+    memoryLimitBytes,
     random: new SeededRandom(1),
     checksum: crc32c,
     logger: silentLogger,

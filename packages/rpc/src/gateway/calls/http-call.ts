@@ -5,6 +5,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Clock, Logger, Timer } from '@quorate/base';
 import { JsonError, type MessageReader, Status } from '@quorate/proto';
+import type { Account, ByteBudget } from '../../byte-budget.ts';
+import { CallCharge } from '../../call-charge.ts';
 import { cancelCall, listenForCancel } from '../../cancellation.ts';
 import { type RpcStatus, StatusError, toStatus } from '../../error-status.ts';
 import { type HttpRequest, type HttpResponse, peerOf } from '../../http.ts';
@@ -18,6 +20,7 @@ export interface CallContext {
   readonly reader: MessageReader;
   /** Maximum size of an encoded request message. */
   readonly receiveBytesMax: number;
+  readonly budget?: ByteBudget | undefined;
 }
 
 /** An HTTP request and its response. */
@@ -35,6 +38,7 @@ export abstract class HttpCall implements ServerCall {
   readonly timeoutMs: number | undefined;
   cancelled = false;
   cancelListeners: (() => void)[] | undefined;
+  readonly charge: CallCharge | undefined;
   protected readonly method: ServiceMethod;
   protected readonly request: HttpRequest;
   protected readonly response: HttpResponse;
@@ -51,6 +55,9 @@ export abstract class HttpCall implements ServerCall {
     this.request = request;
     this.response = response;
     this.context = context;
+    const { socket } = request;
+    const progress = (): number => socket.bytesRead + socket.bytesWritten - socket.writableLength;
+    this.charge = context.budget && new CallCharge(context.budget, { progress, evict: () => response.destroy() });
     response.on('close', () => this.#cancel());
     // The 'close' event follows and handles cleanup.
     response.on('error', () => {});
@@ -58,6 +65,10 @@ export abstract class HttpCall implements ServerCall {
     if (this.timeoutMs === undefined) return;
     const late = new StatusError(Status.DEADLINE_EXCEEDED, 'context deadline exceeded');
     this.#deadline = context.clock.after(this.timeoutMs, () => this.abort(late));
+  }
+
+  get account(): Account | undefined {
+    return this.charge?.account;
   }
 
   get peer(): string {
@@ -108,6 +119,7 @@ export abstract class HttpCall implements ServerCall {
   }
 
   #cancel(): void {
+    this.charge?.close();
     if (this.finish()) cancelCall(this);
   }
 }

@@ -63,10 +63,13 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   #write(line: string): void {
     if (!this.#hasResponded) this.response.setHeader('Content-Type', 'application/json');
     this.#hasResponded = true;
-    this.response.write(line);
+    this.response.write(line, this.charge && this.#countUnsent);
+    this.#countUnsent();
     // Otherwise, Node.js 24 and later merge all writes of a tick into one chunk.
     if (this.response.writableCorked > 0) this.response.uncork();
   }
+
+  readonly #countUnsent = (): void => this.charge?.setUnsent(this.queuedBytes);
 
   // ---- requests
 

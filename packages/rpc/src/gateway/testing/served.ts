@@ -3,6 +3,7 @@
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
 import { silentLogger } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
+import type { ByteBudget } from '../../byte-budget.ts';
 import { serveH2 } from '../../h2/grpc-server.ts';
 import { Port } from '../../port.ts';
 import { serveDefaults } from '../../server-options.ts';
@@ -27,9 +28,13 @@ interface OpenRequest {
   readonly response: Promise<IncomingMessage>;
 }
 
-export async function serveGateway(methods: readonly ServiceMethod[], receiveBytesMax = 10_000): Promise<Served> {
+export async function serveGateway(
+  methods: readonly ServiceMethod[],
+  receiveBytesMax = 10_000,
+  budget?: ByteBudget,
+): Promise<Served> {
   const options = { clock, logger: silentLogger };
-  const gateway = new Gateway(methods, { ...options, receiveBytesMax });
+  const gateway = new Gateway(methods, { ...options, receiveBytesMax, budget });
   const port = await Port.listen({ ...options, host: '127.0.0.1', port: 0 });
   const rpc = serveH2(methods, { ...serveDefaults, ...options });
   port.serve({

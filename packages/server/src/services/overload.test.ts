@@ -1,0 +1,114 @@
+/**
+ * Embedded calls on a member whose memory limit allows 2 MiB of requests and 8 MiB of responses.
+ */
+import { MemoryBackendFactory } from '@quorate/backend';
+import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
+import { Calls } from '@quorate/client/internal';
+import { kvService, PutRequest, RangeRequest, RangeRequestSortTarget, RequestOp, Status } from '@quorate/proto';
+import { Share } from '@quorate/rpc';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { memberDefaults } from '../config.ts';
+import type { Member } from '../member.ts';
+import { type ManualMember, manualMember } from '../testing/manual-member.ts';
+import { MemberChannel } from './member-channel.ts';
+import { keyServices } from './services.ts';
+
+const { put, range, rangeStream, txn } = kvService.methods;
+const mib = 1024 * 1024;
+const keyCount = 40;
+const all = { key: Buffer.from('k'), rangeEnd: Buffer.from('l') };
+const read = (more: Partial<RangeRequest>): RequestOp =>
+  RequestOp.create({ requestRange: RangeRequest.create({ ...all, ...more }) });
+
+let host: ManualMember;
+let member: Member;
+let calls: Calls;
+let peakRequestBytes = 0;
+
+beforeAll(async () => {
+  const initialCluster = [{ name: 'm1', peerUrls: ['http://127.0.0.1:2380'] }];
+  const config = { ...memberDefaults, name: 'm1', initialCluster, advertiseClientUrls: [] };
+  host = manualMember(config, new MemoryBackendFactory(), new MemoryDisk(), 64 * mib);
+  member = await host.start();
+  await host.until(member.published());
+  const { clock } = host;
+  const channel = new MemberChannel(keyServices(member), { clock, logger: silentLogger, load: member });
+  calls = Calls.embedded(channel, { clock, random: new SeededRandom(1) });
+  const value = Buffer.alloc(mib / 4);
+  const puts = Array.from({ length: keyCount }, (_, i) => calls.unary(put, { key: Buffer.from(`k${i}`), value }));
+  peakRequestBytes = member.budget!.requests.usedBytes;
+  await host.until(Promise.all(puts));
+});
+
+afterEach(() => {
+  expect([member.budget!.requests.usedBytes, member.budget!.responses.usedBytes, host.failures]).toEqual([0, 0, []]);
+});
+
+afterAll(() => host.until(member.stop()));
+
+test('a burst of writes waits for the budget', () => {
+  expect(peakRequestBytes).toBeGreaterThan(mib / 2);
+  expect(peakRequestBytes).toBeLessThan(1.5 * mib);
+  expect(member.state.store.currentRevision).toBe(keyCount + 1);
+});
+
+const reads = {
+  range: async (limit: number) => (await calls.unary(range, { ...all, limit })).kvs,
+  'sorted range': async (limit: number) =>
+    (await calls.unary(range, { ...all, limit, sortTarget: RangeRequestSortTarget.MOD })).kvs,
+  transaction: async (limit: number) =>
+    (await calls.unary(txn, { success: [read({ limit })] })).responses[0]!.responseRange!.kvs,
+};
+
+test.for(Object.entries(reads))('a %s that cannot fit is rejected with advice', async ([, list]) => {
+  const rejection = { status: Status.RESOURCE_EXHAUSTED, message: expect.stringContaining('paginate') };
+  await expect(host.until(list(0))).rejects.toMatchObject(rejection);
+});
+
+test.for(Object.entries(reads))('each of many concurrent reads of a %s takes its turn', async ([, list]) => {
+  const pool = member.budget!.responses;
+  const add = Share.prototype.add;
+  let peakBytes = 0;
+  const spy = vi.spyOn(Share.prototype, 'add').mockImplementation(function (this: Share, bytes) {
+    add.call(this, bytes);
+    peakBytes = Math.max(peakBytes, pool.usedBytes);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const limits = [30, 10, 10, 10, 10, 1, 10, 10];
+  const lists = await host.until(Promise.all(limits.map(list)));
+  expect(lists.map(({ length }) => length)).toEqual(limits);
+  expect(peakBytes).toBeGreaterThan(7 * mib);
+  expect(peakBytes).toBeLessThanOrEqual(12 * mib);
+});
+
+test('reads wait while the budget is used up, except for small ones', async () => {
+  const other = member.budget!.open().responses;
+  other.add(8 * mib);
+  const done: string[] = [];
+  const stream = async (): Promise<void> => {
+    for await (const _ of calls.serverStream(rangeStream, all));
+  };
+  const large = Object.entries({
+    get: calls.unary(range, { key: Buffer.from('k1') }),
+    list: reads.range(2),
+    stream: stream(),
+  });
+  const finished = Promise.all(large.map(([name, call]) => call.then(() => done.push(name))));
+  await host.until(calls.unary(range, { ...all, keysOnly: true }));
+  await host.clock.run(20_000);
+  expect(done).toEqual([]);
+  other.add(-8 * mib);
+  await host.until(finished);
+  expect(done.sort()).toEqual(['get', 'list', 'stream']);
+});
+
+test('a write whose response cannot fit reports that it was applied', async () => {
+  const write = RequestOp.create({ requestPut: PutRequest.create({ key: Buffer.from('a') }) });
+  const revision = member.state.store.currentRevision + 1;
+  await expect(host.until(calls.unary(txn, { success: [write, read({})] }))).rejects.toMatchObject({
+    status: Status.UNKNOWN,
+    sent: true,
+    message: expect.stringContaining(`the write was applied at revision ${revision}`),
+  });
+  expect(member.state.store.currentRevision).toBe(revision);
+});
