@@ -233,19 +233,22 @@ export class Sender {
     this.frameHeader(size, FrameType.data, 0, stream.id);
     const queue = stream.queue!;
     let left = size;
+    let sentCount = 0;
     while (left > 0) {
-      const first = queue[0]!;
+      const first = queue[sentCount]!;
       const from = stream.queueOffset;
       const count = Math.min(left, first.length - from);
       this.output.append(count === first.length ? first : first.subarray(from, from + count));
       left -= count;
       if (from + count === first.length) {
-        queue.shift();
+        sentCount++;
         stream.queueOffset = 0;
       } else {
         stream.queueOffset = from + count;
       }
     }
+    // Removing the pieces one by one would move a long queue once for each of them.
+    queue.splice(0, sentCount);
     stream.queuedBytes -= size;
     stream.dequeuedBytes += size;
     this.queuedBytes -= size;
