@@ -122,6 +122,20 @@ export const client: readonly Mutant[] = [
       to: 'continue;',
     },
   ]),
+  ...faultsIn('packages/client/src/locks/stray-keys.ts', mutexTest, [
+    {
+      id: 'sweep-deletes-held-lock',
+      fault: 'The cleanup after a delayed request deletes the key of a lock that is held.',
+      from: "this.#users.has(key.toString('latin1'))",
+      to: 'false',
+    },
+    {
+      id: 'delayed-sweep-deletes-adopted-key',
+      fault: 'A delayed cleanup deletes a key with which its session has since acquired the lock.',
+      from: 'return this.#unsettledDeletes > 0;',
+      to: 'return false;',
+    },
+  ]),
   ...faultsIn('packages/client/src/locks/lock-waiters.ts', ticketTest, [
     {
       id: 'waiter-past-the-queue',

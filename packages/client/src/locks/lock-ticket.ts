@@ -8,7 +8,8 @@
  */
 import { AsyncResource } from 'node:async_hooks';
 import { type Backoff, backoffDelayMs, unlessAborted } from '@quorate/base';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { RangeRequest, RequestOp } from '@quorate/proto';
+import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
 import { kvCodeOf, LeaseLostError } from '../common/errors.ts';
@@ -167,7 +168,6 @@ export class Locks {
 }
 
 const slash = Buffer.from('/');
-const countOnly = { prefix: true, countOnly: true };
 
 /** One attempt to acquire a lock. It must be released, whether it succeeds or not. */
 export class Ticket implements LeaseUser {
@@ -232,7 +232,7 @@ export class Ticket implements LeaseUser {
     // Other clients recognize a contender by the lease id at the end of its key.
     const key = Buffer.from(`${id}${this.#slot === 0 ? '' : `${this.#slot}.`}${lease.id.toString(16)}`, 'latin1');
     // Unlike a comparison, the count sees the earlier operations of the batch.
-    const txn = { success: [op.put(key, this.#locks.owner, { lease: lease.id }), op.get(prefix, countOnly)] };
+    const txn = { success: [op.put(key, this.#locks.owner, { lease: lease.id }), countKeys(prefix)] };
     this.#key = key;
     const { revision, responses } = await lease.enqueue(id, key, txn, timeoutMs).catch((error: unknown) => {
       // etcd applies the write that exceeds its quota, although it reports an error.
@@ -292,6 +292,12 @@ export class Ticket implements LeaseUser {
     this.#queue.freeSlots.push(this.#slot);
     this.#locks.leave(this.#queue);
   }
+}
+
+/** Bypasses `op.get`, whose handling of options would add 25% to the CPU time of a lock. */
+function countKeys(prefix: Buffer): RequestOp {
+  const requestRange = RangeRequest.create({ key: prefix, rangeEnd: endOfPrefix(prefix), countOnly: true });
+  return RequestOp.create({ requestRange });
 }
 
 function abortable(promise: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
