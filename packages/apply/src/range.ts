@@ -34,6 +34,7 @@ import {
 } from '@quorate/proto';
 import { hasKnownSort } from './check.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
+import { queueEndQuery } from './queue-end.ts';
 import { type ResponseLimit, rowOverheadBytes, sizeOfRows } from './response-limit.ts';
 import { RowSorter } from './row-sorter.ts';
 
@@ -259,6 +260,7 @@ export class RangeScan {
    * must be visited one by one, and no step's cost may depend on the size of the range.
    */
   #begin(keysMax: number | undefined): void {
+    if (this.#readQueueEnd()) return;
     const { revision } = this.#request;
     if (keysMax === undefined || revision <= 0 || this.#end === undefined) {
       this.#phase = 'rows';
@@ -266,6 +268,19 @@ export class RangeScan {
     }
     this.#counting = this.#view.countInSteps(this.#key, this.#end, revision, keysMax);
     this.#phase = 'count';
+  }
+
+  /** Serves the reads of lock and election queues without a scan. Returns false for other reads. */
+  #readQueueEnd(): boolean {
+    const query = queueEndQuery(this.#request);
+    const found = query && this.#view.rangeByCreation(query);
+    if (found === undefined) return false;
+    this.#headerRevision = this.#view.revision;
+    this.#count = found.count;
+    for (const row of found.rows) this.#keep(row);
+    this.#passed = found.rows.length + Number(found.more);
+    this.#phase = 'done';
+    return true;
   }
 
   #countStep(): void {

@@ -12,6 +12,7 @@ export {
   type Checksum,
   type Compaction,
   type CompactionOptions,
+  type CreateOrderQuery,
   type HashResult,
   type KeyVersion,
   type LeaseAttachments,

@@ -4,6 +4,7 @@
  */
 import type { Key, Steps } from '@quorate/base';
 import { KvError } from '@quorate/proto';
+import type { CreateOrders } from './create-orders.ts';
 import type { Position } from './index/btree.ts';
 import type { IndexRange, TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
@@ -11,12 +12,21 @@ import type { StoreMetrics } from './metrics.ts';
 import type { RangeCounts } from './range-counts.ts';
 import { checksumBytes } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
-import type { KeyVersion, RangeOptions, RangeResult, ReadTxn, StoredVersion } from './types.ts';
+import type {
+  CreateOrderQuery,
+  CreateOrderRows,
+  KeyVersion,
+  RangeOptions,
+  RangeResult,
+  ReadTxn,
+  StoredVersion,
+} from './types.ts';
 
 /** The parts of the store that its transactions work on. */
 export interface StoreParts {
   readonly index: TreeIndex;
   readonly counts: RangeCounts;
+  readonly createOrders: CreateOrders;
   readonly rows: RowStore;
   readonly metrics: StoreMetrics;
   readonly currentRevision: number;
@@ -74,6 +84,12 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
   versionOf(key: Key): KeyVersion | undefined {
     this.#parts.metrics.ranges.add();
     return versionOf(this, key);
+  }
+
+  rangeByCreation(query: CreateOrderQuery): CreateOrderRows | undefined {
+    const found = this.#parts.createOrders.read(query, this, this.#parts.currentRevision);
+    if (found !== undefined) this.#parts.metrics.ranges.add();
+    return found;
   }
 
   record(id: number): Buffer {

@@ -9,6 +9,7 @@ import { type Backend, buckets, type PinnedRows } from '@quorate/backend';
 import { invariant, type Key, type LeaseId } from '@quorate/base';
 import { KeyValue, KvError } from '@quorate/proto';
 import { Compactor, compactionMarks, neverCompacted, readCompactionMarks } from './compaction.ts';
+import { CreateOrders } from './create-orders.ts';
 import { hashHistory } from './hash.ts';
 import { encodeIndex } from './index/index-image.ts';
 import type { TreeIndex } from './index/tree-index.ts';
@@ -65,6 +66,7 @@ export class Store {
     this.#parts = {
       index,
       counts: new RangeCounts(index),
+      createOrders: new CreateOrders(index),
       rows,
       metrics,
       currentRevision: firstRevision,
@@ -309,6 +311,7 @@ export class Store {
     this.#writing = undefined;
     if (!txn.changed) return;
     this.#parts.currentRevision++;
+    this.#parts.createOrders.update(txn.changes);
     for (const listener of this.#listeners) listener(this.currentRevision, txn.changes);
   };
 

@@ -97,6 +97,11 @@ export interface ReadTxn {
    * Throws KvError `compacted`.
    */
   versionOf(key: Key): KeyVersion | undefined;
+  /**
+   * Reads the oldest or newest keys of a range without scanning it. Returns undefined if the range
+   * has to be scanned, for example because it is short.
+   */
+  rangeByCreation(query: CreateOrderQuery): CreateOrderRows | undefined;
 }
 
 /**
@@ -136,6 +141,27 @@ export interface WriteTxn extends ReadTxn {
   end(): void;
   /** Like {@link end}, in steps of `rowsMax` rows. The last step makes the transaction visible. */
   endInSteps(rowsMax: number): Steps<void>;
+}
+
+/** A read of the oldest or newest keys of a range. */
+export interface CreateOrderQuery {
+  readonly key: Key;
+  /** Exclusive end, or `'\0'` for no upper bound. */
+  readonly end: Key;
+  readonly descending: boolean;
+  readonly limit: number;
+  /** Ignores keys that were created later. */
+  readonly maxCreateRevision: number;
+}
+
+/** The result of {@link ReadTxn.rangeByCreation}. */
+export interface CreateOrderRows {
+  /** Encoded records in the requested order, with ties in key order. */
+  readonly rows: readonly Buffer[];
+  /** Number of keys in the range, including those that were created later. */
+  readonly count: number;
+  /** Whether more keys match than the limit allows. */
+  readonly more: boolean;
 }
 
 /** A change to one key, from which watch events are built. */

@@ -21,6 +21,8 @@ import { recordOf } from './row-checksum.ts';
 import { encodeDeleted } from './row-store.ts';
 import type {
   Change,
+  CreateOrderQuery,
+  CreateOrderRows,
   KeyVersion,
   LeaseAttachments,
   RangeOptions,
@@ -121,6 +123,15 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     this.operations++;
     this.parts.metrics.ranges.add();
     return versionOf(this, key);
+  }
+
+  rangeByCreation(query: CreateOrderQuery): CreateOrderRows | undefined {
+    invariant(this.open, 'write transaction used after its end');
+    const found = this.parts.createOrders.read(query, this, this.parts.currentRevision);
+    if (found === undefined) return undefined;
+    this.operations++;
+    this.parts.metrics.ranges.add();
+    return found;
   }
 
   record(id: number): Buffer {

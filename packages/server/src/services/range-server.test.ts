@@ -70,6 +70,7 @@ function counting(view: ReadTxn): ReadTxn {
       return view.recordOf(id, revision);
     },
     countInSteps: (key, end, revision, keysMax) => view.countInSteps(key, end, revision, keysMax),
+    rangeByCreation: () => undefined,
     versionOf: (key) => view.versionOf(key),
   };
 }
