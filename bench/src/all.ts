@@ -5,7 +5,8 @@
  *   npm run bench -- all [--steps headline,restarts] [--output bench/results/figures.json]
  *
  * Keep the host otherwise idle. `headline` selects the steps load, large-values, go-client and
- * embedded. If a step fails, the others still run. Publish the results with `npm run bench -- page`.
+ * embedded. If a step fails, the others still run. Publish the results with `npm run bench --
+ * page`.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -53,6 +54,7 @@ const steps: Readonly<Record<StepName, Step>> = {
   goals: { commands: ['goals'], missing: missingForGo },
   embedded: { commands: ['embedded --plain --operations put --callers 1,100 --rounds 1'] },
   growth: { commands: ['growth --rounds 1'] },
+  'operation-growth': { commands: ['operation-growth'] },
   memory: { commands: ['memory --starts 1'] },
   restarts: { commands: ['restarts'] },
   recipes: { commands: ['recipes'], missing: missingRedis },

@@ -22,6 +22,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['hot-key', { summary: 'latency of one contended rate limiter key' }],
   ['memory', { summary: 'memory, disk space and startup time with a million keys' }],
   ['growth', { summary: 'CPU time per put and memory as the store grows' }],
+  ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['scale', { summary: 'large numbers of watches and leases' }],
   ['ranges', { summary: 'event loop delay during large range requests' }],
   ['lists', { summary: 'CPU time of large lists, and their effect on puts' }],

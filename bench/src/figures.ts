@@ -4,6 +4,7 @@ import type { CoresRow } from './cores-report.ts';
 import type { EmbeddedRow } from './embedded.ts';
 import type { GoalRow } from './goals-report.ts';
 import type { NetworkRow } from './network-report.ts';
+import type { OperationGrowthRow } from './operation-growth/report.ts';
 import type { PauseRow } from './pauses-report.ts';
 import type { RecipesRow } from './recipes-report.ts';
 import type { Row } from './report.ts';
@@ -20,6 +21,7 @@ export interface StepRows {
   readonly goals: GoalRow;
   readonly embedded: EmbeddedRow;
   readonly growth: GrowthRow;
+  readonly 'operation-growth': OperationGrowthRow;
   readonly memory: MemoryRow;
   readonly restarts: Restart;
   readonly recipes: RecipesRow;
@@ -36,7 +38,9 @@ export interface StepRows {
 export type StepName = keyof StepRows;
 export type Figures = { readonly [Name in StepName]: Measurement<StepRows[Name]> };
 
-/** The results of one step and their origin. Steps can be rerun separately, on different commits. */
+/**
+ * The results of one step and their origin. Steps can be rerun separately, on different commits.
+ */
 export interface Measurement<Result = unknown> {
   /** Arguments of `npm run bench`, one string per run. */
   readonly commands: readonly string[];

@@ -9,6 +9,7 @@ import { count, millis, seconds, times } from './format.ts';
 import { formatGoals } from './goals-report.ts';
 import { othersShareMax } from './host-load.ts';
 import { formatNetwork } from './network-report.ts';
+import { formatOperationGrowth } from './operation-growth/report.ts';
 import { formatRecipes } from './recipes-report.ts';
 import { groupBy, markdownTable, median, type Row } from './report.ts';
 import { formatRestarts } from './restarts-report.ts';
@@ -26,6 +27,7 @@ const tables: { readonly [Name in StepName]: (rows: readonly StepRows[Name][]) =
   goals: formatGoals,
   embedded: embeddedTable,
   growth: growthTable,
+  'operation-growth': formatOperationGrowth,
   memory: memoryTable,
   restarts: formatRestarts,
   recipes: formatRecipes,
@@ -49,7 +51,9 @@ export function withTables(page: string, figures: Figures): string {
   });
 }
 
-/** Returns `figures` with the steps in `measured` replaced. Throws if the host was busy during one. */
+/**
+ * Returns `figures` with the steps in `measured` replaced. Throws if the host was busy during one.
+ */
 export function withMeasurements(figures: Figures, measured: Partial<Figures>): Figures {
   for (const [name, { othersShare }] of Object.entries<Measurement>(measured)) {
     if (othersShare <= othersShareMax) continue;
