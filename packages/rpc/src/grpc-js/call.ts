@@ -34,6 +34,11 @@ import type {
 /** A call object of grpc-js. The method's kind determines which of these members it has. */
 export type NativeCall = ServerDuplexStream<Buffer, Buffer> & { readonly request?: Buffer };
 
+/** Returns whether the call is from a version of grpc-js before 1.14. */
+export function isLegacy(native: NativeCall): boolean {
+  return native.getAuthContext === undefined;
+}
+
 const ignore = (): void => {};
 
 export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unknown>, ClientStream<unknown> {
@@ -272,6 +277,8 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     if (this.#headers !== undefined) this.sendHeaders();
     this.#responded = true;
     this.onFinish();
+    // An old version may never report that the response has been sent.
+    if (isLegacy(this.#native)) this.#charge?.close();
     return true;
   }
 

@@ -4,7 +4,9 @@ import { Client, credentials, Metadata, Server, ServerCredentials } from '@grpc/
 import { Deferred } from '@quorate/base';
 import { type Codec, KvError, Status } from '@quorate/proto';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { ByteBudget } from '../byte-budget.ts';
 import { StatusError } from '../error-status.ts';
+import type { CallSettings } from '../server-options.ts';
 import type { BidiHandler, MethodKind, ServerCall, ServiceMethod, UnaryHandler } from '../service.ts';
 import { callUnary, MemoryLogger, realClock } from '../testing/served.ts';
 import { GrpcJsCall } from './call.ts';
@@ -20,9 +22,9 @@ function methodOf(kind: MethodKind, handler: unknown, at = path): ServiceMethod 
   return { kind, path: at, request: raw, response: raw, handler } as ServiceMethod;
 }
 
-async function serve(method: ServiceMethod) {
+async function serve(method: ServiceMethod, options: CallSettings = settings) {
   const server = new Server();
-  const services = new GrpcJsServices(server, [method], settings);
+  const services = new GrpcJsServices(server, [method], options);
   const port = await promisify(server.bindAsync.bind(server))('127.0.0.1:0', ServerCredentials.createInsecure());
   const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure());
   onTestFinished(() => {
@@ -50,6 +52,35 @@ test('passes metadata in both directions', async () => {
   const [[headers], [status]] = await Promise.all([once(call, 'metadata'), once(call, 'status')]);
   expect([headers.get('seen'), status.metadata.get('last')]).toEqual([['secret AQI='], ['trailer']]);
   expect(done).toHaveBeenCalledWith(null, Buffer.from('ab'));
+});
+
+test('rejects requests beyond the byte budget, and releases the memory of finished calls', async () => {
+  const budget = new ByteBudget(realClock, 60_000, 60_000);
+  const replies: (() => void)[] = [];
+  const hold: UnaryHandler<Buffer, Buffer> = (request, _call, reply) => void replies.push(() => reply.ok(request));
+  const { client } = await serve(methodOf('unary', hold), { ...settings, budget });
+  const call = () => callUnary(client, path, Buffer.alloc(99_000));
+  const admitted = [call(), call()];
+  await expect.poll(() => replies.length, { timeout: 10_000 }).toBe(2);
+  await expect(call()).rejects.toMatchObject({ details: 'etcdserver: too many requests' });
+  for (const reply of replies) reply();
+  await Promise.all(admitted);
+  await expect.poll(() => budget.requests.usedBytes + budget.responses.usedBytes, { timeout: 10_000 }).toBe(0);
+});
+
+test('releases the finished calls of an old grpc-js, which emits no event for them, and warns once', () => {
+  const [budget, logger] = [new ByteBudget(realClock, 60_000, 60_000), new MemoryLogger()];
+  const register = vi.fn<Server['register']>(() => true);
+  const echo: UnaryHandler<Buffer, Buffer> = (request, _call, reply) => reply.ok(request);
+  new GrpcJsServices({ register } as unknown as Server, [methodOf('unary', echo)], { ...settings, budget, logger });
+  const handle = register.mock.calls[0]![1] as (call: unknown, respond: unknown) => void;
+  const request = Buffer.from('a');
+  const native = { request, metadata: new Metadata(), getPeer: () => 'peer', getDeadline: () => Infinity };
+  const respond = vi.fn();
+  for (let i = 0; i < 2; i++) handle(Object.assign(new EventEmitter(), native), respond);
+  expect(respond.mock.calls.map(([, response]) => response)).toEqual([request, request]);
+  expect([budget.requests.usedBytes, budget.responses.usedBytes]).toEqual([0, 0]);
+  expect(logger.lines).toMatchObject([{ level: 'warn', message: expect.stringContaining('1.14') }]);
 });
 
 test('cancels the handler at the deadline', async () => {

@@ -3,7 +3,7 @@ import type { Server, sendUnaryData } from '@grpc/grpc-js';
 import { KvError } from '@quorate/proto';
 import type { CallSettings } from '../server-options.ts';
 import type { ServiceMethod } from '../service.ts';
-import { GrpcJsCall, type NativeCall } from './call.ts';
+import { GrpcJsCall, isLegacy, type NativeCall } from './call.ts';
 
 /** The methods that are registered on one server, and their in-flight calls. */
 export class GrpcJsServices {
@@ -12,6 +12,7 @@ export class GrpcJsServices {
   readonly #paths: string[] = [];
   readonly #calls = new Set<GrpcJsCall>();
   #isStopped = false;
+  #hasWarned = false;
 
   /** Registers `methods`. If the server already has one of them, throws and registers none. */
   constructor(server: Server, methods: readonly ServiceMethod[], options: CallSettings) {
@@ -47,6 +48,10 @@ export class GrpcJsServices {
 
   #begin(method: ServiceMethod, native: NativeCall, respond: sendUnaryData<Buffer> | undefined): void {
     const call = new GrpcJsCall(method, native, respond, this.#options);
+    if (isLegacy(native) && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#options.logger.warn('grpc-js is older than 1.14 and hides client certificates; upgrade it');
+    }
     if (this.#isStopped) {
       call.abort(new KvError('stopped'));
       return;
