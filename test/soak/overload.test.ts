@@ -9,7 +9,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { silentLogger } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { Client, op, Session } from '@quorate/client';
+import { Client, CompactedError, op, Session } from '@quorate/client';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
@@ -72,6 +72,23 @@ const scenarios: readonly Scenario[] = [
     outcomes: [applied],
     run: ({ repeat }) =>
       repeat(3, (client) => client.kv.txn({ success: [op.put('mark', 'x'), op.get('big/', { prefix: true })] })),
+  },
+  {
+    name: 'watches with previous values of a range delete of 200 MB',
+    storedMegabytes: 0,
+    outcomes: [/events of one revision do not fit/],
+    run: ({ clients, repeat }) =>
+      repeat(1, async () => {
+        await fill(clients, 200);
+        const { header } = await clients[0]!.kv.put('mark', '');
+        const options = { prefix: true, prevKv: true, startRevision: header.revision };
+        const watchers = clients.map((client) => client.watch('big/', options));
+        await Promise.all(watchers.map(({ created }) => created));
+        const failures = Promise.all(watchers.map((watcher) => watcher.next().catch((error: unknown) => error)));
+        await clients[0]!.kv.delete('big/', { prefix: true });
+        for (const failure of await failures) expect(failure).toBeInstanceOf(CompactedError);
+        throw (await failures)[0];
+      }),
   },
   {
     name: 'a range delete of 200 MB with previous values',

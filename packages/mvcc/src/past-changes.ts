@@ -8,6 +8,11 @@ import type { StoredRow } from './row-checksum.ts';
 import { type ChunkSize, encodeDeleted, type RowStore, type ScanLimits } from './row-store.ts';
 import type { Change, PastChanges } from './types.ts';
 
+export interface HistoryLimits extends ScanLimits {
+  /** Returns what a change counts toward `sizeBytes`, if that is more than its row. */
+  readonly sizeOf?: ((change: Change) => number) | undefined;
+}
+
 /**
  * Reads the changes of revisions `from` to `through` inclusive, approximately within `limits`.
  * `from` must not be compacted.
@@ -15,7 +20,7 @@ import type { Change, PastChanges } from './types.ts';
 export function readChanges(
   rows: RowStore,
   { from, through }: { readonly from: number; readonly through: number },
-  limits: ScanLimits,
+  limits: HistoryLimits,
 ): PastChanges {
   const { changes, isFull } = readChunk(rows, { from, sub: 0, through }, limits);
   if (!isFull) return { changes, through, rest: undefined };
@@ -30,7 +35,7 @@ export function readChanges(
 }
 
 /** Reads the changes of one revision from `sub` on, approximately within `limits`. */
-export function readRest(rows: RowStore, place: Revision, limits: ScanLimits): PastChanges {
+export function readRest(rows: RowStore, place: Revision, limits: HistoryLimits): PastChanges {
   const { main, sub } = place;
   const { changes, isFull } = readChunk(rows, { from: main, sub, through: main }, limits);
   return { changes, through: main, rest: isFull ? changes.at(-1)!.sub + 1 : undefined };
@@ -39,7 +44,7 @@ export function readRest(rows: RowStore, place: Revision, limits: ScanLimits): P
 function readChunk(
   rows: RowStore,
   { from, sub, through }: { readonly from: number; readonly sub: number; readonly through: number },
-  limits: ScanLimits,
+  limits: HistoryLimits,
 ): { readonly changes: Change[]; readonly isFull: boolean } {
   const changes: Change[] = [];
   const visit = (row: StoredRow): void => void changes.push(changeOf(row));
@@ -48,6 +53,13 @@ function readChunk(
     undefined
   >;
   const isFull = size !== undefined && (size.rows >= limits.rowsMax || size.sizeBytes >= limits.sizeBytes);
+  const { sizeOf } = limits;
+  if (sizeOf === undefined) return { changes, isFull };
+  let leftBytes = limits.sizeBytes;
+  for (const [i, change] of changes.entries()) {
+    leftBytes -= sizeOf(change);
+    if (leftBytes <= 0) return { changes: changes.slice(0, i + 1), isFull: true };
+  }
   return { changes, isFull };
 }
 

@@ -16,12 +16,12 @@ import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import { type IndexRestore, restoreIndex, type SavedIndex } from './index-restore.ts';
 import { StoreMetrics } from './metrics.ts';
-import { readChanges, readRest } from './past-changes.ts';
+import { type HistoryLimits, readChanges, readRest } from './past-changes.ts';
 import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
 import { type StoreParts, StoreReadTxn } from './read-txn.ts';
 import { encodeMark } from './revision.ts';
-import { RowStore, type ScanLimits } from './row-store.ts';
+import { RowStore } from './row-store.ts';
 import { scrub, scrubOthers } from './scrub.ts';
 import type {
   ChangeListener,
@@ -247,7 +247,7 @@ export class Store {
    * `limits`. If the first revision alone exceeds the limits, returns its first changes. `from`
    * must not be below the compact revision; a future one yields no changes.
    */
-  changesFrom(from: number, limits: ScanLimits): PastChanges {
+  changesFrom(from: number, limits: HistoryLimits): PastChanges {
     this.#checkOpen();
     const { compactRevision, currentRevision } = this;
     invariant(from >= compactRevision, 'requested history is compacted', { from, compactRevision });
@@ -257,7 +257,7 @@ export class Store {
   /**
    * Returns the changes of a large revision from position `sub` on, approximately within `limits`.
    */
-  changesOf(main: number, sub: number, limits: ScanLimits): PastChanges {
+  changesOf(main: number, sub: number, limits: HistoryLimits): PastChanges {
     this.#checkOpen();
     return readRest(this.#parts.rows, { main, sub }, limits);
   }
@@ -277,6 +277,15 @@ export class Store {
     const { index, rows } = this.#parts;
     const id = index.find(key, revision);
     return id === none ? undefined : rows.read(index.versions.main(id), index.versions.sub(id));
+  }
+
+  /**
+   * Returns the size of the row that {@link recordAt} reads, from the index, or 0 if it has none.
+   */
+  rowBytesAt(key: Key, revision: number): number {
+    const { index } = this.#parts;
+    const id = revision < this.compactRevision ? none : index.find(key, revision);
+    return id === none ? 0 : index.versions.sizeBytes(id);
   }
 
   /**

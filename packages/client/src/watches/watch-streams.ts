@@ -314,7 +314,11 @@ function isNoLeader(failure: unknown): boolean {
 
 /** Returns the error for a watch that a member rejected or canceled. */
 function cancellationError({ header, compactRevision, cancelReason }: WatchResponse): Error {
-  if (compactRevision !== 0) return new CompactedError(compactRevision, header);
+  if (compactRevision !== 0) {
+    const error = new CompactedError(compactRevision, header);
+    if (cancelReason !== '') error.message = cancelReason;
+    return error;
+  }
   const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
   const code = kvErrorCodeOf(text);
   return code === undefined ? new WatchCanceledError(text) : new KvError(code);

@@ -2,7 +2,7 @@ import type { Key } from '@quorate/base';
 import { type Meter, silentMeter } from '@quorate/base';
 import { Event, EventEventType } from '@quorate/proto';
 import fc from 'fast-check';
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { Fixture } from '../testing/fixture.ts';
 import type { Change } from '../types.ts';
 import { resumedPerSlice, WatchHub } from './watch-hub.ts';
@@ -18,6 +18,7 @@ interface Given {
 class Recorder implements WatchSink {
   readonly given = new Map<Watcher, Given[]>();
   readonly compactedAt = new Map<Watcher, number>();
+  readonly oversizedAt = new Map<Watcher, number>();
   readonly progressed: number[] = [];
   readonly stream: WatchStream;
   readonly #compactRevision: () => number;
@@ -48,6 +49,10 @@ class Recorder implements WatchSink {
     this.compactedAt.set(watcher, compactRevision);
   }
 
+  oversized(watcher: Watcher, revision: number): void {
+    this.oversizedAt.set(watcher, revision);
+  }
+
   progress(revision: number): void {
     this.progressed.push(revision);
     this.onProgress(revision);
@@ -69,13 +74,14 @@ beforeEach(async () => {
   await begin();
 });
 
-async function begin(): Promise<void> {
+async function begin(revisionBytesMax?: number): Promise<void> {
   fixture = await Fixture.open({ compaction: { batchLimit: 2, sleepMs: 1 } });
   const slice = { rowsMax: 4, sizeBytes: 200 };
   hub = new WatchHub({
     clock: fixture.clock,
     meter: silentMeter,
     slice,
+    revisionBytesMax,
     onFatal: (error) => fixture.fatals.push(error),
   });
   hub.attach(fixture.store);
@@ -105,6 +111,50 @@ test('a stream that drains resumes its watchers in slices, until it is full agai
     new Set(['2:a']),
     [2],
   ]);
+});
+
+describe('under a memory limit', () => {
+  const value = 'v'.repeat(1_000);
+  beforeEach(() => begin(2_500));
+
+  test('a watcher whose events of one revision do not fit is canceled, and others are not', () => {
+    for (const key of 'abcd') fixture.put(key, value);
+    const sink = record();
+    const large = sink.watch({ key: 'a', end: 'z', prevKv: true });
+    const plain = sink.watch({ key: 'a', end: 'z' });
+    const reads = vi.spyOn(fixture.store, 'recordAt');
+    fixture.delete('a', 'z');
+    fixture.clock.drain();
+    expect([[...sink.oversizedAt], sink.lines(large), large.state]).toEqual([[[large, 6]], [], 'canceled']);
+    expect([sink.lines(plain), plain.state]).toEqual([['6:-a 6:-b 6:-c 6:-d'], 'synced']);
+    expect(reads).toHaveBeenCalledTimes(3);
+  });
+
+  test('watchers whose events fit only separately take turns', () => {
+    const keys = [...'abcdefgh'];
+    for (const key of keys) fixture.put(key, value);
+    const sink = record();
+    const watchers = keys.map((key) => sink.watch({ key, prevKv: true }));
+    const reads = vi.spyOn(fixture.store, 'recordAt');
+    let readBeforeFirstSend: number | undefined;
+    sink.takes = () => {
+      readBeforeFirstSend ??= new Set(reads.mock.calls.map(([key]) => key)).size;
+      return true;
+    };
+    fixture.delete('a', 'z');
+    fixture.clock.drain();
+    expect(watchers.map((watcher) => sink.lines(watcher))).toEqual(keys.map((key) => [`10:-${key}`]));
+    expect([readBeforeFirstSend, hub.slowCount]).toEqual([3, 0]);
+  });
+
+  test('previous records count toward a slice of history', () => {
+    for (const key of 'abc') fixture.put(key, value);
+    for (const key of 'abc') fixture.delete(key);
+    const sink = record();
+    const watcher = sink.watch({ key: 'a', end: 'z', prevKv: true, startRevision: 5 });
+    fixture.clock.drain();
+    expect(sink.lines(watcher)).toEqual(['5:-a', '6:-b', '7:-c']);
+  });
 });
 
 describe('a synced watcher', () => {
@@ -156,6 +206,7 @@ describe('a synced watcher', () => {
     const sink: WatchSink = {
       events: (_, { events }) => lists.push(events) > 0,
       compacted: () => {},
+      oversized: () => {},
       progress: () => {},
     };
     hub.open(sink).watch({ id: 0n, key: 'a', startRevision: 0 });
@@ -421,6 +472,7 @@ test('progress never skips events that a compacted watcher missed', () => {
   const sink: WatchSink = {
     events: () => true,
     compacted: (_, revision) => reported.push(`compacted ${revision}`),
+    oversized: () => {},
     progress: (revision) => reported.push(`progress ${revision}`),
   };
   const stream = hub.open(sink);
@@ -626,9 +678,10 @@ class World {
 }
 
 test('each watcher gets every event once, in order and in complete revisions, or a compaction error', async () => {
+  const anyLimit = fc.constantFrom(undefined, 2_000);
   await fc.assert(
-    fc.asyncProperty(fc.array(anyStep, { minLength: 10, maxLength: 80 }), async (steps) => {
-      await begin();
+    fc.asyncProperty(fc.array(anyStep, { minLength: 10, maxLength: 80 }), anyLimit, async (steps, limit) => {
+      await begin(limit);
       const world = new World();
       for (const step of steps) await world.take(step);
       world.settle();

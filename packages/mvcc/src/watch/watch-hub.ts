@@ -14,12 +14,14 @@
  * a gap.
  *
  * A transaction larger than a slice is not delivered during apply. Its watchers become unsynced and
- * receive it over several event loop iterations.
+ * receive it over several event loop iterations. Under a memory limit, previous records count
+ * toward a slice, and a watcher is canceled if its events of one revision do not fit.
  *
  * The hub outlives stores. When a snapshot replaces the store, each watcher resumes from its next
  * revision in the new one.
  */
 import { type Clock, type Counter, invariant, type Meter } from '@quorate/base';
+import type { HistoryLimits } from '../past-changes.ts';
 import type { ScanLimits } from '../row-store.ts';
 import type { Store } from '../store.ts';
 import type { Change, ChangeListener } from '../types.ts';
@@ -38,11 +40,17 @@ const sliceDefault: ScanLimits = { rowsMax: 1000, sizeBytes: 512 * 1024 };
  */
 export const resumedPerSlice = 1_024;
 
+/** Shares of `revisionBytesMax`: for events that are sent during apply, and for all watchers. */
+const immediateShare = 1 / 8;
+const collectedShare = 1.25;
+
 /** Dependencies of a hub. */
 export interface WatchHubOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly slice?: ScanLimits | undefined;
+  /** The memory for one watcher's events of one revision. Default: no limit. */
+  readonly revisionBytesMax?: number | undefined;
   /** Called when reading history hits a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -50,7 +58,8 @@ export interface WatchHubOptions {
 /** All watchers of a member. */
 export class WatchHub {
   readonly #options: WatchHubOptions;
-  readonly #slice: ScanLimits;
+  readonly #slice: HistoryLimits;
+  readonly #revisionBytesMax: number;
   readonly #synced = new WatcherGroup<Watcher>();
   readonly #unsynced = new WatcherGroup<Watcher>();
   readonly #blocked = new Set<Watcher>();
@@ -68,6 +77,7 @@ export class WatchHub {
   #streamCount = 0;
   #pendingCount = 0;
   #watcherCount = 0;
+  #prevKvCount = 0;
   #sliceIsDue = false;
   /** The large revision being delivered, which takes priority over other catch-up work. */
   #large: LargeRevision | undefined;
@@ -76,7 +86,9 @@ export class WatchHub {
 
   constructor(options: WatchHubOptions) {
     this.#options = options;
-    this.#slice = options.slice ?? sliceDefault;
+    this.#revisionBytesMax = options.revisionBytesMax ?? Number.POSITIVE_INFINITY;
+    const sizeOf = Number.isFinite(this.#revisionBytesMax) ? (change: Change) => this.#sizeOf(change) : undefined;
+    this.#slice = { ...(options.slice ?? sliceDefault), sizeOf };
     this.#host = this.#asHost();
     const { clock, meter } = options;
     this.#times = new SendTimes(clock, meter);
@@ -139,7 +151,6 @@ export class WatchHub {
     this.#detach?.();
     this.#detach = undefined;
     this.#store = undefined;
-    for (const { pending } of this.#large?.touched ?? []) pending.length = 0;
     this.#large = undefined;
   }
 
@@ -174,7 +185,7 @@ export class WatchHub {
   /** Handles the changes of the store's new `revision`. Called during apply. */
   #notify(revision: number, changes: readonly Change[]): void {
     this.#revision = revision;
-    if (this.#synced.size > 0 && changes.length > this.#slice.rowsMax) {
+    if (this.#synced.size > 0 && this.#isLarge(changes)) {
       this.#postpone(revision, changes);
     } else if (this.#synced.size > 0) {
       const touched: Watcher[] = [];
@@ -182,6 +193,20 @@ export class WatchHub {
       if (touched.length > 0) this.#sendSynced(touched, revision);
     }
     if (this.#awaiting.size > 0) this.#sendProgress();
+  }
+
+  #isLarge(changes: readonly Change[]): boolean {
+    const { rowsMax, sizeOf } = this.#slice;
+    if (changes.length > rowsMax) return true;
+    if (sizeOf === undefined || changes.length === 1) return false;
+    let bytes = 0;
+    for (const change of changes) bytes += sizeOf(change);
+    return bytes > this.#revisionBytesMax * immediateShare;
+  }
+
+  /** Returns the size of the largest event that a watcher may get for `change`. */
+  #sizeOf({ key, modRevision, record }: Change): number {
+    return record.length + (this.#prevKvCount === 0 ? 0 : this.#store!.rowBytesAt(key, modRevision - 1));
   }
 
   #sendSynced(touched: readonly Watcher[], revision: number): void {
@@ -216,24 +241,25 @@ export class WatchHub {
     { group, from }: { readonly group: WatcherGroup<Watcher>; readonly from: number },
     change: Change,
     touched: Watcher[],
-    encodes = false,
   ): void {
     let event: WatchEvent | undefined;
     group.match(change.key, (watcher) => {
       if (watcher.next < from || watcher.next > change.modRevision || !watcher.wants(change.type)) return;
-      event ??= new WatchEvent(change, () => this.#store?.recordAt(change.key, change.modRevision - 1));
+      event ??= this.#eventOf(change);
       if (watcher.pending.length === 0) touched.push(watcher);
       watcher.pending.push(event);
-      if (encodes) event.alone(watcher.prevKv);
     });
   }
 
-  /** Sends a watcher its pending events. */
-  #send(watcher: Watcher): void {
+  #eventOf(change: Change): WatchEvent {
+    return new WatchEvent(change, () => this.#store?.recordAt(change.key, change.modRevision - 1));
+  }
+
+  /** Sends a watcher `events`, by default its pending ones. */
+  #send(watcher: Watcher, events = encodedEvents(watcher.pending, watcher.prevKv)): void {
     const { pending, stream } = watcher;
-    const events = encodedEvents(pending, watcher.prevKv);
-    this.#events.add(pending.length);
-    this.#times.delivered(pending.length);
+    this.#events.add(events.length);
+    this.#times.delivered(events.length);
     pending.length = 0;
     watcher.receivedEvents = true;
     if (stream.sink.events(watcher, { revision: this.#revision, events })) return;
@@ -253,6 +279,7 @@ export class WatchHub {
 
   #enter(watcher: Watcher): void {
     this.#watcherCount++;
+    this.#prevKvCount += Number(watcher.prevKv);
     this.#synced.add(watcher);
     if (watcher.next > this.#revision) return;
     this.#move(watcher, watcher.stream.blocked ? 'blocked' : 'unsynced');
@@ -261,6 +288,7 @@ export class WatchHub {
 
   #leave(watcher: Watcher): void {
     this.#watcherCount--;
+    this.#prevKvCount -= Number(watcher.prevKv);
     watcher.pending.length = 0;
     this.#move(watcher, 'canceled');
     if (this.#awaiting.size > 0) this.#sendProgress();
@@ -287,7 +315,7 @@ export class WatchHub {
 
   #removeUnsynced(watcher: Watcher): void {
     this.#unsynced.remove(watcher);
-    this.#large?.watchers.remove(watcher);
+    this.#large?.remove(watcher);
   }
 
   #release(stream: WatchStream): void {
@@ -372,28 +400,32 @@ export class WatchHub {
    * watcher.
    */
   #continueLarge(store: Store, large: LargeRevision): void {
-    const { revision, rest, touched, watchers } = large;
+    const { revision, rest, collected, watchers } = large;
     if (watchers.size > 0 && rest !== undefined) {
       const next = store.changesOf(revision, rest, this.#slice);
       this.#gather(large, next.changes, next.rest);
       return;
     }
-    const watcher = touched.pop();
-    if (watcher !== undefined) {
-      this.#sendUnsynced([watcher], revision);
+    for (const [watcher, { events }] of collected) {
+      collected.delete(watcher);
+      this.#sendUnsynced([watcher], revision, events);
       return;
     }
     this.#large = undefined;
     this.#pass([...watchers], { from: 0, through: revision });
   }
 
-  /**
-   * Collects part of a large revision. Events are encoded now, to avoid one long pause at delivery.
-   */
+  /** Collects part of a large revision, within the memory limit. */
   #gather(large: LargeRevision, changes: readonly Change[], rest: number | undefined): void {
     large.rest = rest;
-    const group = { group: large.watchers, from: 0 };
-    for (const change of changes) this.#collect(group, change, large.touched, true);
+    for (const change of changes) large.collect(this.#eventOf(change));
+    if (large.sizeBytes <= this.#revisionBytesMax) return;
+    for (const [watcher, { sizeBytes }] of large.collected) {
+      if (sizeBytes <= this.#revisionBytesMax) continue;
+      watcher.stream.sink.oversized(watcher, large.revision);
+      watcher.stream.remove(watcher);
+    }
+    if (large.sizeBytes > this.#revisionBytesMax * collectedShare) this.#large = large.halved();
   }
 
   #cancelCompacted(compactRevision: number): void {
@@ -426,8 +458,10 @@ export class WatchHub {
     this.#pass(this.#unsynced, { from, through });
   }
 
-  /** Sends unsynced watchers their pending events, which are complete up to `through`. */
-  #sendUnsynced(watchers: readonly Watcher[], through: number): void {
+  /**
+   * Sends unsynced watchers their pending events or `events`, which are complete up to `through`.
+   */
+  #sendUnsynced(watchers: readonly Watcher[], through: number, events?: readonly Buffer[]): void {
     this.#times.begin();
     for (const watcher of watchers) {
       if (watcher.state !== 'unsynced') continue;
@@ -436,7 +470,7 @@ export class WatchHub {
         this.#move(watcher, 'blocked');
       } else {
         watcher.next = through + 1;
-        this.#send(watcher);
+        this.#send(watcher, events);
       }
     }
     this.#times.end();

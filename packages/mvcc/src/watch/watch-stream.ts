@@ -38,6 +38,8 @@ export interface WatchSink {
   events(watcher: Watcher, batch: WatchBatch): boolean;
   /** Reports that the watcher is canceled because events that it needed were compacted. */
   compacted(watcher: Watcher, compactRevision: number): void;
+  /** Reports that the watcher is canceled because its events of `revision` exceed the limit. */
+  oversized(watcher: Watcher, revision: number): void;
   /** Responds to a progress request: all watchers have received their events up to `revision`. */
   progress(revision: number): void;
 }

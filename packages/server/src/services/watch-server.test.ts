@@ -23,6 +23,7 @@ import { WatchServer } from './watch-server.ts';
 const intervalMs = 1_000;
 /** With the gRPC overhead allowance, responses are split at just over 512 KiB. */
 const maxRequestBytes = 1;
+const revisionBytesMax = 16_000_000;
 
 let clock: ManualClock;
 let store: Store;
@@ -46,7 +47,7 @@ beforeEach(async () => {
     await Promise.resolve();
   }
   store = opened;
-  hub = new WatchHub(common);
+  hub = new WatchHub({ ...common, revisionBytesMax });
   hub.attach(store);
   const headers = new HeaderSource(7n, 8n);
   meter = new CountingMeter();
@@ -334,6 +335,18 @@ test('fails all watch streams when the member stops, so that clients fail over',
   clock.advance(5 * intervalMs);
   expect(streams[0]!.lines()).toEqual(['0@1 created']);
   expect([hub.watcherCount, hub.streamCount]).toEqual([0, 0]);
+});
+
+test('reports a revision whose events do not fit in memory as compacted, with the reason', () => {
+  const ends = new Ends();
+  ends.create({ key: 'a' });
+  ends.lines();
+  put(['a', 'v'.repeat(revisionBytesMax)], ['b', '']);
+  clock.advance(0);
+  expect(ends.sent.map((bytes) => WatchResponse.decode(bytes))).toMatchObject([
+    { canceled: true, compactRevision: 3, events: [], cancelReason: expect.stringContaining('memory limit') },
+  ]);
+  expect(hub.watcherCount).toBe(0);
 });
 
 describe('while the byte budget is used up', () => {

@@ -53,6 +53,8 @@ const noWatch = -1n;
 const reasons = {
   ...watchCancelReasons,
   compacted: kvErrors.compacted.message,
+  oversized:
+    "quorate: the events of one revision do not fit in the member's memory limit; change fewer keys per request, or watch without previous values",
 } as const;
 
 const firstKey = Buffer.from([0]);
@@ -258,6 +260,19 @@ class WatchSession implements WatchSink {
     this.#settings.delete(watcher);
     // Like etcd, send only the compact revision: no header revision and no cancel reason.
     this.#sendControl({ watchId: watcher.id, revision: 0, canceled: true, compactRevision });
+  }
+
+  /** Reports the revision as compacted, which makes all etcd clients read the state again. */
+  oversized(watcher: Watcher, revision: number): void {
+    this.#settings.delete(watcher);
+    const cancelReason = reasons.oversized;
+    this.#sendControl({
+      watchId: watcher.id,
+      revision: 0,
+      canceled: true,
+      compactRevision: revision + 1,
+      cancelReason,
+    });
   }
 
   progress(revision: number): void {

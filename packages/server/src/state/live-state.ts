@@ -69,7 +69,8 @@ export class LiveState implements ReplicatedStateMachine {
     this.slices = new SliceQueue(clock);
     const pause = this.slices.turn;
     const slice = { rowsMax: 2 * config.applySliceKeys, sizeBytes: watchSliceBytes };
-    this.watches = new WatchHub({ clock, meter, slice, onFatal });
+    const revisionBytesMax = options.budget?.responses.capacityBytes;
+    this.watches = new WatchHub({ clock, meter, slice, revisionBytesMax, onFatal });
     const snapshotter = new Snapshotter({ backends, checksum, clock, clusterId, crash, logger, meter, onFatal, pause });
     this.#snapshotter = snapshotter;
     const { snapshotBytesPerSecond: bytesPerSecond } = config;
