@@ -27,4 +27,5 @@ export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { ResponseLimit } from './response-limit.ts';
 export { readonlyTxnResponse } from './txn.ts';
+export { deleteMemoryBytes, txnMemoryBytes } from './write-memory.ts';
 export { createdByKey, WriteSessions } from './write-sessions.ts';

@@ -21,7 +21,7 @@ import type { ByteBudget, ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
 import { type Access, accessOf, memberCredentials } from './auth/access.ts';
-import { callBudget } from './common/memory-budget.ts';
+import { callBudget, memoryBudget } from './common/memory-budget.ts';
 import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
 import { Consensus } from './consensus/consensus.ts';
@@ -230,7 +230,8 @@ export class Member implements MemberServices {
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
-    this.kv = new KvServer({ ...calls, space, historyReaders, maxTxnOps, warningApplyMs, listThreads });
+    const writeBytesMax = budget && memoryBudget(runtime.memoryLimitBytes).writeBytes;
+    this.kv = new KvServer({ ...calls, space, historyReaders, maxTxnOps, warningApplyMs, listThreads, writeBytesMax });
     const timeoutMs = requestTimeoutMs(config);
     this.leases = new LeaseServer({ ...calls, keeper, peers, space, electionMs, timeoutMs });
     const { watchProgressIntervalMs: progressIntervalMs } = config;

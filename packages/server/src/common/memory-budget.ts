@@ -19,6 +19,8 @@ export interface MemoryBudget {
   readonly requestBytes: number;
   /** Responses that are being built or sent, and also the size of the largest one. */
   readonly responseBytes: number;
+  /** What applying one write may take beyond its request, such as the tombstones of a delete. */
+  readonly writeBytes: number;
 }
 
 /**
@@ -34,6 +36,7 @@ export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): Mem
     backlogBytes: limitBytes / 32,
     requestBytes: callLimitBytes / 32,
     responseBytes: callLimitBytes / 8,
+    writeBytes: callLimitBytes / 3,
   };
 }
 

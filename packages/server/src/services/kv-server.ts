@@ -9,10 +9,13 @@ import {
   checkRangeRequest,
   checkTxnRequest,
   costOf,
+  deleteMemoryBytes,
   isReadonlyTxn,
   isSerializableTxn,
+  txnMemoryBytes,
 } from '@quorate/apply';
 import type { Clock, Logger, Meter, Problem } from '@quorate/base';
+import type { ReadTxn } from '@quorate/mvcc';
 import {
   type CompactionRequest,
   type CompactionResponse,
@@ -25,11 +28,12 @@ import {
   type RangeRequest,
   type RangeResponse,
   type RangeStreamResponse,
+  Status,
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
 import { putCost, txnCost } from '@quorate/quota';
-import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
+import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
@@ -60,6 +64,8 @@ export interface KvServerOptions {
   /** `--warning-apply-duration` in milliseconds. */
   readonly warningApplyMs: number;
   readonly listThreads?: ListThreads | undefined;
+  /** The memory for applying one write. Undefined without a memory limit. */
+  readonly writeBytesMax?: number | undefined;
 }
 
 export class KvServer {
@@ -132,7 +138,12 @@ export class KvServer {
   deleteRange(request: DeleteRangeRequest, reply: Reply<DeleteRangeResponse>, call?: Credentials): void {
     try {
       checkDeleteRangeRequest(request);
-      this.change(InternalRaftRequest.create({ deleteRange: request }), reply, call);
+      const proposal = InternalRaftRequest.create({ deleteRange: request });
+      if (this.#exceedsMemory(deleteMemoryBytes, request)) {
+        this.#options.access.check(call, 'propose', proposal);
+        throw writeTooLarge();
+      }
+      this.change(proposal, reply, call);
     } catch (error) {
       reply.fail(error);
     }
@@ -147,6 +158,10 @@ export class KvServer {
       }
       checkTxnRequest(request, this.#options.maxTxnOps);
       if (!isReadonlyTxn(request)) {
+        if (this.#exceedsMemory(txnMemoryBytes, request)) {
+          this.#options.access.check(call, 'txn', request);
+          throw writeTooLarge();
+        }
         this.#options.access.propose(call, InternalRaftRequest.create({ txn: request }), reply);
         return;
       }
@@ -193,6 +208,15 @@ export class KvServer {
     }
   }
 
+  /**
+   * Returns whether applying a write could exhaust the memory of the members. Once it is in the
+   * log, none of them can reject it, not even after a restart.
+   */
+  #exceedsMemory<Request>(estimate: (view: ReadTxn, request: Request) => number, request: Request): boolean {
+    const { state, writeBytesMax } = this.#options;
+    return writeBytesMax !== undefined && estimate(state().store.read(), request) > writeBytesMax;
+  }
+
   #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
     const share = call?.account?.responses;
     if (share === undefined) {
@@ -235,4 +259,11 @@ export class KvServer {
       reply.fail(error);
     }
   }
+}
+
+function writeTooLarge(): StatusError {
+  return new StatusError(
+    Status.RESOURCE_EXHAUSTED,
+    "quorate: the write does not fit in the member's memory limit; delete smaller ranges, or change fewer keys per request",
+  );
 }

@@ -4,7 +4,16 @@
 import { MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
-import { kvService, PutRequest, RangeRequest, RangeRequestSortTarget, RequestOp, Status } from '@quorate/proto';
+import {
+  DeleteRangeRequest,
+  kvService,
+  PutRequest,
+  RangeRequest,
+  RangeRequestSortTarget,
+  RequestOp,
+  Status,
+  TxnRequest,
+} from '@quorate/proto';
 import { Share } from '@quorate/rpc';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { memberDefaults } from '../config.ts';
@@ -13,7 +22,7 @@ import { type ManualMember, manualMember } from '../testing/manual-member.ts';
 import { MemberChannel } from './member-channel.ts';
 import { keyServices } from './services.ts';
 
-const { put, range, rangeStream, txn } = kvService.methods;
+const { deleteRange, put, range, rangeStream, txn } = kvService.methods;
 const mib = 1024 * 1024;
 const keyCount = 40;
 const all = { key: Buffer.from('k'), rangeEnd: Buffer.from('l') };
@@ -111,4 +120,36 @@ test('a write whose response cannot fit reports that it was applied', async () =
     message: expect.stringContaining(`the write was applied at revision ${revision}`),
   });
   expect(member.state.store.currentRevision).toBe(revision);
+});
+
+const tooLarge = { status: Status.RESOURCE_EXHAUSTED, message: expect.stringContaining('the write does not fit') };
+const putOf = (key: string, more: Partial<PutRequest> = {}): RequestOp =>
+  RequestOp.create({ requestPut: PutRequest.create({ key: Buffer.from(key), ...more }) });
+
+test('a transaction that would copy too many values is rejected before it is proposed', async () => {
+  const keys = Array.from({ length: 12 }, (_, i) => `large${i}`);
+  await host.until(
+    Promise.all(keys.map((key) => calls.unary(put, { key: Buffer.from(key), value: Buffer.alloc(mib) }))),
+  );
+  const copies = keys.map((key) => putOf(key, { ignoreValue: true }));
+  const nested = RequestOp.create({ requestTxn: TxnRequest.create({ failure: copies }) });
+  const revision = member.state.store.currentRevision;
+  await expect(host.until(calls.unary(txn, { success: [nested] }))).rejects.toMatchObject(tooLarge);
+  await host.until(calls.unary(txn, { success: copies.slice(0, 6), failure: copies.slice(6) }));
+  expect(member.state.store.currentRevision).toBe(revision + 1);
+});
+
+test('a delete of too many keys is rejected before it is proposed, and works in parts', async () => {
+  const batch = (first: number) => ({
+    success: Array.from({ length: 125 }, (_, i) => putOf(`d${i % 2}/${first + i}`)),
+  });
+  await host.until(Promise.all(Array.from({ length: 352 }, (_, i) => calls.unary(txn, batch(125 * i)))));
+  const between = (key: string, end: string) =>
+    DeleteRangeRequest.create({ key: Buffer.from(key), rangeEnd: Buffer.from(end) });
+  const halves = [between('d0', 'd1'), between('d1', 'd2')];
+  const both = { success: halves.map((requestDeleteRange) => RequestOp.create({ requestDeleteRange })) };
+  await expect(host.until(calls.unary(deleteRange, between('d', 'e')))).rejects.toMatchObject(tooLarge);
+  await expect(host.until(calls.unary(txn, both))).rejects.toMatchObject(tooLarge);
+  const responses = await host.until(Promise.all(halves.map((half) => calls.unary(deleteRange, half))));
+  expect(responses.map(({ deleted }) => deleted)).toEqual([63 * 352, 62 * 352]);
 });
