@@ -54,10 +54,15 @@ export class ByteBudget {
   readonly requests: Pool;
   readonly responses: Pool;
 
-  constructor(clock: Clock, requestBytes: number, responseBytes: number) {
+  /**
+   * A response of up to `largestResponseBytes` may exceed its pool, and others then wait for it.
+   */
+  constructor(clock: Clock, requestBytes: number, responseBytes: number, largestResponseBytes: number = responseBytes) {
     // Waiting requests hold their first bytes, so their queues need more memory.
     this.requests = new Pool(clock, requestBytes, 4 * requestBytes);
-    this.responses = new Pool(clock, responseBytes, 2 * responseBytes);
+    // The connection that receives the largest response must stay below the hard limit.
+    const responseLimitBytes = responseBytes / 2 + 1.5 * largestResponseBytes;
+    this.responses = new Pool(clock, responseBytes, responseLimitBytes, largestResponseBytes);
   }
 
   /** Opens an account. It needs no closing, because only pools that it uses refer to it. */
@@ -68,6 +73,8 @@ export class ByteBudget {
 
 export class Pool {
   readonly capacityBytes: number;
+  /** The most that a single call may reserve. */
+  readonly largestBytes: number;
   usedBytes = 0;
   /** The memory that waiters occupy. */
   queuedBytes = 0;
@@ -80,10 +87,11 @@ export class Pool {
   #isWakeDue = false;
   #check: Timer | undefined;
 
-  constructor(clock: Clock, capacityBytes: number, limitBytes: number) {
+  constructor(clock: Clock, capacityBytes: number, limitBytes: number, largestBytes: number = capacityBytes) {
     this.#clock = clock;
     this.#limitBytes = limitBytes;
     this.capacityBytes = capacityBytes;
+    this.largestBytes = largestBytes;
   }
 
   /** The bytes that remain below the hard limit. Negative beyond it. */

@@ -17,8 +17,10 @@ export interface MemoryBudget {
   readonly backlogBytes: number;
   /** Requests in flight. Each is copied several times, also on the other members. */
   readonly requestBytes: number;
-  /** Responses that are being built or sent, and also the size of the largest one. */
+  /** Responses that are being built or sent. */
   readonly responseBytes: number;
+  /** The largest response. It can exist twice while it is encoded. */
+  readonly largestResponseBytes: number;
   /** What applying one write may take beyond its request, such as the tombstones of a delete. */
   readonly writeBytes: number;
 }
@@ -28,23 +30,32 @@ export interface MemoryBudget {
  */
 const callLimitBytesMin = 64 * 1024 * 1024;
 
+/**
+ * Node.js and the buffers take most of a limit of this size. Beyond it, most memory is free, so a
+ * single call may use a larger share: rejecting a call that fits would break its application.
+ */
+const smallLimitBytes = 256_000_000;
+
 export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): MemoryBudget {
   const callLimitBytes = Math.max(limitBytes, callLimitBytesMin);
+  const smallBytes = Math.min(callLimitBytes, smallLimitBytes);
+  const spareBytes = callLimitBytes - smallBytes;
   return {
     logWindowBytes: limitBytes / 16,
     stagedBytes: limitBytes / 128,
     backlogBytes: limitBytes / 32,
     requestBytes: callLimitBytes / 32,
     responseBytes: callLimitBytes / 8,
-    writeBytes: callLimitBytes / 3,
+    largestResponseBytes: smallBytes / 8 + 0.3 * spareBytes,
+    writeBytes: smallBytes / 3 + (2 / 3) * spareBytes,
   };
 }
 
 /** Creates the byte budget of a member's calls and its metrics. There is none without a limit. */
 export function callBudget(limitBytes: number | undefined, clock: Clock, meter: Meter): ByteBudget | undefined {
   if (limitBytes === undefined) return undefined;
-  const { requestBytes, responseBytes } = memoryBudget(limitBytes);
-  const budget = new ByteBudget(clock, requestBytes, responseBytes);
+  const { requestBytes, responseBytes, largestResponseBytes } = memoryBudget(limitBytes);
+  const budget = new ByteBudget(clock, requestBytes, responseBytes, largestResponseBytes);
   for (const name of ['requests', 'responses'] as const) {
     const pool = budget[name];
     const gauge = (metric: string, help: string, read: () => number): void =>

@@ -34,7 +34,7 @@ export class ReservedReply<Res> implements Reply<Res> {
 
   /** The size of the largest response. */
   get bytesMax(): number {
-    return this.share.pool.capacityBytes;
+    return this.share.pool.largestBytes;
   }
 
   /**

@@ -69,7 +69,7 @@ export class LiveState implements ReplicatedStateMachine {
     this.slices = new SliceQueue(clock);
     const pause = this.slices.turn;
     const slice = { rowsMax: 2 * config.applySliceKeys, sizeBytes: watchSliceBytes };
-    const revisionBytesMax = options.budget?.responses.capacityBytes;
+    const revisionBytesMax = options.budget?.responses.largestBytes;
     this.watches = new WatchHub({ clock, meter, slice, revisionBytesMax, onFatal });
     const snapshotter = new Snapshotter({ backends, checksum, clock, clusterId, crash, logger, meter, onFatal, pause });
     this.#snapshotter = snapshotter;
@@ -245,6 +245,6 @@ export class LiveState implements ReplicatedStateMachine {
 /** Apply cannot wait for the budget, so the response to a write may use it up to the hard limit. */
 function responseBytesMax(budget: ByteBudget | undefined): number {
   if (budget === undefined) return Number.POSITIVE_INFINITY;
-  const { capacityBytes, headroomBytes } = budget.responses;
-  return Math.min(capacityBytes, Math.max(headroomBytes, lightBytes));
+  const { largestBytes, headroomBytes } = budget.responses;
+  return Math.min(largestBytes, Math.max(headroomBytes, lightBytes));
 }
