@@ -9,7 +9,7 @@ import type { RpcStatus } from './error-status.ts';
 import { serveGateway } from './gateway/testing/served.ts';
 import { connectH2 } from './h2/client/client-connection.ts';
 import { h2Limits } from './h2/connection-limits.ts';
-import type { Reply, ServerStream, ServiceMethod } from './service.ts';
+import type { Reply, ServerCall, ServerStream, ServiceMethod } from './service.ts';
 import { serviceHandlers } from './service-table.ts';
 import { callUnary, ManualClock, realClock, Served } from './testing/served.ts';
 
@@ -71,7 +71,8 @@ describe('over HTTP/2', () => {
   const raw = { encode: same, decode: same } as Codec<Buffer> as Codec<unknown>;
 
   /**
-   * Serves `/t/Hold`, which responds when the test says so, `/t/Echo`, and the stream `/t/Flood`.
+   * Serves `/t/Hold` and `/t/Park`, which respond when the test says so, `/t/Echo`, and the stream
+   * `/t/Flood`.
    */
   async function setUp() {
     const clock = new ManualClock();
@@ -81,6 +82,10 @@ describe('over HTTP/2', () => {
       ({ kind, path: `/t/${name}`, request: raw, response: raw, handler }) as ServiceMethod;
     const methods = [
       method('unary', 'Hold', (_: Buffer, _call: unknown, reply: Reply<Buffer>) => held.push(reply)),
+      method('unary', 'Park', (_: Buffer, call: ServerCall, reply: Reply<Buffer>) => {
+        call.park!();
+        held.push(reply);
+      }),
       method('unary', 'Echo', (request: Buffer, _call: unknown, reply: Reply<Buffer>) => reply.ok(request)),
       method('serverStream', 'Flood', (_: Buffer, _call: unknown, out: ServerStream<Buffer>) => {
         for (let i = 0; i < 100; i++) out.send(Buffer.alloc(50_000));
@@ -113,6 +118,18 @@ describe('over HTTP/2', () => {
     }
     await calls;
     expect(usedBytes()).toEqual([0, 0]);
+  });
+
+  test('parked calls do not delay other requests, and have a limit of their own', async () => {
+    const { budget, held, connect, usedBytes } = await setUp();
+    const connection = connect();
+    const errors: string[] = [];
+    for (let i = 0; i < 12; i++)
+      connection.unary('/t/Park', Buffer.alloc(mib), 60_000).catch((it) => errors.push(it.message));
+    await eventually(() => expect([held.length, errors]).toEqual([11, [kvErrors.tooManyRequests.message]]));
+    expect(await connection.unary('/t/Echo', Buffer.alloc(500_000), 60_000)).toHaveLength(500_000);
+    for (const reply of held) reply.ok(Buffer.alloc(0));
+    await eventually(() => expect([...usedBytes(), budget.parked.usedBytes]).toEqual([0, 0, 0]));
   });
 
   test('a flood is rejected at the hard limit, and its memory is released once its handlers respond', async () => {

@@ -10,6 +10,9 @@
  * | more, while the pool and its queues approach the hard limit | is rejected |
  *
  * One connection therefore gets half of a pool, and n connections leave 1/(n + 1) of it free.
+ *
+ * A call that waits for other clients, such as for a lock, moves to a third pool. Otherwise, it
+ * could hold the memory that the call which ends its wait needs.
  */
 import type { Clock, Timer } from '@quorate/base';
 import { KvError } from '@quorate/proto';
@@ -28,6 +31,7 @@ const stalledChecksMax = 5;
 export interface Account {
   readonly requests: Share;
   readonly responses: Share;
+  readonly parked: Share;
 }
 
 export interface ShareOptions {
@@ -53,6 +57,7 @@ export interface Waiter {
 export class ByteBudget {
   readonly requests: Pool;
   readonly responses: Pool;
+  readonly parked: Pool;
 
   /**
    * A response of up to `largestResponseBytes` may exceed its pool, and others then wait for it.
@@ -63,11 +68,16 @@ export class ByteBudget {
     // The connection that receives the largest response must stay below the hard limit.
     const responseLimitBytes = responseBytes / 2 + 1.5 * largestResponseBytes;
     this.responses = new Pool(clock, responseBytes, responseLimitBytes, largestResponseBytes);
+    this.parked = new Pool(clock, 4 * requestBytes, 4 * requestBytes);
   }
 
   /** Opens an account. It needs no closing, because only pools that it uses refer to it. */
   open(requests: ShareOptions = {}, responses: ShareOptions = requests): Account {
-    return { requests: new Share(this.requests, requests), responses: new Share(this.responses, responses) };
+    return {
+      requests: new Share(this.requests, requests),
+      responses: new Share(this.responses, responses),
+      parked: new Share(this.parked, {}),
+    };
   }
 }
 
@@ -216,6 +226,13 @@ export class Share {
     }
     return this.#idleChecks > 1;
   }
+}
+
+/** Moves a request of `bytes` to the parked calls. Throws KvError tooManyRequests. */
+export function park({ requests, parked }: Account, bytes: number): void {
+  if (parked.isOverLimit(bytes)) throw new KvError('tooManyRequests');
+  requests.add(-bytes);
+  parked.add(bytes);
 }
 
 /** Returns whether a new request that occupies `bytes` must be rejected as `too many requests`. */

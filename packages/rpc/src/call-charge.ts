@@ -3,7 +3,7 @@
  * Each call has an account of its own.
  */
 import { KvError, Status } from '@quorate/proto';
-import { type Account, type ByteBudget, callOverheadBytes, isOverloaded, type Waiter } from './byte-budget.ts';
+import { type Account, type ByteBudget, callOverheadBytes, isOverloaded, park, type Waiter } from './byte-budget.ts';
 import { StatusError } from './error-status.ts';
 
 export interface ChargedCall {
@@ -24,6 +24,7 @@ export class CallCharge {
   #waiter: Waiter | undefined;
   #isUploading = false;
   #progress: number | undefined;
+  #isParked = false;
   #isClosed = false;
 
   constructor(budget: ByteBudget, call: ChargedCall) {
@@ -69,6 +70,13 @@ export class CallCharge {
     this.#requestBytes = bytes;
   }
 
+  /** Throws KvError tooManyRequests. */
+  park(): void {
+    if (this.#isClosed) return;
+    park(this.account, this.#requestBytes);
+    this.#isParked = true;
+  }
+
   setUnsent(bytes: number): void {
     if (this.#isClosed) return;
     this.account.responses.add(bytes - this.#unsentBytes);
@@ -81,7 +89,7 @@ export class CallCharge {
     this.setUnsent(0);
     this.#isClosed = true;
     if (this.#waiter !== undefined) this.account.requests.cancel(this.#waiter);
-    this.account.requests.add(-this.#requestBytes);
+    this.account[this.#isParked ? 'parked' : 'requests'].add(-this.#requestBytes);
   }
 
   #evictIfStalled(): void {

@@ -248,6 +248,9 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
     return this.#out.queuedBytes;
   }
 
+  park(): void {
+    this.#call.park?.();
+  }
   onCancel(fn: () => void): void {
     listenForCancel(this, fn);
   }

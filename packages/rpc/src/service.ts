@@ -36,6 +36,11 @@ export interface ServerCall {
   readonly timeoutMs: number | undefined;
   /** The connection's part of the byte budget. Undefined without a memory limit. */
   readonly account?: Account | undefined;
+  /**
+   * Declares that the call may wait indefinitely, so that its request does not delay others. Call
+   * it at most once. Throws KvError tooManyRequests if such calls hold too much memory.
+   */
+  park?(): void;
   /** Whether the caller canceled or the deadline passed. Responses are then discarded. */
   readonly cancelled: boolean;
   /**

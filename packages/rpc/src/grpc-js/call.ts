@@ -126,6 +126,10 @@ export class GrpcJsCall implements ServerCall, Reply<unknown>, ServerStream<unkn
     return this.#charge?.account;
   }
 
+  park(): void {
+    this.#charge?.park();
+  }
+
   /** Read on first use, because grpc-js parses the certificate each time. */
   get commonName(): string | undefined {
     this.#identity ??= { commonName: commonNameOf(this.#native) };

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import { KvError, Status } from '@quorate/proto';
-import { type Account, callOverheadBytes, isOverloaded, type Waiter } from '../byte-budget.ts';
+import { type Account, callOverheadBytes, isOverloaded, park, type Waiter } from '../byte-budget.ts';
 import { cancelCall, listenForCancel } from '../cancellation.ts';
 import {
   messageBytesLimit,
@@ -80,6 +80,7 @@ export class Call
   /** What the request counts toward the byte budget, and its place in the queue before that. */
   private chargedBytes = 0;
   private waiter: Waiter | undefined = undefined;
+  private isParked = false;
   private messageListener: (request: unknown) => void = ignore;
   private endListener: () => void = ignore;
   private drainListener: () => void = ignore;
@@ -149,6 +150,12 @@ export class Call
 
   get socket(): Socket {
     return this.host.socket;
+  }
+
+  park(): void {
+    if (this.chargedBytes === 0) return;
+    park(this.host.account!, this.chargedBytes);
+    this.isParked = true;
   }
 
   onCancel(fn: () => void): void {
@@ -336,7 +343,8 @@ export class Call
 
   private charge(bytes: number): void {
     this.chargedBytes += bytes;
-    this.host.account!.requests.add(bytes);
+    const account = this.host.account!;
+    (this.isParked ? account.parked : account.requests).add(bytes);
   }
 
   private releaseRequest(): void {

@@ -56,7 +56,7 @@ export function callBudget(limitBytes: number | undefined, clock: Clock, meter: 
   if (limitBytes === undefined) return undefined;
   const { requestBytes, responseBytes, largestResponseBytes } = memoryBudget(limitBytes);
   const budget = new ByteBudget(clock, requestBytes, responseBytes, largestResponseBytes);
-  for (const name of ['requests', 'responses'] as const) {
+  for (const name of ['requests', 'responses', 'parked'] as const) {
     const pool = budget[name];
     const gauge = (metric: string, help: string, read: () => number): void =>
       meter.observedGauge({ name: metric, help, labels: { pool: name } }, read);

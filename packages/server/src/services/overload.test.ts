@@ -6,21 +6,23 @@ import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
 import {
   DeleteRangeRequest,
+  KvError,
   kvService,
   PutRequest,
   RangeRequest,
   RangeRequestSortTarget,
   RequestOp,
   Status,
+  services,
   TxnRequest,
 } from '@quorate/proto';
-import { Share } from '@quorate/rpc';
+import { type ServerCall, Share } from '@quorate/rpc';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { memberDefaults } from '../config.ts';
 import type { Member } from '../member.ts';
 import { type ManualMember, manualMember } from '../testing/manual-member.ts';
 import { MemberChannel } from './member-channel.ts';
-import { keyServices } from './services.ts';
+import { keyServices, memberServices } from './services.ts';
 
 const { deleteRange, put, range, rangeStream, txn } = kvService.methods;
 const mib = 1024 * 1024;
@@ -121,6 +123,21 @@ test('a write whose response cannot fit reports that it was applied', async () =
   });
   expect(member.state.store.currentRevision).toBe(revision);
 });
+
+const { lock, election, health } = services;
+
+test.for([lock.methods.lock, election.methods.campaign, election.methods.observe, health.methods.watch])(
+  'a $path call is parked before it waits',
+  ({ path }) => {
+    const { handler, request } = memberServices(member).find((method) => method.path === path)!;
+    const full = new KvError('tooManyRequests');
+    const park = (): never => {
+      throw full;
+    };
+    const call = { path, metadata: new Map(), park } as unknown as ServerCall;
+    expect(() => handler(request.decode(Buffer.alloc(0)) as never, call, undefined as never)).toThrow(full);
+  },
+);
 
 const tooLarge = { status: Status.RESOURCE_EXHAUSTED, message: expect.stringContaining('the write does not fit') };
 const putOf = (key: string, more: Partial<PutRequest> = {}): RequestOp =>

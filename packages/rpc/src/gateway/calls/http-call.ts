@@ -71,6 +71,10 @@ export abstract class HttpCall implements ServerCall {
     return this.charge?.account;
   }
 
+  park(): void {
+    this.charge?.park();
+  }
+
   get peer(): string {
     return peerOf(this.request.socket);
   }
