@@ -3,12 +3,12 @@ import { silentLogger } from '@quorate/base';
 import { ManualClock as VirtualClock } from '@quorate/base/testing';
 import { type Codec, kvErrors, kvService, PutResponse } from '@quorate/proto';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { ByteBudget, lightBytes, type Share, stallCheckMs } from './byte-budget.ts';
+import { ByteBudget, callOverheadBytes, lightBytes, type Share, stallCheckMs } from './byte-budget.ts';
 import type { RpcConnection } from './client-api.ts';
 import type { RpcStatus } from './error-status.ts';
 import { serveGateway } from './gateway/testing/served.ts';
 import { connectH2 } from './h2/client/client-connection.ts';
-import { h2Limits } from './h2/connection-limits.ts';
+import { h2Limits, initialWindowOf, limitsWithin } from './h2/connection-limits.ts';
 import type { Reply, ServerCall, ServerStream, ServiceMethod } from './service.ts';
 import { serviceHandlers } from './service-table.ts';
 import { callUnary, ManualClock, realClock, Served } from './testing/served.ts';
@@ -43,6 +43,12 @@ describe('the rule', () => {
       clock.advance(0);
       expect(shares.map(({ usedBytes }) => usedBytes / mib)).toEqual(shares.map(() => each));
     }
+  });
+
+  test.for([32, 128])('one connection can queue 8,000 large requests for a pool of %d MiB', (size) => {
+    const { requests } = new ByteBudget(new VirtualClock(), size * mib, mib).open();
+    const queuedBytes = initialWindowOf(limitsWithin(h2Limits, size * mib)) + callOverheadBytes;
+    expect(requests.isOverLimit(8_000 * queuedBytes)).toBe(false);
   });
 
   test('a light connection proceeds beyond the hard limit, and a heavy one is rejected', () => {

@@ -54,17 +54,21 @@ export interface Waiter {
   fail(error: KvError): void;
 }
 
+export interface BudgetOptions {
+  /** The hard limit of requests. Waiting ones hold their first bytes. Default: 4 times the pool. */
+  readonly requestLimitBytes?: number;
+  /** A response of up to this size may exceed its pool, and others then wait for it. */
+  readonly largestResponseBytes?: number;
+}
+
 export class ByteBudget {
   readonly requests: Pool;
   readonly responses: Pool;
   readonly parked: Pool;
 
-  /**
-   * A response of up to `largestResponseBytes` may exceed its pool, and others then wait for it.
-   */
-  constructor(clock: Clock, requestBytes: number, responseBytes: number, largestResponseBytes: number = responseBytes) {
-    // Waiting requests hold their first bytes, so their queues need more memory.
-    this.requests = new Pool(clock, requestBytes, 4 * requestBytes);
+  constructor(clock: Clock, requestBytes: number, responseBytes: number, options: BudgetOptions = {}) {
+    const { requestLimitBytes = 4 * requestBytes, largestResponseBytes = responseBytes } = options;
+    this.requests = new Pool(clock, requestBytes, requestLimitBytes);
     // The connection that receives the largest response must stay below the hard limit.
     const responseLimitBytes = responseBytes / 2 + 1.5 * largestResponseBytes;
     this.responses = new Pool(clock, responseBytes, responseLimitBytes, largestResponseBytes);

@@ -70,7 +70,7 @@ export function initialWindowOf(limits: Pick<H2Limits, 'streamWindowBytes' | 'an
 /**
  * A request that waits for the byte budget holds one stream window, so this many windows fill it.
  */
-const windowsPerBudget = 1_024;
+const windowsPerBudget = 4_096;
 const announcedWindowBytesMin = 8 * 1024;
 
 /** Shrinks the stream window, so that large requests are sent only once they have been admitted. */

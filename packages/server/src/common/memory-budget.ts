@@ -17,6 +17,8 @@ export interface MemoryBudget {
   readonly backlogBytes: number;
   /** Requests in flight. Each is copied several times, also on the other members. */
   readonly requestBytes: number;
+  /** Requests in flight and those that wait for them. Beyond this, they are rejected. */
+  readonly requestLimitBytes: number;
   /** Responses that are being built or sent. */
   readonly responseBytes: number;
   /** The largest response. It can exist twice while it is encoded. */
@@ -45,6 +47,7 @@ export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): Mem
     stagedBytes: limitBytes / 128,
     backlogBytes: limitBytes / 32,
     requestBytes: callLimitBytes / 32,
+    requestLimitBytes: callLimitBytes / 8 + 0.15 * spareBytes,
     responseBytes: callLimitBytes / 8,
     largestResponseBytes: smallBytes / 8 + 0.3 * spareBytes,
     writeBytes: smallBytes / 3 + (2 / 3) * spareBytes,
@@ -54,8 +57,8 @@ export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): Mem
 /** Creates the byte budget of a member's calls and its metrics. There is none without a limit. */
 export function callBudget(limitBytes: number | undefined, clock: Clock, meter: Meter): ByteBudget | undefined {
   if (limitBytes === undefined) return undefined;
-  const { requestBytes, responseBytes, largestResponseBytes } = memoryBudget(limitBytes);
-  const budget = new ByteBudget(clock, requestBytes, responseBytes, largestResponseBytes);
+  const { requestBytes, responseBytes, requestLimitBytes, largestResponseBytes } = memoryBudget(limitBytes);
+  const budget = new ByteBudget(clock, requestBytes, responseBytes, { requestLimitBytes, largestResponseBytes });
   for (const name of ['requests', 'responses', 'parked'] as const) {
     const pool = budget[name];
     const gauge = (metric: string, help: string, read: () => number): void =>
