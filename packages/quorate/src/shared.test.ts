@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Server } from '@grpc/grpc-js';
 import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
+import { Share } from '@quorate/rpc';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
@@ -47,6 +48,23 @@ describe('a shared directory', () => {
       expect(await db.json.get('count')).toBe(4);
       expect((await db.maintenance.status()).header?.memberId).toBe(memberId);
     }
+  });
+
+  test('holds back a burst of large writes under a memory limit, and rejects none', async () => {
+    const limit = vi.spyOn(process, 'constrainedMemory').mockReturnValue(64 * 1024 * 1024);
+    const wait = vi.spyOn(Share.prototype, 'wait');
+    onTestFinished(() => {
+      limit.mockRestore();
+      wait.mockRestore();
+    });
+    const { other } = await pair();
+    await other.kv.put('k', '');
+    // A client port would reject about half of these.
+    await Promise.all(
+      Array.from({ length: 1_200 }, () => other.kv.put('k', Buffer.alloc(10_000), {}, { timeoutMs: 60_000 })),
+    );
+    expect(wait).toHaveBeenCalled();
+    expect((await other.kv.get('k')).kvs[0]!.version).toBe(1_201);
   });
 
   test('keeps calls, watches, followed maps and locks going while its owners close', async () => {

@@ -59,24 +59,29 @@ export interface BudgetOptions {
   readonly requestLimitBytes?: number;
   /** A response of up to this size may exceed its pool, and others then wait for it. */
   readonly largestResponseBytes?: number;
+  /** Whether waiters never time out and stalled clients are never evicted. Default: false. */
+  readonly waitsForever?: boolean;
 }
 
 export class ByteBudget {
   readonly requests: Pool;
   readonly responses: Pool;
   readonly parked: Pool;
+  readonly #waitsForever: boolean;
 
   constructor(clock: Clock, requestBytes: number, responseBytes: number, options: BudgetOptions = {}) {
     const { requestLimitBytes = 4 * requestBytes, largestResponseBytes = responseBytes } = options;
+    this.#waitsForever = options.waitsForever === true;
     this.requests = new Pool(clock, requestBytes, requestLimitBytes);
     // The connection that receives the largest response must stay below the hard limit.
     const responseLimitBytes = responseBytes / 2 + 1.5 * largestResponseBytes;
     this.responses = new Pool(clock, responseBytes, responseLimitBytes, largestResponseBytes);
-    this.parked = new Pool(clock, 4 * requestBytes, 4 * requestBytes);
+    this.parked = new Pool(clock, requestLimitBytes, requestLimitBytes);
   }
 
   /** Opens an account. It needs no closing, because only pools that it uses refer to it. */
   open(requests: ShareOptions = {}, responses: ShareOptions = requests): Account {
+    if (this.#waitsForever) requests = responses = { waitsForever: true };
     return {
       requests: new Share(this.requests, requests),
       responses: new Share(this.responses, responses),

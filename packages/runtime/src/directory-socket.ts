@@ -10,9 +10,9 @@ import { createServer } from 'node:net';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
-import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, memoryLimitBytes, nodeClock, PinnedDirectory } from '@quorate/base/node';
 import { type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
-import type { DirectorySocket } from '@quorate/server';
+import { type DirectorySocket, forwardingBudget } from '@quorate/server';
 import { socketDirectoryName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
 
@@ -68,7 +68,15 @@ export class SocketPath {
   async listen(methods: readonly ServiceMethod[], logger: Logger): Promise<DirectorySocket> {
     // The kernel reports a process that has exited, and a frozen one must keep its connection.
     const keepalive = { ...serveDefaults.keepalive, intervalMs: 0 };
-    const transport = serveH2(methods, { ...serveDefaults, clock: nodeClock, logger, receiveBytesMax, keepalive });
+    const budget = forwardingBudget(memoryLimitBytes(), nodeClock);
+    const transport = serveH2(methods, {
+      ...serveDefaults,
+      clock: nodeClock,
+      logger,
+      receiveBytesMax,
+      keepalive,
+      budget,
+    });
     const server = createServer((socket) => {
       socket.on('error', () => {});
       transport.attach(socket, Buffer.alloc(0));

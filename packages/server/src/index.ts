@@ -6,6 +6,7 @@ export {
   rebuildAdvice,
 } from './common/corruption-marker.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
+export { forwardingBudget } from './common/memory-budget.ts';
 export type { SettingNames } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {
@@ -53,7 +54,6 @@ export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replic
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';
-
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';

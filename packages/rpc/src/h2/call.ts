@@ -129,7 +129,8 @@ export class Call
     const { account } = this.host;
     if (account !== undefined && this.bodyBytes === 0 && end > start && !this.started && !this.isDone) {
       const hasPrefix = end - start >= messagePrefixBytes;
-      this.admit(account, hasPrefix ? bytes.readUInt32BE(start + 1) : this.receiveBytesMax);
+      const assumedBytes = Math.min(this.receiveBytesMax, Math.floor(account.requests.pool.capacityBytes / 2));
+      this.admit(account, hasPrefix ? bytes.readUInt32BE(start + 1) : assumedBytes);
     }
     super.onData(bytes, start, end, flowBytes);
   }

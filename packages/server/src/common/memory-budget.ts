@@ -54,6 +54,18 @@ export function memoryBudget(limitBytes: number = Number.POSITIVE_INFINITY): Mem
   };
 }
 
+/**
+ * Creates the budget of a socket whose calls are forwarded to the member's embedded channel. It
+ * only holds requests back, because embedded callers are never rejected. The member's own budget
+ * cannot do that: waiting requests would hold the memory that they need in order to run.
+ */
+export function forwardingBudget(limitBytes: number | undefined, clock: Clock): ByteBudget | undefined {
+  if (limitBytes === undefined) return undefined;
+  const unlimited = Number.POSITIVE_INFINITY;
+  const options = { requestLimitBytes: unlimited, waitsForever: true };
+  return new ByteBudget(clock, memoryBudget(limitBytes).requestBytes, unlimited, options);
+}
+
 /** Creates the byte budget of a member's calls and its metrics. There is none without a limit. */
 export function callBudget(limitBytes: number | undefined, clock: Clock, meter: Meter): ByteBudget | undefined {
   if (limitBytes === undefined) return undefined;

@@ -2,7 +2,7 @@
 import { Notifier } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Attempt, Channel } from '@quorate/client/internal';
-import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status } from '@quorate/proto';
+import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status, services } from '@quorate/proto';
 import {
   type BidiHandler,
   type Reply,
@@ -18,6 +18,13 @@ import {
 const forwardedNames = ['hasleader'];
 /** How long a call without a timeout waits for the channel to connect. */
 const connectTimeoutMs = 60_000;
+
+/** The calls that may wait indefinitely. */
+const parkedPaths: ReadonlySet<string> = new Set(
+  [services.lock.methods.lock, services.election.methods.campaign, services.election.methods.observe].map(
+    ({ path }) => path,
+  ),
+);
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 /** Transports use no other part of a codec. */
@@ -84,6 +91,7 @@ export class Forwarder {
   async #unary(request: Buffer, call: ServerCall, reply: Reply<Buffer>): Promise<void> {
     const attempt = attemptOf(call, cancellationOf(call).signal);
     try {
+      if (parkedPaths.has(call.path)) call.park?.();
       if (!this.#channel.isConnected) await this.#channel.connect(connectTimeoutMs, attempt.signal);
       reply.encoded(await this.#channel.unary(call.path, request, attempt));
     } catch (error) {
@@ -104,6 +112,7 @@ export class Forwarder {
     signal.addEventListener('abort', () => writable.notify());
     this.#streams.add(end);
     try {
+      if (parkedPaths.has(call.path)) call.park?.();
       if (!this.#channel.isConnected) await this.#channel.connect(connectTimeoutMs, signal);
       for await (const response of open(attemptOf(call, signal))) {
         signal.throwIfAborted();
