@@ -1,9 +1,36 @@
+import { Status } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { RpcError } from '../common/errors.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Mirror } from './mirror.ts';
 
 describe('Mirror', () => {
+  test('reads smaller pages when a response is too large, down to one key', async () => {
+    const cluster = new MiniCluster();
+    const client = cluster.client();
+    for (let i = 0; i < 10; i++) cluster.put(`m/${i}`, 'x');
+    const tooLarge = new RpcError({
+      status: Status.RESOURCE_EXHAUSTED,
+      details: 'too large',
+      endpoint: 'a',
+      sent: true,
+    });
+    const get = client.kv.get.bind(client.kv);
+    let keysMax = 5;
+    vi.spyOn(client.kv, 'get').mockImplementation((key, options, call) =>
+      options!.limit! > keysMax ? Promise.reject(tooLarge) : get(key, options, call),
+    );
+    const pageSizes = async (): Promise<number[]> => {
+      const sizes: number[] = [];
+      for await (const page of new Mirror(client, { prefix: 'm/' }).base()) sizes.push(page.length);
+      return sizes;
+    };
+    expect(await pageSizes()).toEqual([4, 4, 2]);
+    keysMax = 0;
+    await expect(pageSizes()).rejects.toBe(tooLarge);
+  });
+
   test('yields all keys at one revision and every later change, despite concurrent writes', async () => {
     const keys = fc.constantFrom('a', 'b', 'c', 'd', 'e', '-a', '-b', '-c');
     await fc.assert(

@@ -4,6 +4,7 @@ import type { ResponseWithHeader } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { type Bytes, copyBytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { isTooLarge } from '../common/error-kinds.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import type { Space } from './space.ts';
 
@@ -78,7 +79,7 @@ export interface PageOptions extends Required<Pick<MirrorOptions, 'revision' | '
 
 /**
  * Reads a range in pages, in key order and at one revision, which defaults to that of the first
- * page.
+ * page. Pages become smaller if one exceeds the member's memory limit.
  */
 export async function* pagesOf(
   space: Space,
@@ -86,10 +87,18 @@ export async function* pagesOf(
   call: CallOptions,
 ): AsyncGenerator<ResponseWithHeader<RangeResponse>, void, undefined> {
   let from = after.length > 0 && Buffer.compare(after, prefix) >= 0 ? successorOf(after) : undefined;
+  let keysMax = pageKeys;
   for (let [at, left] = [revision, limit > 0 ? limit : Number.POSITIVE_INFINITY]; ; ) {
-    const options = { limit: Math.min(pageKeys, left), revision: at };
+    const options = { limit: Math.min(keysMax, left), revision: at };
     const range = from === undefined && end === undefined ? { prefix: true } : { end: end ?? endOfPrefix(prefix) };
-    const page = await space.kv.get(from ?? prefix, { ...options, ...range }, call);
+    let page: ResponseWithHeader<RangeResponse>;
+    try {
+      page = await space.kv.get(from ?? prefix, { ...options, ...range }, call);
+    } catch (error) {
+      keysMax = Math.ceil(options.limit / 4);
+      if (isTooLarge(error) && keysMax < options.limit) continue;
+      throw error;
+    }
     yield page;
     const last = page.kvs.at(-1);
     left -= page.kvs.length;
