@@ -153,7 +153,7 @@ describe('the data of a killed etcd', needsEtcd, () => {
         'auth enable',
         '--user app:secret user get app',
       ]) {
-        // Password hashing has a low priority, so it is slow on a busy host.
+        // Password hashing is slow on a busy host.
         await kvctl(['--command-timeout', '60s', ...line.split(' ')], member.endpoint);
       }
     },

@@ -1,3 +1,6 @@
+import { readdirSync } from 'node:fs';
+import { getPriority, platform } from 'node:os';
+import { needs } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import { ThreadedPasswords } from './passwords.ts';
 
@@ -29,4 +32,15 @@ describe.each<[string, (() => string) | undefined]>([
     const responses = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
     expect(responses).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
   });
+});
+
+test('a flood of logins uses one thread of normal priority', needs('Linux', platform() === 'linux'), async () => {
+  const passwords = new ThreadedPasswords();
+  const hash = await new ThreadedPasswords().hash('secret', 4);
+  const threads = (): string[] => readdirSync('/proc/self/task');
+  const before = threads();
+  const logins = Array.from({ length: 50 }, (_, i) => passwords.matches(`wrong ${i}`, hash));
+  const started = threads().filter((id) => !before.includes(id));
+  expect(await Promise.all(logins)).not.toContain(true);
+  expect(started.map((id) => getPriority(Number(id)))).toEqual([getPriority()]);
 });

@@ -1,15 +1,15 @@
 /**
  * Hashes and verifies passwords with bcrypt on a worker thread. A hash takes about 100 ms of CPU
  * time, which must not block the main thread or the thread pool that writes the WAL. Requests run
- * one at a time at low priority, so a burst of logins delays only logins. In a bundle, where the
- * worker cannot load bcrypt, the main thread hashes instead.
+ * one at a time, so a flood of logins takes at most one thread's share of the CPU. That thread has
+ * normal priority, because a lower one would also yield to every other process on the host. In a
+ * bundle, where the worker cannot load bcrypt, the main thread hashes instead.
  *
  * All clients log in again after a member restarts, so verified passwords are cached as keyed
  * digests until the process exits or the password changes.
  */
 import { createHmac, randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { platform } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { KvError } from '@quorate/proto';
 import type { PasswordHasher } from '@quorate/server';
@@ -17,9 +17,7 @@ import type { PasswordHasher } from '@quorate/server';
 /** The worker's source is inline, so that it also works in a bundle. */
 const program = `
 const { parentPort, workerData } = require('node:worker_threads');
-const os = require('node:os');
 const bcrypt = require(workerData.library);
-try { if (workerData.niceness !== undefined) os.setPriority(0, workerData.niceness); } catch {}
 parentPort.on('message', ({ password, hash, cost }) => {
   parentPort.postMessage(hash === undefined ? bcrypt.hashSync(password, cost) : matches(password, hash));
 });
@@ -31,8 +29,6 @@ function matches(password, hash) {
     return false;
   }
 }`;
-/** Only Linux has per-thread priorities; elsewhere the call would slow down the whole process. */
-const niceness = platform() === 'linux' ? 10 : undefined;
 /** Maximum number of queued requests. Further requests are rejected. */
 const waitingMax = 1_000;
 /** Maximum number of cached passwords. The oldest is evicted first. */
@@ -111,7 +107,7 @@ export class ThreadedPasswords implements PasswordHasher {
 
   /** Starts the worker on the first request. It does not keep the process alive. */
   #startWorker(): Worker {
-    const workerData = { library: this.#findLibrary(), niceness };
+    const workerData = { library: this.#findLibrary() };
     const worker = new Worker(program, { eval: true, execArgv: [], workerData });
     let hasWorked = false;
     worker.on('message', (result: string | boolean) => {
