@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import { ReadStream } from 'node:tty';
 import type { TlsOptions } from '@quorate/client';
-import { HostNames } from '@quorate/rpc/client';
+import { clientTrust, HostNames } from '@quorate/rpc/client';
 import type { ChildEnd } from '@quorate/standby/runner';
 import type { Child, Interrupt, Io } from './io.ts';
 import { type ByteString, fromText } from './text/bytes.ts';
@@ -82,6 +82,7 @@ function fetchText(url: string, tls: TlsOptions | undefined): Promise<string> {
     timeout: fetchTimeoutMs,
     ...(tls?.ca === undefined ? {} : { ca: tls.ca }),
     ...(tls?.cert === undefined ? {} : { cert: tls.cert, key: tls.key }),
+    ...clientTrust(tls ?? {}),
     rejectUnauthorized: tls?.skipVerify !== true,
   };
   return new Promise((resolve, reject) => {

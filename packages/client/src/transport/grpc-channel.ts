@@ -5,7 +5,6 @@
  * grpc-js takes 40 ms to load, so it is imported on the first connection.
  */
 import { isIP } from 'node:net';
-import type * as Tls from 'node:tls';
 import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
@@ -31,8 +30,8 @@ export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
  * for invalid certificates.
  */
 export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
-  const [grpc, tls] = await Promise.all([import('@grpc/grpc-js'), import('node:tls')]);
-  return new GrpcChannel(grpc, endpoint, settings, credentialsFor(grpc, tls, endpoint, settings));
+  const grpc = await import('@grpc/grpc-js');
+  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings));
 }
 
 class GrpcChannel implements Channel {
@@ -267,18 +266,28 @@ function bytesOf(pem: string | Buffer | undefined): Buffer | null {
   return pem === undefined ? null : Buffer.from(pem);
 }
 
-function credentialsFor(
+async function credentialsFor(
   { credentials }: typeof GrpcJs,
-  { checkServerIdentity }: typeof Tls,
   endpoint: Endpoint,
   settings: TransportSettings,
-): GrpcJs.ChannelCredentials {
+): Promise<GrpcJs.ChannelCredentials> {
   if (!isSecure(endpoint, settings)) return credentials.createInsecure();
-  const { tls } = settings;
-  const isVerified = tls?.skipVerify !== true;
-  return credentials.createSsl(bytesOf(tls?.ca), bytesOf(tls?.key), bytesOf(tls?.cert), {
+  const [{ checkServerIdentity, createSecureContext }, { clientTrust }] = await Promise.all([
+    import('node:tls'),
+    import('@quorate/rpc/client'),
+  ]);
+  const { ca, cert, key, skipVerify } = settings.tls ?? {};
+  const isVerified = skipVerify !== true;
+  const verification: GrpcJs.VerifyOptions = {
     rejectUnauthorized: isVerified,
     checkServerIdentity: (name, certificate) =>
       isVerified ? checkServerIdentity(name === placeholderServerName ? endpoint.host : name, certificate) : undefined,
-  });
+  };
+  const trust = clientTrust({ ca, cert });
+  // Older versions of grpc-js cannot combine a secure context with verification options.
+  if (trust === undefined || (credentials.createFromSecureContext?.length ?? 0) < 2) {
+    return credentials.createSsl(bytesOf(ca), bytesOf(key), bytesOf(cert), verification);
+  }
+  const ciphers = systemEnvironment['GRPC_SSL_CIPHER_SUITES'];
+  return credentials.createFromSecureContext(createSecureContext({ cert, key, ciphers, ...trust }), verification);
 }

@@ -1,10 +1,11 @@
 /**
  * Generates certificates and revocation lists (RFC 5280) for `--auto-tls` and tests, because
- * Node.js cannot. Uses P-256 keys and ECDSA with SHA-256.
+ * Node.js cannot. Signs with ECDSA or RSA, and SHA-256.
  */
 import { createHash, type KeyObject, randomBytes, sign } from 'node:crypto';
 import { isIPv4, isIPv6 } from 'node:net';
 import { bitString, DerTag, der, integer, oid, sequence, time } from './der.ts';
+import { ExtensionId, toPem, UsageId } from './x509.ts';
 
 /** Name of the subject or issuer of a certificate. */
 export interface DistinguishedName {
@@ -24,10 +25,20 @@ export interface CertificateRequest {
   readonly usages?: readonly ('server' | 'client')[];
   /** Whether this is a CA certificate. */
   readonly isCa?: boolean;
+  /** DER values by OID that add or replace extensions. Undefined omits an extension. */
+  readonly extensions?: Readonly<Record<string, Buffer | undefined>>;
 }
 
 const ecdsaWithSha256 = sequence(oid('1.2.840.10045.4.3.2'));
-const usageIds = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const;
+const rsaWithSha256 = sequence(oid('1.2.840.113549.1.1.11'), Buffer.from([0x05, 0x00]));
+/** Extensions other than these are marked critical. */
+const nonCriticalIds: readonly string[] = [
+  ExtensionId.subjectKeyId,
+  ExtensionId.authorityKeyId,
+  ExtensionId.extendedKeyUsage,
+  ExtensionId.subjectAltName,
+  ExtensionId.netscapeType,
+];
 /**
  * Bits of the key usage extension, from the left: digitalSignature 0, keyEncipherment 2,
  * keyCertSign 5, cRLSign 6.
@@ -39,7 +50,7 @@ export function writeCertificate(request: CertificateRequest): string {
   const body = sequence(
     der(0xa0, integer(Buffer.from([2]))),
     integer(serialNumber()),
-    ecdsaWithSha256,
+    algorithmOf(request.issuer.key),
     nameOf(request.issuer.name),
     sequence(time(request.notBefore), time(request.notAfter)),
     nameOf(request.subject),
@@ -62,7 +73,7 @@ export function writeRevocationList(request: RevocationListRequest, format: 'der
   const entries = serials.map((serial) => sequence(integer(Buffer.from(serial, 'hex')), time(thisUpdate)));
   const body = sequence(
     integer(Buffer.from([1])),
-    ecdsaWithSha256,
+    algorithmOf(issuer.key),
     nameOf(issuer.name),
     time(thisUpdate),
     ...(entries.length === 0 ? [] : [sequence(...entries)]),
@@ -73,7 +84,11 @@ export function writeRevocationList(request: RevocationListRequest, format: 'der
 
 /** Signs `body` and returns it with its signature. */
 function signed(body: Buffer, key: KeyObject): Buffer {
-  return sequence(body, ecdsaWithSha256, bitString(sign('sha256', body, key)));
+  return sequence(body, algorithmOf(key), bitString(sign('sha256', body, key)));
+}
+
+function algorithmOf({ asymmetricKeyType }: KeyObject): Buffer {
+  return asymmetricKeyType === 'rsa' ? rsaWithSha256 : ecdsaWithSha256;
 }
 
 function nameOf({ organization, commonName }: DistinguishedName): Buffer {
@@ -88,11 +103,6 @@ function nameOf({ organization, commonName }: DistinguishedName): Buffer {
   );
 }
 
-function toPem(label: string, bytes: Buffer): string {
-  const lines = bytes.toString('base64').match(/.{1,64}/g) ?? [];
-  return `-----BEGIN ${label}-----\n${lines.join('\n')}\n-----END ${label}-----\n`;
-}
-
 /** Returns a random, positive 127-bit serial number. */
 function serialNumber(): Buffer {
   const bytes = randomBytes(16);
@@ -105,26 +115,25 @@ function spkiOf(key: KeyObject): Buffer {
 }
 
 /** Returns the SHA-1 key identifier (RFC 5280, 4.2.1.2). */
-function keyId(key: KeyObject): Buffer {
+export function keyId(key: KeyObject): Buffer {
   return createHash('sha1').update(spkiOf(key)).digest();
 }
 
-function extensionsOf({ publicKey, hosts = [], usages, isCa = false }: CertificateRequest): Buffer[] {
+function extensionsOf({ publicKey, hosts = [], usages, isCa = false, extensions }: CertificateRequest): Buffer[] {
   const yes = der(DerTag.boolean, Buffer.from([0xff]));
-  const extension = (id: string, value: Buffer, ...critical: Buffer[]): Buffer =>
-    sequence(oid(id), ...critical, der(DerTag.octetString, value));
-  const bits = isCa ? keyUsage.authority : keyUsage.leaf;
-  const extensions = [
-    extension('2.5.29.19', isCa ? sequence(yes) : sequence(), yes),
-    extension('2.5.29.15', der(DerTag.bitString, bits), yes),
-    extension('2.5.29.14', der(DerTag.octetString, keyId(publicKey))),
-  ];
-  if (!isCa) {
-    const ids = (usages ?? (['server', 'client'] as const)).map((usage) => oid(usageIds[usage]));
-    extensions.push(extension('2.5.29.37', sequence(...ids)));
-  }
-  if (hosts.length > 0) extensions.push(extension('2.5.29.17', sequence(...hosts.map(generalName))));
-  return extensions;
+  const usageIds = (usages ?? (['server', 'client'] as const)).map((usage) => oid(UsageId[usage]));
+  const values = {
+    [ExtensionId.basicConstraints]: isCa ? sequence(yes) : sequence(),
+    [ExtensionId.keyUsage]: der(DerTag.bitString, isCa ? keyUsage.authority : keyUsage.leaf),
+    [ExtensionId.subjectKeyId]: der(DerTag.octetString, keyId(publicKey)),
+    [ExtensionId.extendedKeyUsage]: isCa ? undefined : sequence(...usageIds),
+    [ExtensionId.subjectAltName]: hosts.length === 0 ? undefined : sequence(...hosts.map(generalName)),
+    ...extensions,
+  };
+  return Object.entries(values).flatMap(([id, value]) => {
+    const critical = nonCriticalIds.includes(id) ? [] : [yes];
+    return value === undefined ? [] : [sequence(oid(id), ...critical, der(DerTag.octetString, value))];
+  });
 }
 
 function generalName(host: string): Buffer {

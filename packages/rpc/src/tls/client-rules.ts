@@ -18,14 +18,33 @@ export function commonNameOf(socket: unknown): string | undefined {
   return lastCommonName(socket);
 }
 
-/** Returns the reason to reject the client's certificate, or undefined if it is accepted. */
+/** Explains the verification errors that OpenSSL also reports for certificates that Go accepts. */
+const verificationHints: Readonly<Record<string, string>> = {
+  DEPTH_ZERO_SELF_SIGNED_CERT: ' (it is self-signed, or has the same subject as its CA)',
+  INVALID_PURPOSE: ' (it needs the key usage digitalSignature and the extended key usage clientAuth)',
+};
+
+/** Returns why OpenSSL rejected the client's certificate, or undefined if it did not. */
+export function verificationFailure(socket: TLSSocket): string | undefined {
+  const code: unknown = socket.authorizationError;
+  if (code === undefined || code === null) return undefined;
+  return `client certificate rejected: ${String(code)}${verificationHints[String(code)] ?? ''}`;
+}
+
+/**
+ * Returns the reason to reject the client's certificate, or undefined if it is accepted. A
+ * certificate in `pinned` needs no chain, and its socket is marked as authorized.
+ */
 export async function clientRejection(
   socket: TLSSocket,
   settings: TlsSettings,
-  revoked: ReadonlySet<string>,
+  { revoked, pinned }: { readonly revoked: ReadonlySet<string>; readonly pinned: readonly X509Certificate[] },
 ): Promise<string | undefined> {
+  // Some versions of Node.js return the certificate's issuers only on the first call.
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return 'the client did not provide a certificate';
+  socket.authorized ||= pinned.some(({ raw }) => raw.equals(certificate.raw));
+  if (!socket.authorized) return verificationFailure(socket) ?? 'client certificate rejected';
   const { allowedCommonNames, allowedHostnames } = settings;
   const isAllowed =
     allowedCommonNames.length > 0

@@ -1,26 +1,19 @@
 /** Detects whether two ports trust a common CA. */
-import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import type { X509Certificate } from 'node:crypto';
+import { certificatesInFile, isIssuedBy } from './x509.ts';
 
-/** Returns whether two PEM files have a CA in common. Returns false if either is unreadable. */
+/**
+ * Returns whether two PEM files have a CA in common, or a CA in one was issued by a CA in the
+ * other. Returns false if either is unreadable.
+ */
 export function haveCommonCa(a: string, b: string): boolean {
-  if (a === '' || b === '') return false;
-  const others = caCertificatesIn(b);
-  return [...caCertificatesIn(a)].some((authority) => others.has(authority));
+  const others = certificatesInFile(b);
+  return certificatesInFile(a).some((one) =>
+    others.some((other) => keyOf(one).equals(keyOf(other)) || isIssuedBy(one, other) || isIssuedBy(other, one)),
+  );
 }
 
-/** Returns the public keys of the CAs, which stay the same when a CA certificate is renewed. */
-function caCertificatesIn(path: string): Set<string> {
-  try {
-    const certificates =
-      readFileSync(path, 'latin1').match(/-----BEGIN CERTIFICATE-----[^-]*-----END[^-]*-----/g) ?? [];
-    return new Set(
-      certificates.map((pem) =>
-        new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex'),
-      ),
-    );
-  } catch {
-    // The port that uses the file reports the error.
-    return new Set();
-  }
+/** Returns the public key, which stays the same when a CA certificate is renewed. */
+function keyOf({ publicKey }: X509Certificate): Buffer {
+  return publicKey.export({ type: 'spki', format: 'der' });
 }

@@ -2,6 +2,7 @@
 import type { SecureContextOptions } from 'node:tls';
 import { openSslCiphers } from './cipher-suites.ts';
 import type { TlsSettings } from './settings.ts';
+import type { PemFiles } from './trust-anchors.ts';
 
 /**
  * `contents` holds the certificate, key and CA files, with undefined for any that is not
@@ -10,7 +11,7 @@ import type { TlsSettings } from './settings.ts';
 export function contextOptionsOf(
   settings: TlsSettings,
   contents: readonly (Buffer | undefined)[],
-): SecureContextOptions {
+): SecureContextOptions & PemFiles {
   const [cert, key, ca] = contents;
   const ciphers = openSslCiphers(settings.cipherSuites);
   return {

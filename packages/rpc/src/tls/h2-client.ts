@@ -11,12 +11,13 @@ import {
   type SecureContext,
   type SecureContextOptions,
 } from 'node:tls';
+import { clientTrust, type PemFiles } from './trust-anchors.ts';
 
 /** Creates a client's secure context. Throws if the certificates are unusable. */
-export function h2ClientContext(options: SecureContextOptions): SecureContext {
+export function h2ClientContext(options: SecureContextOptions & PemFiles): SecureContext {
   // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1). `disableRenegotiation` has no effect on client
   // sockets.
-  return createSecureContext({ ...options, secureOptions: constants.SSL_OP_NO_RENEGOTIATION });
+  return createSecureContext({ ...options, ...clientTrust(options), secureOptions: constants.SSL_OP_NO_RENEGOTIATION });
 }
 
 /** TLS options of a client connection, other than the host. */

@@ -16,3 +16,5 @@ export { type SelfSignedOptions, selfSignedFiles } from './self-signed.ts';
 export { TlsError, type TlsSettings, type TlsVersion, tlsDefaults, wantsClientCertificate } from './settings.ts';
 export { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts';
 export { TlsDialer } from './tls-dialer.ts';
+export { clientTrust } from './trust-anchors.ts';
+export { clientCertificateProblem, serverCertificateProblem } from './unsupported-certificate.ts';

@@ -7,11 +7,12 @@ import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createSecureContext, createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
-import { clientRejection } from './client-rules.ts';
+import { clientRejection, verificationFailure } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
 import { FileReloader } from './reload-files.ts';
 import { revokedSerials } from './revocation.ts';
 import { checkTlsSettings, type TlsSettings, wantsClientCertificate } from './settings.ts';
+import { type PemFiles, type ServerTrust, serverTrust } from './trust-anchors.ts';
 
 export interface TlsAcceptorOptions {
   readonly settings: TlsSettings;
@@ -21,20 +22,28 @@ export interface TlsAcceptorOptions {
   readonly onSecure: (socket: TLSSocket) => void;
 }
 
+type ContextOptions = SecureContextOptions & PemFiles;
+
+/** A server that performs handshakes, with the files and trust anchors that it was built from. */
+interface Handshaker {
+  readonly server: Server;
+  readonly context: ContextOptions;
+  readonly trust: ServerTrust;
+}
+
 export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
-  readonly #server: Server;
-  readonly #contexts: FileReloader<SecureContextOptions>;
+  readonly #contexts: FileReloader<ContextOptions>;
   readonly #revoked: FileReloader<ReadonlySet<string>>;
-  /** The options that the server currently uses. They are replaced when the files change. */
-  #context: SecureContextOptions;
+  /** Replaced when the files change, or a trust anchor expires or becomes valid. */
+  #handshaker: Handshaker;
   /** Connections in the handshake or certificate check, by remote address. */
   readonly #pending = new Map<string, Socket>();
 
   /** Throws TlsError if the settings or files are invalid. */
   constructor(options: TlsAcceptorOptions) {
     this.#options = options;
-    const { settings, handshakeTimeoutMs } = options;
+    const { settings } = options;
     checkTlsSettings(settings);
     this.#contexts = new FileReloader({
       paths: [settings.certFile, settings.keyFile, settings.trustedCaFile],
@@ -46,28 +55,17 @@ export class TlsAcceptor {
       make: ([list]) => (list === undefined ? new Set<string>() : revokedSerials(list)),
       onFailure: (error) => this.#logReloadFailure(error),
     });
-    this.#context = this.#contexts.current;
-    this.#server = createServer({
-      ...this.#context,
-      ALPNProtocols: ['h2', 'http/1.1'],
-      handshakeTimeout: handshakeTimeoutMs,
-      requestCert: wantsClientCertificate(settings),
-      rejectUnauthorized: true,
-    });
-    this.#server.on('secureConnection', (socket) => void this.#admit(socket));
-    this.#server.on('tlsClientError', (error, socket) => {
-      const reason = rejectionOf(error, socket);
-      if (reason === undefined) socket.destroy();
-      else this.#reject(socket, reason);
-    });
+    this.#handshaker = this.#createHandshaker(this.#contexts.current, Date.now());
   }
 
   /** Starts the handshake on a new connection, from which nothing may have been read. */
   accept(socket: Socket): void {
     const context = this.#contexts.current;
-    if (context !== this.#context) {
-      this.#context = context;
-      this.#server.setSecureContext(context);
+    // OpenSSL uses the system clock, so the trust anchors must use it too.
+    const wallMs = Date.now();
+    const { fromMs, untilMs } = this.#handshaker.trust;
+    if (context !== this.#handshaker.context || wallMs < fromMs || wallMs >= untilMs) {
+      this.#handshaker = this.#createHandshaker(context, wallMs);
     }
     const remote = remoteOf(socket);
     this.#pending.set(remote, socket);
@@ -77,7 +75,7 @@ export class TlsAcceptor {
     // Close immediately if the client rejects our certificate and disconnects.
     const { allowHalfOpen } = socket;
     socket.allowHalfOpen = false;
-    this.#server.emit('connection', socket);
+    this.#handshaker.server.emit('connection', socket);
     socket.allowHalfOpen = allowHalfOpen;
   }
 
@@ -86,14 +84,35 @@ export class TlsAcceptor {
     for (const socket of [...this.#pending.values()]) socket.destroy();
   }
 
-  async #admit(socket: TLSSocket): Promise<void> {
+  #createHandshaker(context: ContextOptions, wallMs: number): Handshaker {
+    const { settings, handshakeTimeoutMs } = this.#options;
+    const trust = serverTrust(context, wallMs);
+    const server = createServer({
+      ...context,
+      ...trust.options,
+      ALPNProtocols: ['h2', 'http/1.1'],
+      handshakeTimeout: handshakeTimeoutMs,
+      requestCert: wantsClientCertificate(settings),
+      // OpenSSL cannot verify a pinned certificate. `clientRejection` rejects all others that fail.
+      rejectUnauthorized: trust.pinned.length === 0,
+    });
+    server.on('secureConnection', (socket) => void this.#admit(socket, trust));
+    server.on('tlsClientError', (error, socket) => {
+      const reason = rejectionOf(error, socket);
+      if (reason === undefined) socket.destroy();
+      else this.#reject(socket, reason);
+    });
+    return { server, context, trust };
+  }
+
+  async #admit(socket: TLSSocket, { pinned }: ServerTrust): Promise<void> {
     const { settings, onSecure } = this.#options;
     // Handles resets and renegotiation attempts, which Node.js reports without closing the socket.
     socket.on('error', () => socket.destroy());
     // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1), and Go servers never support it.
     socket.disableRenegotiation();
     if (wantsClientCertificate(settings)) {
-      const rejection = await clientRejection(socket, settings, this.#revoked.current);
+      const rejection = await clientRejection(socket, settings, { revoked: this.#revoked.current, pinned });
       if (socket.destroyed) return;
       if (rejection !== undefined) {
         this.#reject(socket, rejection);
@@ -133,14 +152,14 @@ function remoteOf({ remoteAddress, remotePort }: Socket): string {
   return `${plainAddress(remoteAddress)}:${remotePort}`;
 }
 
-function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | undefined)[]): SecureContextOptions {
-  const options: SecureContextOptions = {
+function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | undefined)[]): ContextOptions {
+  const options: ContextOptions = {
     ...contextOptionsOf(settings, contents),
     // A resumed session skips the certificate check, which would let a revoked client in.
     ...(wantsClientCertificate(settings) ? { secureOptions: constants.SSL_OP_NO_TICKET } : {}),
   };
   // Throws on a key mismatch before the options are put into use.
-  createSecureContext(options);
+  createSecureContext({ ...options, ...serverTrust(options, Date.now()).options });
   return options;
 }
 
@@ -150,8 +169,8 @@ function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | und
  */
 function rejectionOf(error: NodeJS.ErrnoException, socket: TLSSocket): string | undefined {
   // Node.js reports a rejected certificate as a connection reset. The socket has the real reason.
-  const reason: unknown = socket.authorizationError;
-  if (reason !== undefined && reason !== null) return `client certificate rejected: ${String(reason)}`;
+  const failure = verificationFailure(socket);
+  if (failure !== undefined) return failure;
   if (error.code === 'ECONNRESET') return undefined;
   return openSslReason(error.message) ?? error.message;
 }

@@ -25,7 +25,7 @@ import {
   serveGrpcJs,
   serveH2,
 } from '@quorate/rpc';
-import type { TlsSettings } from '@quorate/rpc/tls';
+import { serverCertificateProblem, type TlsSettings } from '@quorate/rpc/tls';
 import {
   etcdVersion,
   guardedMethods,
@@ -124,6 +124,8 @@ export class MemberServer {
   async listen(): Promise<void> {
     const { clock, logger, meter, tls } = this.#options;
     await this.#host.start();
+    const problem = serverCertificateProblem(tls);
+    if (problem !== undefined) logger.warn('kvctl and other OpenSSL clients will reject the certificate', { problem });
     const refused = meter.counter({
       name: 'quorate_connections_refused_total',
       help: 'Connections refused to reserve file descriptors for the member.',

@@ -19,7 +19,7 @@ import {
   type PeerPromoteResponse,
 } from '@quorate/proto';
 import type { ServiceMethod } from '@quorate/rpc';
-import { TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
+import { clientCertificateProblem, serverCertificateProblem, TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
 import { isLoopback, openPortWarning } from './open-port.ts';
@@ -123,6 +123,14 @@ export class GrpcPeerTransport implements PeerTransport {
     for (const url of this.#options.listenUrls) await this.#server.listen(url);
     const opening = openPortWarning(this.#options);
     if (opening !== undefined) this.#options.logger.warn(opening.message, { advice: opening.advice });
+    const problem = this.certificateProblem();
+    if (problem !== undefined) this.#options.logger.warn('peers will reject the peer certificate', { problem });
+  }
+
+  certificateProblem(): string | undefined {
+    const { tls } = this.#options;
+    if (tls === undefined || tls.isSelfSigned) return undefined;
+    return serverCertificateProblem(tls) ?? clientCertificateProblem(tls);
   }
 
   async start(identity: PeerIdentity, handler: PeerHandler): Promise<void> {

@@ -162,6 +162,8 @@ export interface PeerTransport {
   readonly discovery?: DiscoveryPeers;
   /** Starts accepting and opening connections. */
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void>;
+  /** Returns why peers with the same TLS settings reject this member's certificates, if they do. */
+  certificateProblem?(): string | undefined;
   /**
    * Fetches the cluster view of the member at `url`. May be called before `start`. Rejects on
    * timeout.

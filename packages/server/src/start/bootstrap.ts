@@ -149,10 +149,19 @@ async function createMember(config: MemberConfig, runtime: Runtime, walOptions: 
  * Derives a new member's identity from the static configuration, after checking it with the peers.
  */
 async function firstStart(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
+  refuseUnusableCertificate(config, runtime);
   const joins = config.initialClusterState === 'existing';
   const ids = joins ? await findCluster(config, runtime) : await bootstrapIds(config, runtime);
   const identity = { ...ids, incarnation: randomId(runtime.random) };
   return { identity, founders: joins ? undefined : config.initialCluster };
+}
+
+/** A member that does not depend on TLS connections to peers can work with such a certificate. */
+function refuseUnusableCertificate({ initialCluster }: MemberConfig, { peers }: Runtime): void {
+  const urls = initialCluster.flatMap(({ peerUrls }) => peerUrls);
+  if (initialCluster.length < 2 || !urls.every((url) => url.startsWith('https:'))) return;
+  const problem = peers.certificateProblem?.();
+  if (problem !== undefined) throw new StartError(`peers would reject this member's certificate: ${problem}`);
 }
 
 const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
