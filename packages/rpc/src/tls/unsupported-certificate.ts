@@ -5,12 +5,12 @@
 import type { X509Certificate } from 'node:crypto';
 import { derValues } from './der.ts';
 import { type TlsSettings, wantsClientCertificate } from './settings.ts';
-import { certificatesInFile, ExtensionId, extensionOf, isSelfSigned, signerKeyType } from './x509.ts';
+import { certificatesInFile, ExtensionId, extensionOf, isSelfSigned, signerKeyType, UsageId } from './x509.ts';
 
 /** Returns why Node.js rejects the certificate that a port presents, or undefined. */
 export function serverCertificateProblem({ certFile, trustedCaFile }: TlsSettings): string | undefined {
   const certificate = unpinnedCertificate(certFile, trustedCaFile);
-  return certificate && subjectProblem(certificate, certFile);
+  return certificate && (subjectProblem(certificate, certFile) ?? anyUsageProblem(certificate, certFile, 'server'));
 }
 
 /**
@@ -21,7 +21,12 @@ export function clientCertificateProblem(settings: TlsSettings): string | undefi
   if (!wantsClientCertificate(settings)) return undefined;
   const file = settings.clientCertFile || settings.certFile;
   const certificate = unpinnedCertificate(file, settings.trustedCaFile);
-  return certificate && (subjectProblem(certificate, file) ?? keyUsageProblem(certificate, file));
+  if (certificate === undefined) return undefined;
+  return (
+    subjectProblem(certificate, file) ??
+    keyUsageProblem(certificate, file) ??
+    anyUsageProblem(certificate, file, 'client')
+  );
 }
 
 /** Returns the certificate in `file`, unless the CA file contains it too. */
@@ -56,4 +61,11 @@ function keyUsageProblem(certificate: X509Certificate, file: string): string | u
   const usage = extensionOf(certificate, ExtensionId.keyUsage)?.content[1];
   if (usage === undefined || (usage & digitalSignatureOrKeyAgreement) !== 0) return undefined;
   return `${file} lacks the key usage digitalSignature, which OpenSSL requires of a client: reissue it with that usage`;
+}
+
+function anyUsageProblem(certificate: X509Certificate, file: string, role: 'client' | 'server'): string | undefined {
+  // Despite its name, `keyUsage` lists the extended key usages.
+  const usages = certificate.keyUsage ?? [];
+  if (!usages.includes(UsageId.any) || usages.includes(UsageId[role])) return undefined;
+  return `${file} relies on anyExtendedKeyUsage, which OpenSSL ignores: reissue it with ${role}Auth`;
 }

@@ -92,7 +92,8 @@ function textOf(bundle: string | Buffer | undefined): string {
 function parse(pem: string): X509Certificate | undefined {
   try {
     const certificate = new X509Certificate(pem);
-    // OpenSSL decodes these parts lazily. Checking them here keeps the other functions from throwing.
+    // OpenSSL decodes these parts lazily. Checking them here keeps the other functions from
+    // throwing.
     void certificate.publicKey;
     for (const id of Object.values(ExtensionId)) extensionOf(certificate, id);
     return certificate;

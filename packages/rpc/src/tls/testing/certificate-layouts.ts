@@ -207,6 +207,7 @@ function unsupportedLayouts(): CertificateLayout[] {
   };
   const withoutAuthority = { extensions: { [ExtensionId.authorityKeyId]: undefined } };
   const ca = issueCa();
+  const anyUsage = issueLeaf(ca, { extensions: extendedUsage('any') });
   const enciphering = issueLeaf(ca, { extensions: keyUsage(0x05, 0x20) });
   return [
     withCaSubject("the CA's subject", {}, accepted),
@@ -217,6 +218,7 @@ function unsupportedLayouts(): CertificateLayout[] {
       { extensions: { [ExtensionId.subjectKeyId]: undefined } },
       rejected,
     ),
+    { ...layout('only anyExtendedKeyUsage', [ca], [anyUsage], accepted), quorate: rejected },
     { ...layout('only the key usage keyEncipherment', [ca], [enciphering], accepted), quorate: serverOnly },
   ];
 }
