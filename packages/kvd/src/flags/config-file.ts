@@ -63,8 +63,9 @@ function decode(bytes: Buffer): string {
 }
 
 /** Explains syntax errors that are hard to spot and that the parser describes poorly. */
-function causeOf(line: string): string | undefined {
+function causeOf(line: string, isJson: boolean): string | undefined {
   if (line.includes('\u00a0')) return 'the line contains a non-breaking space; use a regular space';
+  if (isJson) return undefined;
   if (/:\s+(?:"[^"]*"|'[^']*')\s*,\s*$/.test(line)) return 'unexpected comma after the value';
   return /^\s*[\w-]+:[^\s/]/.test(line) ? 'missing space after the colon' : undefined;
 }
@@ -101,10 +102,17 @@ class FileReader {
 
   /** Reports only the first error on each line, because the others follow from it. */
   #readErrors({ errors }: Yaml.Document, lines: readonly string[]): void {
+    // A comment in JavaScript syntax causes errors on the valid lines around it.
+    const comment = lines.findIndex((line) => /^\s*\/[/*]/.test(line));
+    if (comment >= 0) {
+      this.#addError(this.#lines.lineStarts[comment]!, 'comments start with #');
+      return;
+    }
+    const isJson = lines.some((line) => line.startsWith('{'));
     const named = new Set<number>();
     for (const { pos, message } of errors) {
       const { line } = this.#lines.linePos(pos[0]);
-      if (!named.has(line)) this.#addError(pos[0], causeOf(lines[line - 1] ?? '') ?? message);
+      if (!named.has(line)) this.#addError(pos[0], causeOf(lines[line - 1] ?? '', isJson) ?? message);
       named.add(line);
     }
   }

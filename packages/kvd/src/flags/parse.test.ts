@@ -465,6 +465,16 @@ data-dir: {}
     expect(latin1).toContain('must be saved as UTF-8');
   });
 
+  test.each([
+    ['// member 1\n{\n  "name": "a",\n  "metrics": "basic",\n  "data-dir": "/d"\n}\n', 1],
+    ['/* member 1 */\n{\n  "name": "a",\n  "metrics": "basic"\n}\n', 1],
+    ['{\n  "name": "a",\n  // more detail\n  "metrics": "basic"\n}\n', 3],
+  ])('reports only the comment in the JSON file %j', (text, line) => {
+    const path = file(text);
+    const { message } = errorOf(['--config-file', path]);
+    expect(message).toMatch(new RegExp(`^${path}:${line}: .*comments start with #$`));
+  });
+
   test('accepts keys that repeat the section prefix', () => {
     const config = 'peer-transport-security:\n  peer-client-cert-auth: true\n  peer-trusted-ca-file: /ca\n';
     const { values } = member(['--config-file', file(config)]);
