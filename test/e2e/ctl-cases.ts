@@ -300,10 +300,15 @@ const txnCases: readonly CtlCase[] = [
   txn('\nput k v1\nput k v2\n\n\n'),
   txn(`\n${Array.from({ length: 129 }, (_, i) => `put many/${i} v\n`).join('')}\n\n`),
   txn('\npu t/short v\nge a\n\n\n'),
-  txn(''),
-  txn('\n'),
-  txn('\n\n'),
-  txn('mod("a") > "0"'),
+  ...['', '\n', '\n\n', 'mod("a") > "0"'].map((stdin) =>
+    txn(stdin, {
+      kvctlDiffers: {
+        from: always,
+        because: 'etcdctl leaves out the reason',
+        kvctl: { code: 3, stderr: /^Error: EOF\nThe input ended before the empty line .*\n$/ },
+      },
+    }),
+  ),
   txn('nonsense\n'),
   txn('nonsense("a") = "1"\n'),
   txn('mod("a")\n'),

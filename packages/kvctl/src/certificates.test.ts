@@ -37,6 +37,7 @@ const files: Readonly<Record<string, string>> = {
   key,
   both: key + cert,
   marked: `\ufeff${cert}`,
+  carriageReturns: (key + cert).replaceAll('\n', '\r'),
   other: newKey({}),
   secret: newKey({ cipher: 'aes-256-cbc', passphrase: 'x' }),
   text: 'no certificate\n',
@@ -53,6 +54,11 @@ describe('certificate files', () => {
     expect(read({ ca: 'cert' })).toEqual({ ca: cert });
     expect(read({ ca: 'marked', cert: 'marked', key: 'key' })).toEqual({ ca: cert, cert, key });
     expect(read({ cert: 'both', key: 'both' })).toEqual({ cert: files['both'], key: files['both'] });
+  });
+
+  test('accepts lines that end with a lone CR', () => {
+    const path = 'carriageReturns';
+    expect(read({ ca: path, cert: path, key: path })).toEqual({ ca: key + cert, cert: key + cert, key: key + cert });
   });
 
   test.each([

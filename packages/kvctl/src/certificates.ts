@@ -4,8 +4,8 @@
  */
 import { createSecureContext } from 'node:tls';
 import { Exit, ExitError } from './exit.ts';
-import { byteOrderMark, type Io } from './io.ts';
-import { type ByteString, fromText, toText } from './text/bytes.ts';
+import { type Io, withoutMark } from './io.ts';
+import { type ByteString, fromBytes, fromText, toBytes, toText } from './text/bytes.ts';
 
 /** Certificate file paths. An empty path means no file. */
 export interface CertificateFiles {
@@ -31,10 +31,16 @@ export function readCertificates(
   return pem;
 }
 
+/** Returns whether PEM contents have a certificate block. */
+export function hasCertificate(pem: string): boolean {
+  return /BEGIN (?:\w+ )*CERTIFICATE/.test(pem);
+}
+
 function readPem(path: ByteString, readFile: Io['readFile']): Buffer {
   try {
-    const bytes = readFile(toText(path));
-    return bytes.subarray(0, byteOrderMark.length).equals(byteOrderMark) ? bytes.subarray(byteOrderMark.length) : bytes;
+    const text = withoutMark(fromBytes(readFile(toText(path))));
+    // RFC 7468 allows lines to end with a lone CR, but OpenSSL does not.
+    return toBytes(text.replaceAll(/\r(?!\n)/g, '\n'));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const reason = code === 'ENOENT' ? 'no such file or directory' : message;
@@ -57,7 +63,7 @@ function diagnosePair(
   files: CertificateFiles,
   { cert, key, error }: { readonly cert: string; readonly key: string; readonly error: NodeJS.ErrnoException },
 ): { path: ByteString; reason: string } {
-  if (!/BEGIN (?:\w+ )*CERTIFICATE/.test(cert)) return { path: files.cert, reason: 'failed to find any certificate' };
+  if (!hasCertificate(cert)) return { path: files.cert, reason: 'failed to find any certificate' };
   if (!/BEGIN (?:\w+ )*PRIVATE KEY/.test(key)) return { path: files.key, reason: 'failed to find any private key' };
   if (/\bENCRYPTED\b/.test(key)) {
     return { path: files.key, reason: 'failed to parse private key: it is encrypted with a passphrase' };

@@ -152,8 +152,9 @@ export class Terminal {
 }
 
 /** The UTF-8 byte order mark, which Windows editors put at the start of a file. */
-export const byteOrderMark: Buffer = Buffer.from([0xef, 0xbb, 0xbf]);
+const byteOrderMark: Buffer = Buffer.from([0xef, 0xbb, 0xbf]);
 
-function withoutMark(text: ByteString): ByteString {
+/** Removes a leading byte order mark. */
+export function withoutMark(text: ByteString): ByteString {
   return text.startsWith(fromBytes(byteOrderMark)) ? text.slice(byteOrderMark.length) : text;
 }

@@ -315,6 +315,17 @@ describe('txn', () => {
     });
   });
 
+  test.each([
+    ['', 'the empty line that terminates the comparisons'],
+    ['\nput k v', 'the empty line that terminates the success requests'],
+    ['\nput k v\n\nget k\n', 'the empty line that terminates the failure requests'],
+    ['\rput k v\r\r\r', 'The lines end with CR'],
+  ])('txn explains the incomplete input %j, and sends nothing', async (stdin, cause) => {
+    const { code, stderr, requests } = await cluster().run('txn', { stdin });
+    expect({ code, requests }).toEqual({ code: 3, requests: [] });
+    expect(stderr).toMatch(new RegExp(`^Error: EOF\n.*${cause}`));
+  });
+
   test('txn rejects --help in a request line', async () => {
     expect(await cluster().run('txn', { stdin: '\nget --help\n\n\n' })).toMatchObject({
       code: 3,
@@ -427,6 +438,13 @@ describe('TLS files', () => {
     [['get', 'k', '--cert', '/none'], 'KeyFile and CertFile must both be present[key: , cert: /none]'],
   ])('%j', async (line, message) => {
     expect(await cluster().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, requests: [] });
+  });
+
+  test('warns about a CA file without certificates', async () => {
+    expect(await cluster().run('get k --cacert empty.pem', { files: { 'empty.pem': '' } })).toMatchObject({
+      code: 0,
+      stderr: 'Warning: empty.pem contains no PEM certificate, so no server certificate can be verified\n',
+    });
   });
 });
 

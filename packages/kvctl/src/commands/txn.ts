@@ -44,26 +44,41 @@ Example:
       const show = format.response(TxnResponse, (response) => format.text.txn(response));
       const prompt = (text: string): void => (flags.interactive ? terminal.out(`${text}\n`) : undefined);
       prompt('compares:');
-      const compare = await readBlock<Compare>(terminal, parseCompare);
+      const compare = await readBlock<Compare>(terminal, 'comparisons', parseCompare);
       prompt('success requests (get, put, del):');
-      const success = await readBlock(terminal, parseRequest);
+      const success = await readBlock(terminal, 'success requests', parseRequest);
       prompt('failure requests (get, put, del):');
-      const failure = await readBlock(terminal, parseRequest);
+      const failure = await readBlock(terminal, 'failure requests', parseRequest);
       show(await client.kv.txn({ compare, success, failure }, call));
     });
   },
 });
 
 /** Parses lines up to the next empty line. */
-async function readBlock<T>(terminal: Terminal, parse: (line: ByteString) => T | Promise<T>): Promise<T[]> {
+async function readBlock<T>(
+  terminal: Terminal,
+  block: string,
+  parse: (line: ByteString) => T | Promise<T>,
+): Promise<T[]> {
   const items: T[] = [];
   for (;;) {
     const input = await terminal.readLine();
-    if (input === undefined) throw new ExitError(Exit.invalidInput, 'EOF');
+    if (input === undefined) throw incompleteInput(await terminal.readAll(), block);
     const line = trimSpace(input);
     if (line === '') return items;
     items.push(await parse(line));
   }
+}
+
+/**
+ * Explains input that ends inside `block`, with `rest` as its unterminated last line. It is not
+ * run, because it may have been truncated.
+ */
+function incompleteInput(rest: ByteString, block: string): ExitError {
+  const cause = /\r./s.test(rest)
+    ? 'The lines end with CR; use LF or CRLF.'
+    : `The input ended before the empty line that terminates the ${block}; see kvctl txn --help.`;
+  return new ExitError(Exit.invalidInput, 'EOF', `${cause} Nothing was sent.\n`);
 }
 
 /** Commands allowed in a request line. */

@@ -36,6 +36,8 @@ interface Spawned {
 
 /** The environment of one run. */
 export interface RunOptions {
+  /** File contents by path. */
+  readonly files?: Readonly<Record<string, string>>;
   readonly stdin?: string;
   /** Whether stdin stays open after its content. */
   readonly endless?: boolean;
@@ -117,6 +119,7 @@ export class FakeCluster {
       endless = false,
       isTerminal = false,
       env = {},
+      files = {},
       child = () => ({ at: 'exit', code: 0 }),
       metrics = [],
       srv = {},
@@ -141,6 +144,7 @@ export class FakeCluster {
       stderr: { write: (bytes) => stderr.push(bytes) },
       clock,
       readFile: (path) => {
+        if (Object.hasOwn(files, path)) return Buffer.from(files[path]!);
         throw Object.assign(new Error(`cannot read ${path}`), { code: 'ENOENT' });
       },
       spawn: (words, childEnv) => {
