@@ -107,6 +107,21 @@ test('serializes concurrent membership changes sent to one member', async () => 
   }
 });
 
+test('checks each of several concurrent changes against the result of the previous one', async () => {
+  const cluster = new SimCluster({ seed: 4, size: 3, config: memberDefaults });
+  cluster.start();
+  await cluster.run(10_000);
+  const asked = follower(cluster);
+  const adds = [1, 2, 3].map((i) =>
+    asked.cluster.memberAdd(MemberAddRequest.create({ peerURLs: [`http://n${i}:2380`] })),
+  );
+  expect(await outcome(cluster, Promise.allSettled(adds))).toMatchObject([
+    { status: 'fulfilled' },
+    { status: 'fulfilled' },
+    { reason: { code: 'notEnoughStarted' } },
+  ]);
+});
+
 test('a removed leader transfers leadership first, so writes resume within an election timeout', async () => {
   const cluster = await startedCluster(4, 3);
   const removed = cluster.leader()!;

@@ -1,6 +1,7 @@
 /** Executes the membership changes that join-rules.ts and seat-rules.ts decide on. */
 import { type MemberId, unreachable } from '@quorate/base';
 import { ConfChangeType, InternalRaftRequest, KvError, MemberAttributesSet } from '@quorate/proto';
+import { checkAutomaticChange } from '../membership/cluster-rules.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
 import type { LiveState } from '../state/live-state.ts';
@@ -32,7 +33,10 @@ export class MembershipExecutor {
     this.#cluster = cluster;
   }
 
-  /** Resolves when this member has applied the change. Rejects with KvError. */
+  /**
+   * Resolves when this member has applied the change. Rejects with KvError, which is `unhealthy` if
+   * the change would cost the quorum.
+   */
   async execute(step: MembershipStep): Promise<void> {
     const cluster = this.#cluster;
     switch (step.at) {
@@ -53,10 +57,14 @@ export class MembershipExecutor {
         await cluster.change(ConfChangeType.CONF_CHANGE_UPDATE_NODE, { id: step.id, peerUrls: [...step.peerUrls] });
         return;
       case 'promote':
-        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id: step.id, isPromote: true });
+        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id: step.id, isPromote: true }, (view) =>
+          checkAutomaticChange(view, 'promote', step.id),
+        );
         return;
       case 'remove':
-        await cluster.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id: step.id });
+        await cluster.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id: step.id }, (view) =>
+          checkAutomaticChange(view, 'remove', step.id),
+        );
         return;
       default:
         unreachable(step);

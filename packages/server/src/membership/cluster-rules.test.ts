@@ -1,14 +1,21 @@
 import { type KvError, Member } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { type ClusterView, checkAddVoter, checkLearnerReady, checkPromote, checkRemove } from './cluster-rules.ts';
+import {
+  type ClusterView,
+  checkAddVoter,
+  checkAutomaticChange,
+  checkLearnerReady,
+  checkPromote,
+  checkRemove,
+} from './cluster-rules.ts';
 
 /**
  * The cluster as seen by member 1, one letter per member: `H` healthy, `y` connected for less than
- * 5 s, `d` down, `u` never started, `L` learner.
+ * 5 s, `d` down, `u` never started, `L` learner, `l` learner that is down.
  */
 function seen(letters: string): ClusterView {
   const members = [...letters].map((letter, i) =>
-    Member.create({ id: BigInt(i + 1), name: letter === 'u' ? '' : `m${i + 1}`, isLearner: letter === 'L' }),
+    Member.create({ id: BigInt(i + 1), name: letter === 'u' ? '' : `m${i + 1}`, isLearner: 'Ll'.includes(letter) }),
   );
   const connectedForMs = (id: bigint): number | undefined => {
     const letter = letters[Number(id) - 1];
@@ -32,7 +39,12 @@ describe('allows a change if and only if the cluster keeps quorum', () => {
     ['H', 'allowed'],
     ['HH', 'allowed'],
     ['Hy', 'unhealthy'],
-    ['HHd', 'allowed'],
+    ['HHH', 'allowed'],
+    ['HHy', 'allowed'],
+    ['HHd', 'unhealthy'],
+    ['HHHd', 'allowed'],
+    ['HHHHd', 'allowed'],
+    ['HHHdd', 'unhealthy'],
     ['Hdd', 'unhealthy'],
     ['Hyy', 'unhealthy'],
     // A two-member cluster accepts no more voters until its second member has started.
@@ -42,7 +54,7 @@ describe('allows a change if and only if the cluster keeps quorum', () => {
     ['HHHuu', 'notEnoughStarted'],
     ['HHHHdd', 'allowed'],
     ['HL', 'allowed'],
-    ['HHdL', 'allowed'],
+    ['HHdL', 'unhealthy'],
   ])('adding a voter to %s: %s', (letters, expected) => {
     expect(verdict(() => checkAddVoter(seen(letters)))).toBe(expected);
   });
@@ -78,9 +90,25 @@ describe('allows a change if and only if the cluster keeps quorum', () => {
     ['HL', 'allowed'],
     ['HuL', 'allowed'],
     ['HuuL', 'notEnoughStarted'],
-    ['HddL', 'allowed'],
+    ['HHdL', 'allowed'],
+    ['HyyL', 'allowed'],
+    ['Hl', 'unhealthy'],
+    ['HHl', 'allowed'],
+    ['HHHl', 'allowed'],
+    ['HHdl', 'unhealthy'],
   ])('promoting the learner of %s: %s', (letters, expected) => {
-    expect(verdict(() => checkPromote(seen(letters)))).toBe(expected);
+    expect(verdict(() => checkPromote(seen(letters), BigInt(letters.length)))).toBe(expected);
+  });
+
+  test.each([
+    ['promote', 'HydL', 'allowed'],
+    ['promote', 'HHdl', 'unhealthy'],
+    ['remove', 'Hyd', 'allowed'],
+    ['remove', 'Hyy', 'allowed'],
+    ['remove', 'HdH', 'unhealthy'],
+    ['remove', 'HHdL', 'allowed'],
+  ] as const)('automatic change: %s the last member of %s: %s', (change, letters, expected) => {
+    expect(verdict(() => checkAutomaticChange(seen(letters), change, BigInt(letters.length)))).toBe(expected);
   });
 });
 

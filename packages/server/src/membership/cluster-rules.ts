@@ -22,20 +22,29 @@ const healthIntervalMs = 5_000;
  */
 const readyShare = 0.9;
 
-/** Throws KvError notEnoughStarted or unhealthy if adding a voter could cause quorum loss. */
+/**
+ * Throws KvError notEnoughStarted or unhealthy if adding a voter could cause quorum loss. The new
+ * voter counts as down, because it can start only after it has been added.
+ */
 export function checkAddVoter(view: ClusterView): void {
   const voters = votersOf(view);
-  const size = voters.length + 1;
-  const started = startedCount(voters);
   // A single member may always add a second one, or a restored cluster could never grow.
-  if (started !== 1 || size !== 2) checkStarted(started, size);
+  if (voters.length === 1) return;
+  checkStarted(startedCount(voters), voters.length + 1);
   if (healthyCount(view, voters) < quorumOf(voters.length)) throw new KvError('unhealthy');
+  checkConnected(view, voters, voters.length + 1);
 }
 
-/** Throws KvError notEnoughStarted. The learner counts as started because it has the log. */
-export function checkPromote(view: ClusterView): void {
+/**
+ * Throws KvError notEnoughStarted or unhealthy if promoting the member could cause quorum loss. The
+ * learner counts as started because it has the log.
+ */
+export function checkPromote(view: ClusterView, id: MemberId): void {
+  const learner = view.members.find((member) => member.id === id && member.isLearner);
+  if (learner === undefined) return;
   const voters = votersOf(view);
   checkStarted(startedCount(voters) + 1, voters.length + 1);
+  checkConnected(view, [...voters, learner], voters.length + 1);
 }
 
 /** Throws KvError notEnoughStarted or unhealthy if removing the member could cause quorum loss. */
@@ -47,6 +56,16 @@ export function checkRemove(view: ClusterView, id: MemberId): void {
   // A member that is down does not contribute to the current quorum.
   if (id !== view.self && view.connectedForMs(id) === undefined) return;
   if (healthyCount(view, voters) - 1 < quorumOf(voters.length - 1)) throw new KvError('unhealthy');
+}
+
+/**
+ * Throws KvError unhealthy if a quorum of the voters would not be connected after an automatic
+ * change. Unlike the checks for operators, it does not wait for new connections to prove stable,
+ * because a replica that is shutting down has only seconds to hand over its seat.
+ */
+export function checkAutomaticChange(view: ClusterView, change: 'promote' | 'remove', id: MemberId): void {
+  const voters = view.members.filter((member) => (member.id === id ? change === 'promote' : !member.isLearner));
+  checkConnected(view, voters, voters.length);
 }
 
 /** Throws KvError learnerNotReady if the learner has less than 90% of the leader's log. */
@@ -65,6 +84,11 @@ function startedCount(members: readonly Member[]): number {
 
 function checkStarted(started: number, size: number): void {
   if (started < quorumOf(size)) throw new KvError('notEnoughStarted');
+}
+
+function checkConnected({ self, connectedForMs }: ClusterView, voters: readonly Member[], size: number): void {
+  const connected = voters.filter(({ id }) => id === self || connectedForMs(id) !== undefined);
+  if (connected.length < quorumOf(size)) throw new KvError('unhealthy');
 }
 
 function healthyCount({ self, connectedForMs }: ClusterView, voters: readonly Member[]): number {

@@ -59,9 +59,14 @@ export interface ClusterServerOptions {
   readonly live: LiveState;
 }
 
+/** Throws KvError if a change is not safe in the given state of the cluster. */
+type Check = (view: ClusterView) => void;
+
 export class ClusterServer {
   readonly #options: ClusterServerOptions;
   readonly #promoted: Counter;
+  /** Resolves when the change that this member has proposed is applied or has failed. */
+  #inFlight: Promise<void> | undefined;
 
   constructor(options: ClusterServerOptions) {
     this.#options = options;
@@ -102,16 +107,17 @@ export class ClusterServer {
     await caughtUp(this.#options.reads);
     const { config } = this.#options;
     const { state } = this.#options.live;
-    const { strictReconfigCheck, maxLearners } = config;
+    const { maxLearners } = config;
     const id = this.newId(peerUrls);
     if (isLearner && this.#members().filter((member) => member.isLearner).length >= maxLearners) {
       // If both errors apply, etcd reports the duplicate URL.
       state.members.check({ kind: 'add', member: MemberRecord.create({ id, peerUrls }), learnersMax: 0 });
       throw new KvError('tooManyLearners');
     }
-    if (strictReconfigCheck && !isLearner) this.#check('add', () => checkAddVoter(this.#view()));
+    const check = isLearner ? undefined : this.#strict('add', checkAddVoter);
     const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
-    const members = await this.change(type, { id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 });
+    const record = { id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 };
+    const members = await this.change(type, record, check);
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
     return MemberAddResponse.create({ header: this.#options.headers.header(0), member, members });
   }
@@ -123,16 +129,17 @@ export class ClusterServer {
    */
   async memberRemove({ id }: MemberRemoveRequest): Promise<MemberRemoveResponse> {
     await caughtUp(this.#options.reads);
-    const { config, consensus, leadership, headers } = this.#options;
+    const { consensus, leadership, headers } = this.#options;
     // Check early to avoid a needless leadership transfer. Raft would also treat the removal of the
     // last voter as a no-op.
     this.#options.live.state.members.check({ kind: 'remove', id });
-    if (config.strictReconfigCheck) this.#check('remove', () => checkRemove(this.#view(), id));
+    const check = this.#strict('remove', (view) => checkRemove(view, id));
     if (leadership.leader === id) {
+      check?.(this.#view());
       await consensus.leadershipTransfer.awayFrom(id);
       await caughtUp(this.#options.reads);
     }
-    const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id });
+    const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id }, check);
     // After this response, the operator may delete the removed member's disk, and its vote with it.
     await this.#options.live.state.commits.commitDurably();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
@@ -151,7 +158,8 @@ export class ClusterServer {
 
   /**
    * Promotes a learner to a voter, forwarding the request to the leader if necessary. Rejects with
-   * KvError memberNotFound, memberNotLearner, learnerNotReady, notEnoughStarted or a timeout.
+   * KvError memberNotFound, memberNotLearner, learnerNotReady, notEnoughStarted, unhealthy or a
+   * timeout.
    */
   async memberPromote({ id }: MemberPromoteRequest): Promise<MemberPromoteResponse> {
     const { config, runtime, leadership, memberId, headers } = this.#options;
@@ -188,15 +196,14 @@ export class ClusterServer {
 
   async #promote(id: MemberId): Promise<void> {
     await caughtUp(this.#options.reads);
-    const { config, consensus, memberId } = this.#options;
+    const { consensus, memberId } = this.#options;
     const leader = consensus.matchOf(memberId);
     if (leader === undefined) throw new KvError('notLeader');
     const learner = consensus.matchOf(id);
     if (learner === undefined) throw new KvError('memberNotFound');
     checkLearnerReady({ learner, leader });
-    const isLearner = this.#members().find((member) => member.id === id)?.isLearner === true;
-    if (config.strictReconfigCheck && isLearner) this.#check('promote', () => checkPromote(this.#view()));
-    await this.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id, isPromote: true });
+    const check = this.#strict('promote', (view) => checkPromote(view, id));
+    await this.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id, isPromote: true }, check);
   }
 
   /** Forwards the promotion to the leader. Returns undefined if the leader is unreachable. */
@@ -225,16 +232,32 @@ export class ClusterServer {
   }
 
   /**
-   * Proposes a validated change and resolves with the member list as of its local apply. Rejects
-   * with KvError.
+   * Proposes a change that passes `check`, and resolves with the member list as of its local apply.
+   * Rejects with KvError.
    */
-  change(type: number, record: Partial<MemberRecord> & { readonly id: MemberId }): Promise<Member[]> {
-    return new Promise((resolve, reject) => {
+  async change(
+    type: number,
+    record: Partial<MemberRecord> & { readonly id: MemberId },
+    check?: Check,
+  ): Promise<Member[]> {
+    // Changes that are safe individually can cost the quorum together, so each is checked against
+    // the result of the previous one. Without a quorum, the read fails all waiting changes.
+    while (this.#inFlight !== undefined) {
+      await this.#inFlight;
+      await caughtUp(this.#options.reads);
+    }
+    check?.(this.#view());
+    const applied = new Promise<Member[]>((resolve, reject) => {
       this.#options.proposals.proposeChange(type, record, (outcome: ApplyResult) => {
         if (outcome instanceof KvError) reject(outcome);
         else resolve(this.#members());
       });
     });
+    const release = (): void => {
+      this.#inFlight = undefined;
+    };
+    this.#inFlight = applied.then(release, release);
+    return applied;
   }
 
   /**
@@ -253,13 +276,18 @@ export class ClusterServer {
     }
   }
 
-  #check(what: string, check: () => void): void {
-    try {
-      check();
-    } catch (error) {
-      this.#options.runtime.logger.warn('rejected a membership change', { change: what, reason: String(error) });
-      throw error;
-    }
+  /** Adds logging to `check`. Returns undefined if `--strict-reconfig-check` is off. */
+  #strict(change: string, check: Check): Check | undefined {
+    const { config, runtime } = this.#options;
+    if (!config.strictReconfigCheck) return undefined;
+    return (view) => {
+      try {
+        check(view);
+      } catch (error) {
+        runtime.logger.warn('rejected a membership change', { change, reason: String(error) });
+        throw error;
+      }
+    };
   }
 
   #view(): ClusterView {
