@@ -255,7 +255,7 @@ describe('one member left of three', () => {
 });
 
 describe('a startup with the wrong flags', () => {
-  test('is rejected by the cluster within seconds, without writing anything', async () => {
+  test('is rejected within seconds without writing anything, unless it recreates the cluster', async () => {
     const cluster = await started(2);
     const stranger = await started(1);
     const urlsOf = (list: Iterable<KvdProcess>): string[] =>
@@ -304,13 +304,20 @@ describe('a startup with the wrong flags', () => {
     expect(moved).toMatchObject({ code: 1 });
     misplaced.start();
     await misplaced.healthy();
-    // A different token produces different cluster and member ids.
-    const [m1] = [...cluster.members.values()];
-    await m1!.kill('SIGKILL');
-    rmSync(m1!.options.directory, { recursive: true, force: true });
-    const token = await endOf(m1!, ['--initial-cluster-token', 'other']);
-    expect(token.log).toMatch(/cluster ID mismatch.*--initial-cluster-token must be the same/);
-    expect(filesIn(m1!.options.directory)).toEqual([]);
+    // With a different token, members wait for the old cluster to stop, and then form a new one.
+    await cluster.with(await cluster.leader(), (client) => client.put('old', 'value'));
+    const recreated = [...cluster.members.values()];
+    for (const member of recreated) {
+      await member.kill('SIGKILL');
+      rmSync(member.options.directory, { recursive: true, force: true });
+      member.start({ flags: ['--initial-cluster-token', 'other'] });
+      if (member !== recreated[0]) continue;
+      const warning = /cluster ID mismatch.*another --initial-cluster-token/;
+      await waitFor('the warning', 30_000, async () => warning.test(member.log()) || undefined);
+      expect(filesIn(member.options.directory).filter((file) => !file.includes('lock'))).toEqual([]);
+    }
+    await Promise.all(recreated.map((member) => member.healthy()));
+    expect(await cluster.with(recreated[0]!, (client) => client.everything())).toEqual([]);
   });
 });
 

@@ -6,12 +6,14 @@
  */
 
 import { isAtLeast, release } from '@quorate/apply';
-import { type ClusterId, formatId } from '@quorate/base';
+import { type ClusterId, formatId, sleep, unlessAborted } from '@quorate/base';
 import { BootstrapPeer, type PeerMember, StartingMember } from '@quorate/proto';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
-import { PeerSearch } from '../discovery/peer-search.ts';
+import { PeerSearch, type SearchResult } from '../discovery/peer-search.ts';
+import { WaitingLog } from '../discovery/waiting-log.ts';
+import { computeMemberId } from '../membership/member-ids.ts';
 import { rejectedMemberError } from '../membership/peer-admission.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import { PeerRejection } from '../peers/peer-transport.ts';
@@ -21,6 +23,8 @@ type Identity = Pick<PeerIdentity, 'clusterId' | 'memberId'>;
 
 /** Timeout for peer responses. It is short so that configuration errors are reported quickly. */
 const responseTimeoutMs = 1_000;
+/** Interval for checking whether the cluster that is being replaced still runs. */
+const pollIntervalMs = 500;
 
 /**
  * Returns the IDs of the cluster to join and of this member. Rejects with StartError if no peer
@@ -66,6 +70,10 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  * Checks that this member may bootstrap. Rejects with StartError if a peer belongs to another
  * cluster, knows this member by another data directory, or has removed it. Unreachable peers are
  * ignored, because they may not have started yet.
+ *
+ * If the cluster is being recreated in place, waits until no member of the previous one responds,
+ * so that the two never serve at the same time. Rejects with the reason of Runtime.startSignal if
+ * that is aborted.
  */
 export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
@@ -74,7 +82,8 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
   discovery?.announce(StartingMember.create(own));
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   const search = discovery && new PeerSearch({ own: BootstrapPeer.create(), peers: discovery, findPeers: undefined });
-  const { running = [], starting = [] } = (await search?.look(others)) ?? {};
+  if (search === undefined) return;
+  const { running, starting } = await lookAfterPredecessor(() => search.look(others), config, runtime, own);
   // Two members that bootstrap with different lists conflict only if both get a quorum.
   const conflicting = starting.find(({ clusterId, members }) => clusterId !== own.clusterId && members.length > 0);
   if (conflicting !== undefined) throw otherCluster(conflicting.url, conflicting.clusterId, own.clusterId, names);
@@ -86,6 +95,44 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
     const isFounded = info.appliedIndex > config.initialCluster.length;
     if (record === undefined && isFounded) throw rejectedMemberError(own.memberId, PeerRejection.removed, names);
   }
+}
+
+/** Polls the peers until none of them belongs to a cluster that this member's cluster replaces. */
+async function lookAfterPredecessor(
+  look: () => Promise<SearchResult>,
+  config: MemberConfig,
+  runtime: Runtime,
+  own: Identity,
+): Promise<SearchResult> {
+  const { clock, startSignal } = runtime;
+  const names = settingNamesOf(runtime);
+  let log: WaitingLog | undefined;
+  for (;;) {
+    const result = await look();
+    const old = result.running.find((peer) => peer.clusterId !== own.clusterId && isPredecessor(peer.members, config));
+    if (old === undefined) return result;
+    log ??= new WaitingLog(runtime);
+    log.waits(
+      `cluster ID mismatch: ${old.url} belongs to cluster ${formatId(old.clusterId)}, which has another ` +
+        `${names.initialClusterToken}. To recreate the cluster, stop all of its old members; otherwise correct the token`,
+    );
+    const pause = sleep(clock, pollIntervalMs);
+    await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
+  }
+}
+
+/**
+ * Whether `members` are a cluster that ran at exactly the configured addresses, including this
+ * member's, under another token. Member IDs derive from the token, so none of them is reused.
+ */
+function isPredecessor(members: readonly PeerMember[], config: MemberConfig): boolean {
+  const { initialCluster, initialClusterToken } = config;
+  const isReplaced = ({ name, peerUrls }: InitialMember): boolean => {
+    const old = members.find((member) => sameUrls(member.peerUrls, peerUrls));
+    if (old === undefined || old.id === computeMemberId(peerUrls, initialClusterToken)) return false;
+    return name !== config.name || old.incarnation !== 0n;
+  };
+  return members.length === initialCluster.length && initialCluster.every(isReplaced);
 }
 
 /**
