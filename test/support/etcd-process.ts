@@ -145,6 +145,11 @@ export class EtcdProcess {
     return processes;
   }
 
+  /** Creates a member without starting it. */
+  static create(options: EtcdOptions, location: Location): EtcdProcess {
+    return new EtcdProcess(options, location);
+  }
+
   get dataDir(): string {
     return join(this.#directory, 'data');
   }
