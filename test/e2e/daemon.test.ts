@@ -153,8 +153,8 @@ describe('a running kvd', () => {
     expect(await get(metricsPort, '/readyz')).toBe('ok\n');
     expect(await get(metricsPort, '/version')).toBe('404 page not found\n');
     const metrics = await get(metricsPort, '/metrics');
-    const labels = 'grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put"';
-    expect(metrics).toContain(`grpc_server_handled_total{${labels},grpc_code="OK"} 1`);
+    const labels = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"';
+    expect(metrics).toContain(`grpc_server_handled_total{grpc_code="OK",${labels}} 1`);
     expect(metrics).toContain(`grpc_server_handling_seconds_count{${labels}} 1`);
     expect(metrics).toMatch(/^process_resident_memory_bytes \d+$/m);
     expect(metrics).toMatch(/^etcd_server_id\{server_id="[0-9a-f]+"\} 1$/m);

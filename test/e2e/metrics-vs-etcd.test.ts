@@ -14,10 +14,8 @@ const absent = [
   /^etcd_server_go_version$/,
   /^etcd_grpc_proxy_/,
   /^etcd_debugging_store_/,
-  /^etcd_debugging_(disk_backend_commit|snap)_/,
-  /^etcd_debugging_(auth_revision|mvcc_index_compaction_pause_duration_milliseconds)$/,
-  /^etcd_disk_backend_snapshot_/,
-  /^etcd_snap_fsync_/,
+  /^etcd_debugging_(disk_backend_commit|snap_save_marshalling)_/,
+  /^etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds$/,
 ];
 /** etcd declares this metric as a gauge although it only increases. */
 const counters = new Set(['etcd_disk_wal_write_bytes_total']);
@@ -80,7 +78,7 @@ function sum(rows: ReadonlyMap<string, number>, name: string): number {
 /** Returns each metric name with its label names. */
 function shapes(rows: ReadonlyMap<string, number>): string[] {
   const shape = (series: string): string => {
-    const labels = [...series.matchAll(/(\w+)="/g)].map(([, label]) => label!).sort();
+    const labels = [...series.matchAll(/(\w+)="/g)].map(([, label]) => label!);
     return `${series.split('{')[0]} ${labels.join()}`;
   };
   return [...new Set([...rows.keys()].map(shape))];

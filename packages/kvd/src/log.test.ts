@@ -16,13 +16,14 @@ function capture(format: LogConfig['format'], level: LogConfig['level'] = 'debug
   return { lines, logger };
 }
 
-test('writes JSON lines with the level, time, message and fields', () => {
+test('writes JSON lines with the level, time, caller, message and fields', () => {
   const { lines, logger } = capture('json');
   logger.warn('slow fsync', { durationMs: 812, file: 'a' });
   const [line = ''] = lines;
-  expect(Object.keys(JSON.parse(line) as object)).toEqual(['level', 'ts', 'durationMs', 'file', 'msg']);
+  expect(Object.keys(JSON.parse(line) as object)).toEqual(['level', 'ts', 'caller', 'durationMs', 'file', 'msg']);
   expect(JSON.parse(line)).toMatchObject({ level: 'warn', msg: 'slow fsync', durationMs: 812 });
   expect(line).toMatch(/"ts":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"/);
+  expect(line).toMatch(/"caller":"src\/log\.test\.ts:\d+"/);
   expect(line.endsWith('\n')).toBe(true);
 });
 

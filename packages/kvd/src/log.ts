@@ -5,7 +5,7 @@
 import { formatId, type LogFields, type Logger } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
 import type { LogConfig } from './config.ts';
-import { type LogLevel, logLevels } from './flags/flag-table.ts';
+import { logLevels } from './flags/flag-table.ts';
 import { FlagError } from './flags/parse.ts';
 import { isStandardStream, LogFile, type LogFileOptions } from './log-file.ts';
 import type { LogSink } from './log-sink.ts';
@@ -76,11 +76,23 @@ class JsonLogger implements Logger {
     return new JsonLogger(this.#sink, this.#levelMin, this.#context + fieldsOf(fields));
   }
 
-  #write(level: LogLevel, message: string, facts: LogFields = {}): void {
+  #write(level: 'debug' | 'info' | 'warn' | 'error', message: string, facts: LogFields = {}): void {
     if (logLevels.indexOf(level) < this.#levelMin) return;
     const [time, fields] = [new Date().toISOString(), this.#context + fieldsOf(facts)];
-    this.#sink.write(`{"level":"${level}","ts":"${time}"${fields},"msg":${toJson(message)}}\n`);
+    const caller = toJson(callerOf(this[level]));
+    this.#sink.write(`{"level":"${level}","ts":"${time}","caller":${caller}${fields},"msg":${toJson(message)}}\n`);
   }
+}
+
+/** Returns where the running `method` was called, in etcd's format: `directory/file:line`. */
+function callerOf(method: Logger['info']): string {
+  const trace = { stack: '' };
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 1;
+  Error.captureStackTrace(trace, method);
+  Error.stackTraceLimit = stackTraceLimit;
+  const [, directory, location] = /[/\\]([^/\\]+)[/\\]([^/\\]+:\d+):\d+\)?$/.exec(trace.stack) ?? [];
+  return location === undefined ? 'unknown' : `${directory}/${location}`;
 }
 
 /**
@@ -118,7 +130,7 @@ function openSink(options: LogFileOptions): LogFile {
  * {"durationMs":812}`.
  */
 function columns(line: string): string {
-  const { level, ts, msg, ...fields } = JSON.parse(line) as Record<string, unknown>;
+  const { level, ts, caller: _, msg, ...fields } = JSON.parse(line) as Record<string, unknown>;
   const rest = Object.keys(fields).length === 0 ? '' : `\t${toJson(fields)}`;
   return `${ts}\t${level}\t${msg}${rest}\n`;
 }

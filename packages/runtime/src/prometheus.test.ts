@@ -21,8 +21,8 @@ test('exposes counters and gauges with help, type and labels, starting at 0', as
   expect(await linesOf(on)).toEqual([
     '# HELP ops_total Operations.',
     '# TYPE ops_total counter',
-    'ops_total{op="put",code="OK"} 42',
-    'ops_total{op="get",code="OK"} 0',
+    'ops_total{code="OK",op="put"} 42',
+    'ops_total{code="OK",op="get"} 0',
     '# HELP has_leader Whether there is one.',
     '# TYPE has_leader gauge',
     'has_leader 1',
@@ -59,9 +59,9 @@ test('a histogram counts each observation in its bucket and all higher ones', as
   expect(await linesOf(on)).toEqual([
     '# HELP s h',
     '# TYPE s histogram',
-    's_bucket{le="0.1",op="put"} 2',
-    's_bucket{le="1",op="put"} 3',
-    's_bucket{le="+Inf",op="put"} 4',
+    's_bucket{op="put",le="0.1"} 2',
+    's_bucket{op="put",le="1"} 3',
+    's_bucket{op="put",le="+Inf"} 4',
     's_sum{op="put"} 5.65',
     's_count{op="put"} 4',
   ]);

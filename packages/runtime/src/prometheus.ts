@@ -111,7 +111,8 @@ class Family {
     this.name = spec.name;
     this.help = spec.help;
     this.type = type;
-    this.#labelNames = Object.keys(spec.labels ?? {});
+    // etcd sorts labels by name, and scripts match its series as text.
+    this.#labelNames = Object.keys(spec.labels ?? {}).sort();
   }
 
   check(type: MetricType): void {
@@ -152,7 +153,10 @@ class Family {
 
   /** Called by prom-client on each scrape. */
   get(): { name: string; help: string; type: MetricType; values: Sample[] } {
-    const values = [...this.#series.values()].flatMap(({ labels, series }) => series.samples(this.name, labels));
+    const values = [...this.#series.values()].flatMap(({ labels, series }) => {
+      const sorted = Object.fromEntries(this.#labelNames.map((name) => [name, labels[name]!]));
+      return series.samples(this.name, sorted);
+    });
     return { name: this.name, help: this.help, type: this.type, values };
   }
 }
@@ -205,7 +209,7 @@ class HistogramSeries implements Histogram, Series {
     let count = 0;
     const samples: Sample[] = this.#counts.map((inBucket, i) => {
       count += inBucket;
-      return { metricName: `${name}_bucket`, labels: { le: this.#bounds[i] ?? '+Inf', ...labels }, value: count };
+      return { metricName: `${name}_bucket`, labels: { ...labels, le: this.#bounds[i] ?? '+Inf' }, value: count };
     });
     samples.push({ metricName: `${name}_sum`, labels, value: this.#sum });
     samples.push({ metricName: `${name}_count`, labels, value: count });

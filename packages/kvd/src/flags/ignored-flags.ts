@@ -1,7 +1,7 @@
 /**
- * Flags that kvd accepts and ignores: unimplemented flags of etcd 3.4 to 3.6, and one from kvd's
- * first release. Existing unit files, manifests and images set them, usually to values that match
- * kvd's behavior. Any other value is rejected with a reason.
+ * Flags that kvd accepts and ignores: unimplemented flags of etcd 3.4 to 3.7, and one from kvd's
+ * first release. Existing unit files, manifests and images set them. A value that is not safe to
+ * ignore, or that etcd 3.7 no longer accepts, is rejected with a reason.
  */
 import { FlagValueError, parseBool } from './go-values.ts';
 
@@ -21,14 +21,10 @@ const onlyOff = (why: string): IgnoredFlag => ({ values: ['false'], isBoolean: t
 const onlyEmpty = (why: string): IgnoredFlag => ({ values: [''], why });
 
 const noDiscovery = onlyEmpty('use --discovery-srv or --initial-cluster');
-const noTracing = 'distributed tracing is not implemented';
 
 const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'backend-bbolt-freelist-type': anyValue,
-  'bootstrap-defrag-threshold-megabytes': {
-    values: ['0'],
-    why: 'use kvctl defrag, which works while the member is serving',
-  },
+  'bootstrap-defrag-threshold-megabytes': anyValue,
   'client-cert-file': anyValue,
   'client-key-file': anyValue,
   debug: onlyOff('use --log-level=debug'),
@@ -53,7 +49,7 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'distributed-tracing-sampling-rate': anyValue,
   'distributed-tracing-service-name': anyValue,
   'downgrade-check-time': anyValue,
-  'enable-distributed-tracing': onlyOff(noTracing),
+  'enable-distributed-tracing': { isBoolean: true },
   'enable-lease-checkpoint-persist': { isBoolean: true },
   // pprof is specific to Go, but etcd's sample config file enables it.
   'enable-pprof': { isBoolean: true },
@@ -64,7 +60,7 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   logger: { values: ['zap'], why: 'logs always use the zap format' },
   'max-snapshots': anyValue,
   'max-wals': anyValue,
-  'memory-mlock': onlyOff('memory locking is not implemented'),
+  'memory-mlock': { isBoolean: true },
   proxy: { values: ['off'], why: 'proxy mode is not implemented' },
   'proxy-dial-timeout': anyValue,
   'proxy-failure-wait': anyValue,

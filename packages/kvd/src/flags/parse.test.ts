@@ -142,10 +142,22 @@ describe('the command line', () => {
     ]);
   });
 
+  test.each(['gateway', 'grpc-proxy'])('reports that %s is not supported', (command) => {
+    expect(errorOf([command, 'start']).message).toContain(`the ${command} command is not supported`);
+  });
+
+  test.each([
+    '--bootstrap-defrag-threshold-megabytes=1000',
+    '--memory-mlock=true',
+    '--enable-distributed-tracing=true',
+  ])('ignores %s with a warning', (settings) => {
+    expect(member([settings]).notes).toMatchObject([{ level: 'warn', facts: { settings } }]);
+  });
+
   test('accepts harmless etcd flags with a single warning', () => {
-    const args = ['--logger=zap', '--name', 'a', '--memory-mlock', 'false', '--max-wals', '9'];
+    const args = ['--logger=zap', '--name', 'a', '--debug', 'false', '--max-wals', '9'];
     expect(errorOf(args).message.split('\n')).toEqual([
-      `invalid boolean value "true" for -memory-mlock: not supported: memory locking is not implemented`,
+      `invalid boolean value "true" for -debug: not supported: use --log-level=debug`,
       `'false' is not a valid flag`,
     ]);
     args.splice(3, 2, '--enable-v2', '--experimental-memory-mlock=false', '--socket-reuse-address');
@@ -286,12 +298,12 @@ describe('ETCD_ environment variables', () => {
   });
 
   test('reports all invalid values together', () => {
-    const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_MEMORY_MLOCK: 'true' };
+    const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_DEBUG: 'true' };
     const lines = errorOf([], environment).message.split('\n');
     expect(lines.map((line) => /^invalid value ".*" for (\w+): /.exec(line)?.[1])).toEqual([
       'ETCD_SNAPSHOT_COUNT',
       'ETCD_INITIAL_CLUSTER_STATE',
-      'ETCD_MEMORY_MLOCK',
+      'ETCD_DEBUG',
     ]);
   });
 

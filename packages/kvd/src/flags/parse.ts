@@ -11,7 +11,7 @@ import { commandLineParts, editDistance, type FlagSyntax, flagName } from '@quor
 import { readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
 import type { FlagValues } from './flag-table.ts';
-import { FlagErrors, fields, isBooleanFlag, isKnown, type Note, Settings, specOf } from './settings.ts';
+import { FlagError, FlagErrors, fields, isBooleanFlag, isKnown, type Note, Settings, specOf } from './settings.ts';
 
 export { FlagError } from './settings.ts';
 
@@ -32,9 +32,17 @@ export type Command =
   | ({ readonly run: 'member' } & ParsedFlags);
 
 const configFileFlag = 'config-file';
+/** etcd's subcommands, which run a proxy instead of a member. */
+const proxyCommands: readonly string[] = ['gateway', 'grpc-proxy'];
 
 /** Parses the arguments and the environment. Throws a FlagError that lists every error. */
 export function parseCommand(args: readonly string[], environment: Environment): Command {
+  if (proxyCommands.includes(args[0] ?? '')) {
+    throw new FlagError(
+      `the ${args[0]} command is not supported: connect clients to the members directly, or through a TCP load balancer`,
+      false,
+    );
+  }
   const { run, settings, configFile } = parseLine(args);
   if (run === 'help') return { run };
   const chosen = run === 'version' ? settings : chooseSettings(settings, environment, { args, configFile });

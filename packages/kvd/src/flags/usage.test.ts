@@ -18,7 +18,7 @@ test('the help groups flags like etcd', () => {
 test('prints the kvd, etcd and Node.js versions and the platform', () => {
   expect(versionText({ kvd: '1.2.3', etcd: '3.6.14' }).split('\n')).toEqual([
     'kvd Version: 1.2.3',
-    'etcd Version: 3.6.14 (API)',
+    'etcd Version: 3.6.14',
     `Node.js Version: ${process.version}`,
     `OS/Arch: ${process.platform}/${process.arch}`,
     '',

@@ -50,7 +50,7 @@ export interface Versions {
 export function versionText(versions: Versions): string {
   return [
     `kvd Version: ${versions.kvd}`,
-    `etcd Version: ${versions.etcd} (API)`,
+    `etcd Version: ${versions.etcd}`,
     `Node.js Version: ${process.version}`,
     `OS/Arch: ${process.platform}/${process.arch}`,
     '',

@@ -1,8 +1,10 @@
 import { Deferred, MemoryDisk, noCrashPoints, silentLogger } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
 import { ConfState, Entry } from '@quorate/proto';
 import { MemoryStorage } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import { expect, test } from 'vitest';
+import { CountingMeter } from '../testing/counting-meter.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { SpilledLog } from './spilled-log.ts';
 
@@ -36,7 +38,10 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
   const disk = new MemoryDisk();
   const pause = (): Promise<void> => Promise.resolve();
   const spilled = new SpilledLog({ disk, logger: silentLogger, pause, onFailure: () => expect.unreachable() });
+  const meter = new CountingMeter();
   const compactor = new LogCompactor({
+    clock: new ManualClock(),
+    meter,
     config,
     crash: noCrashPoints,
     disk,
@@ -49,11 +54,11 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
   });
   compactor.maybeCompact(state);
   const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-  return { compactor, state, storage, spilled, durable, synced, marks, released, fatals, settled };
+  return { compactor, state, storage, spilled, durable, synced, marks, released, fatals, meter, settled };
 }
 
 test('drops entries once the store and the snapshot record are durable, except for catch-up entries', async () => {
-  const { storage, durable, synced, marks, released, fatals, settled } = start();
+  const { storage, durable, synced, marks, released, fatals, meter, settled } = start();
   durable.resolve(last);
   await settled();
   expect(marks).toEqual([15]);
@@ -62,6 +67,7 @@ test('drops entries once the store and the snapshot record are durable, except f
   await settled();
   expect(storage.firstIndex()).toBe(16);
   expect(released).toEqual([15]);
+  expect(meter.value('etcd_snap_fsync_duration_seconds')).toBe(1);
   expect(fatals).toEqual([]);
 });
 

@@ -4,7 +4,16 @@
  * Older entries that lagging members still need leave the WAL but are retained in memory or, if
  * they are large, in spill files.
  */
-import { type CrashPoints, type Disk, invariant, type Logger } from '@quorate/base';
+import {
+  type Clock,
+  type CrashPoints,
+  type Disk,
+  exponentialBuckets,
+  type Histogram,
+  invariant,
+  type Logger,
+  type Meter,
+} from '@quorate/base';
 import { ConfState } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
@@ -23,6 +32,8 @@ export interface LogCompactorOptions {
   readonly crash: CrashPoints;
   readonly disk: Pick<Disk, 'freeBytes'>;
   readonly logger: Logger;
+  readonly clock: Pick<Clock, 'nowMs'>;
+  readonly meter: Meter;
   readonly wal: Wal;
   readonly storage: MemoryStorage;
   readonly retention: Pick<LogRetention, 'bound' | 'lastUnneeded' | 'lost'>;
@@ -36,6 +47,8 @@ const entryCostBytes = 256;
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
   readonly #windowBytes: number;
+  /** etcd times the save and its fsync separately. Here one call writes and syncs. */
+  readonly #saveDurations: readonly Histogram[];
   #lastCompacted: number;
   /**
    * Upper bound on the bytes applied since the last compaction. Entries recovered at startup are
@@ -47,6 +60,10 @@ export class LogCompactor {
   constructor(options: LogCompactorOptions) {
     this.#options = options;
     this.#windowBytes = Math.min(options.config.logWindowBytesMax, options.memoryBytesMax ?? Number.POSITIVE_INFINITY);
+    const help = 'Time taken to write and sync the snapshot record of a log compaction.';
+    this.#saveDurations = ['etcd_debugging_snap_save_total_duration_seconds', 'etcd_snap_fsync_duration_seconds'].map(
+      (name) => options.meter.histogram({ name, help }, exponentialBuckets(0.001, 2, 14)),
+    );
     this.#lastCompacted = options.storage.firstIndex() - 1;
     this.#bytesApplied = bytesHeld(options.storage);
   }
@@ -94,7 +111,7 @@ export class LogCompactor {
   }
 
   async #compact(snapshot: LocalSnapshot): Promise<void> {
-    const { disk, storage, wal, crash, logger } = this.#options;
+    const { disk, storage, wal, crash, logger, clock } = this.#options;
     const durable = await snapshot.durableIndex;
     if (durable === undefined) return;
     const index = this.#lastToDrop(durable);
@@ -104,8 +121,10 @@ export class LogCompactor {
     const confState = snapshot.confState();
     // Write the snapshot record first. Until it is durable, a restart needs every segment since the
     // previous one.
+    const startedMs = clock.nowMs();
     wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();
+    for (const duration of this.#saveDurations) duration.observe((clock.nowMs() - startedMs) / 1_000);
     const freeBytes = await disk.freeBytes();
     if (index <= this.#lastCompacted) return;
     crash.hit('snapshotBeforeRelease');

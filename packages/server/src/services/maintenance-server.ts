@@ -3,7 +3,7 @@
  * snapshot backups.
  */
 
-import { noMember, type Problem } from '@quorate/base';
+import { type Histogram, noMember, type Problem } from '@quorate/base';
 import {
   type AlarmRequest,
   type AlarmResponse,
@@ -32,6 +32,7 @@ import type { HeaderSource } from '../consensus/response-header.ts';
 import { BackendHash } from '../corruption/backend-hash.ts';
 import type { Runtime } from '../runtime.ts';
 import { type BackupOptions, sendBackup } from '../snapshots/backup-stream.ts';
+import { backendSnapshotDuration } from '../snapshots/snapshot-metrics.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { StoreDefragmenter } from '../state/store-defragmenter.ts';
@@ -57,6 +58,7 @@ export class MaintenanceServer {
   readonly #defragmenter: StoreDefragmenter;
   readonly #hashes = new SingleFlight();
   readonly #unfinished: UnfinishedBackups;
+  readonly #backupDuration: Histogram;
   #backups = 0;
 
   constructor(options: MaintenanceServerOptions, quota: Quota) {
@@ -66,6 +68,7 @@ export class MaintenanceServer {
     this.#hash = new BackendHash({ clock, meter, checksum, pause: options.live.slices.turn });
     this.#defragmenter = new StoreDefragmenter(options);
     this.#unfinished = new UnfinishedBackups({ clock, logger });
+    this.#backupDuration = backendSnapshotDuration(meter);
   }
 
   /** The problem to report if a backup failed recently. */
@@ -133,7 +136,9 @@ export class MaintenanceServer {
       pause: options.live.slices.turn,
       onFatal: options.runtime.onFatal,
     };
+    const startedMs = clock.nowMs();
     await sendBackup(backup, call, stream);
+    this.#backupDuration.observe((clock.nowMs() - startedMs) / 1_000);
     this.#backups--;
   }
 

@@ -1,5 +1,14 @@
-/** Metrics for saving and installing received snapshots, under etcd's names. */
+/** Metrics for reading, saving and installing snapshots, under etcd's names. */
 import { type Clock, exponentialBuckets, type Gauge, type Histogram, type Meter } from '@quorate/base';
+
+/** Returns the histogram that backups and snapshots for other members share. */
+export function backendSnapshotDuration(meter: Meter): Histogram {
+  const help = 'Time taken to stream the store to a backup client or another member.';
+  return meter.histogram(
+    { name: 'etcd_disk_backend_snapshot_duration_seconds', help },
+    exponentialBuckets(0.01, 2, 17),
+  );
+}
 
 export class SnapshotMetrics {
   readonly #clock: Pick<Clock, 'nowMs'>;

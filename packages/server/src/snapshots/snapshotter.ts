@@ -13,13 +13,14 @@
  */
 
 import { readConsistentIndex } from '@quorate/apply';
-import { type Backend, type BackendFactory, type BackendView, buckets } from '@quorate/backend';
+import { type Backend, type BackendFactory, buckets } from '@quorate/backend';
 import {
   type Clock,
   type ClusterId,
   type CrashPoints,
   Deferred,
   formatId,
+  type Histogram,
   invariant,
   type Logger,
   type Meter,
@@ -29,7 +30,7 @@ import { ConfState, Header, type Message, SnapshotMetadata } from '@quorate/prot
 import type { SnapshotChunks } from '../peers/peer-transport.ts';
 import { BulkCommits } from './bulk-commits.ts';
 import { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshot-codec.ts';
-import { SnapshotMetrics } from './snapshot-metrics.ts';
+import { backendSnapshotDuration, SnapshotMetrics } from './snapshot-metrics.ts';
 import { verifiedView } from './verified-view.ts';
 
 /** File names of the live store and of the store being received. */
@@ -83,11 +84,13 @@ type Phase =
 export class Snapshotter {
   readonly #options: SnapshotterOptions;
   readonly #metrics: SnapshotMetrics;
+  readonly #duration: Histogram;
   #phase: Phase = { at: 'idle' };
 
   constructor(options: SnapshotterOptions) {
     this.#options = options;
     this.#metrics = new SnapshotMetrics(options.clock, options.meter);
+    this.#duration = backendSnapshotDuration(options.meter);
   }
 
   /**
@@ -95,7 +98,8 @@ export class Snapshotter {
    * index is at least the one that Raft requested. The view is always closed when the stream ends.
    */
   async prepare(message: Message, backend: Backend): Promise<{ message: Message; chunks: SnapshotChunks }> {
-    const { clusterId, crash } = this.#options;
+    const { clock, clusterId, crash } = this.#options;
+    const startedMs = clock.nowMs();
     crash.hit('snapshotBeforeCreate');
     const view = verifiedView(await backend.openView('member'), this.#options);
     const { index, term, confState } = readConsistentIndex(view);
@@ -113,7 +117,11 @@ export class Snapshotter {
     });
     const metadata = SnapshotMetadata.create({ confState, index, term });
     const complete: Message = { ...message, snapshot: { data: Buffer.alloc(0), metadata } };
-    return { message: complete, chunks: closing(encodeSnapshot(view, header, this.#options), view) };
+    const close = (): void => {
+      view.close();
+      this.#duration.observe((clock.nowMs() - startedMs) / 1_000);
+    };
+    return { message: complete, chunks: closing(encodeSnapshot(view, header, this.#options), close) };
   }
 
   /**
@@ -336,10 +344,10 @@ class StoreSink {
   }
 }
 
-async function* closing(chunks: SnapshotChunks, view: BackendView): AsyncGenerator<Buffer> {
+async function* closing(chunks: SnapshotChunks, close: () => void): AsyncGenerator<Buffer> {
   try {
     for await (const chunk of chunks) yield chunk;
   } finally {
-    view.close();
+    close();
   }
 }

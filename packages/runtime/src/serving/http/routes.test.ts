@@ -205,10 +205,10 @@ describe('/livez and /readyz', () => {
     const meter = new PromMeter({ processMetrics: false });
     await get('/readyz', noLeader, { meter });
     const text = await meter.text();
-    expect(text).toContain('etcd_server_healthcheck{type="readyz",name="linearizable_read"} 0');
-    expect(text).toContain('etcd_server_healthcheck{type="readyz",name="serializable_read"} 1');
-    expect(text).toContain('etcd_server_healthchecks_total{type="readyz",name="linearizable_read",status="error"} 1');
-    expect(text).toContain('etcd_server_healthchecks_total{type="livez",name="serializable_read",status="success"} 0');
+    expect(text).toContain('etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0');
+    expect(text).toContain('etcd_server_healthcheck{name="serializable_read",type="readyz"} 1');
+    expect(text).toContain('etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 1');
+    expect(text).toContain('etcd_server_healthchecks_total{name="serializable_read",status="success",type="livez"} 0');
   });
 });
 
@@ -218,6 +218,12 @@ describe('other paths', () => {
     expect(headers['content-type']).toBe('application/json');
     expect(body).toBe('{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}');
     expect((await get('/version', {}, { method: 'POST' })).status).toBe(405);
+  });
+
+  test('/debug/vars returns the file descriptor limit, on client ports only', async () => {
+    expect(JSON.parse((await get('/debug/vars')).body)).toEqual({ file_descriptor_limit: expect.any(Number) });
+    expect((await get('/debug/vars', {}, { method: 'POST' })).status).toBe(405);
+    expect((await get('/debug/vars', {}, { port: 'metrics' })).status).toBe(404);
   });
 
   test('/metrics returns the metrics', async () => {

@@ -1,6 +1,6 @@
-/** Routes plain HTTP requests, and serves /version and /metrics. */
+/** Routes plain HTTP requests, and serves /version, /debug/vars and /metrics. */
 import { FatalError, type Logger, type Meter } from '@quorate/base';
-import type { HttpListener, HttpRequest, HttpResponse } from '@quorate/rpc';
+import { fileDescriptorLimit, type HttpListener, type HttpRequest, type HttpResponse } from '@quorate/rpc';
 import type { RevisionSample } from '@quorate/server';
 import { ChecksEndpoint, memberChecks } from './checks.ts';
 import { isDashboardPath, serveDashboard } from './dashboard.ts';
@@ -34,8 +34,8 @@ export interface RouteOptions {
 /** The request listeners for client ports and metrics ports. */
 export interface Routes {
   /**
-   * Serves /health, /livez, /readyz, /version, /metrics, /dashboard and the JSON gateway under
-   * /v3/.
+   * Serves /health, /livez, /readyz, /version, /debug/vars, /metrics, /dashboard and the JSON
+   * gateway under /v3/.
    */
   readonly client: HttpListener;
   /**
@@ -67,7 +67,10 @@ export function makeRoutes(options: RouteOptions): Routes {
     }
     return undefined;
   };
-  const version: Route = (method, _query, response) => serveVersion(method, health, response);
+  const clientOnly = new Map<string, Route>([
+    ['/version', (method, _query, response) => serveVersion(method, health, response)],
+    ['/debug/vars', (method, _query, response) => serveVars(method, response)],
+  ]);
   const page = dashboard && serveDashboard(logger);
   const withPage = (at: 'client' | 'metrics', other: HttpListener): HttpListener => {
     const isHere = dashboard?.at === at;
@@ -78,7 +81,7 @@ export function makeRoutes(options: RouteOptions): Routes {
       else other(request, response);
     };
   };
-  const client = listener((path) => (path === '/version' ? version : find(path)), logger);
+  const client = listener((path) => clientOnly.get(path) ?? find(path), logger);
   return {
     client: withPage('client', client),
     metrics: withPage('metrics', listener(find, logger)),
@@ -113,6 +116,13 @@ function serveVersion(method: string | undefined, health: HealthSource, response
   const { server, cluster, storage } = health.versions();
   response.setHeader('Content-Type', 'application/json');
   response.end(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
+}
+
+/** Omits etcd's `cmdline`, because the endpoint needs no login and flags can contain secrets. */
+function serveVars(method: string | undefined, response: HttpResponse): void {
+  if (!isGet(method, response)) return;
+  response.setHeader('Content-Type', 'application/json; charset=utf-8');
+  response.end(JSON.stringify({ file_descriptor_limit: fileDescriptorLimit() }));
 }
 
 async function serveMetrics(type: string, text: string | Promise<string>, response: HttpResponse): Promise<void> {
