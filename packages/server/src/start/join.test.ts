@@ -1,4 +1,5 @@
 import { silentLogger } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
 import { PeerMember } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
@@ -101,6 +102,23 @@ describe('an initial member', () => {
     const known = info({ members: [peer(3n, 'c', { incarnation: 5n })] });
     await expect(found({ 'http://a:1': known })).rejects.toThrow('already been bootstrapped');
     await expect(found({ 'http://a:1': info({ members: all.slice(0, 2) }) })).rejects.toThrow('permanently removed');
+  });
+
+  test('waits for an old cluster at the same addresses to stop, unless that has learners', async () => {
+    const recreate = (isLearner: boolean): Promise<void> => {
+      const members = [all[0]!, peer(2n, 'b', { isLearner }), peer(3n, 'c', { incarnation: 13n, isLearner })];
+      const responses: Record<string, RemoteInfo> = { 'http://a:1': info({ clusterId: 8n, members }) };
+      const clock = new ManualClock();
+      const checked = checkPeersBeforeBootstrap(config, { ...world(responses).runtime, clock }, own);
+      setImmediate(() => {
+        delete responses['http://a:1'];
+        clock.advance(500);
+      });
+      return checked;
+    };
+    await expect(recreate(false)).resolves.toBeUndefined();
+    // The old voter alone is a quorum, and so are two new members at the learners' addresses.
+    await expect(recreate(true)).rejects.toThrow(/^cluster ID mismatch/);
   });
 });
 

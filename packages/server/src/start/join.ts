@@ -71,9 +71,8 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  * cluster, knows this member by another data directory, or has removed it. Unreachable peers are
  * ignored, because they may not have started yet.
  *
- * If the cluster is being recreated in place, waits until no member of the previous one responds,
- * so that the two never serve at the same time. Rejects with the reason of Runtime.startSignal if
- * that is aborted.
+ * If the cluster is being recreated in place, waits until no member of the previous one responds.
+ * Rejects with the reason of Runtime.startSignal if that is aborted.
  */
 export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
@@ -124,12 +123,15 @@ async function lookAfterPredecessor(
 /**
  * Whether `members` are a cluster that ran at exactly the configured addresses, including this
  * member's, under another token. Member IDs derive from the token, so none of them is reused.
+ *
+ * All must be voters. A quorum of new members then leaves the old cluster without one, even if an
+ * old member that seemed to have stopped was only unreachable.
  */
 function isPredecessor(members: readonly PeerMember[], config: MemberConfig): boolean {
   const { initialCluster, initialClusterToken } = config;
   const isReplaced = ({ name, peerUrls }: InitialMember): boolean => {
     const old = members.find((member) => sameUrls(member.peerUrls, peerUrls));
-    if (old === undefined || old.id === computeMemberId(peerUrls, initialClusterToken)) return false;
+    if (old === undefined || old.isLearner || old.id === computeMemberId(peerUrls, initialClusterToken)) return false;
     return name !== config.name || old.incarnation !== 0n;
   };
   return members.length === initialCluster.length && initialCluster.every(isReplaced);
