@@ -1,4 +1,5 @@
 /** The expected verdicts are checked against etcd in test/differential/certificates.test.ts. */
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
@@ -13,7 +14,7 @@ import { h2ClientContext, h2ConnectOptions } from './h2-client.ts';
 import { type TlsSettings, tlsDefaults } from './settings.ts';
 import { certificateLayouts, issueCa, issueLeaf } from './testing/certificate-layouts.ts';
 import { TlsAcceptor } from './tls-acceptor.ts';
-import type { PemFiles } from './trust-anchors.ts';
+import { clientTrust, type PemFiles } from './trust-anchors.ts';
 import { clientCertificateProblem, serverCertificateProblem } from './unsupported-certificate.ts';
 
 const { layouts, crl } = certificateLayouts();
@@ -107,6 +108,27 @@ test('both sides complete their chain from the CA file for a peer that trusts on
   const chained = { ca: root.pem, cert: cert + lower.pem + upper.pem, key };
   expect(await greeting(await listen(lone), chained)).toBe('hello app');
   expect(await greeting(await listen(chained), lone)).toBe('hello app');
+});
+
+test('a chain is completed with the valid version of a CA, not with a renewal that is not valid yet', async () => {
+  const root = issueCa();
+  const current = issueCa(root);
+  const [notBefore, notAfter] = [3_600_000, 864_000_000].map((ms) => new Date(Date.now() + ms)) as [Date, Date];
+  const renewal = issueCa(root, { subject: current.name, keys: current.keys, notBefore, notAfter });
+  const { pem: cert, key } = issueLeaf(current, { subject: { commonName: 'app' } });
+  const lone = { ca: renewal.pem + current.pem + root.pem, cert, key };
+  const chained = { ca: root.pem, cert: cert + current.pem, key };
+  expect(await greeting(await listen(lone), chained)).toBe('hello app');
+  expect(await greeting(await listen(chained), lone)).toBe('hello app');
+});
+
+test('clients check a CA file of roots once, and again when it changes', () => {
+  const root = issueCa();
+  const verify = vi.spyOn(X509Certificate.prototype, 'verify');
+  onTestFinished(() => verify.mockRestore());
+  expect([root.pem, Buffer.from(root.pem)].map((ca) => clientTrust({ ca }))).toEqual([undefined, undefined]);
+  expect(verify).toHaveBeenCalledOnce();
+  expect(clientTrust({ ca: root.pem + issueCa(root).pem })).toMatchObject({ allowPartialTrustChain: true });
 });
 
 test('a client accepts a list of CAs, as Node.js does', async () => {

@@ -17,6 +17,7 @@ import {
   isIssuedBy,
   isSelfSigned,
   replaceCertificates,
+  textOf,
   toPem,
   UsageId,
 } from './x509.ts';
@@ -43,16 +44,27 @@ export interface ServerTrust {
 }
 
 /**
+ * The last CA file that a client could use as it is. Clients create a context per endpoint, and
+ * checking a bundle of public roots takes tens of milliseconds.
+ */
+let lastRootsOnly: string | undefined;
+
+/**
  * Returns the secure context options that a client needs in addition to `files`, or undefined if
  * it needs none.
  */
 export function clientTrust({ ca, cert }: PemFiles): SecureContextOptions | undefined {
+  const text = textOf(ca);
+  if (ca === undefined || text === lastRootsOnly) return undefined;
   const certificates = certificatesIn(ca);
-  if (ca === undefined || certificates.every(isSelfSigned)) return undefined;
+  if (certificates.every(isSelfSigned)) {
+    lastRootsOnly = text;
+    return undefined;
+  }
   return {
     allowPartialTrustChain: true,
     ca: replaceCertificates(ca, (one) => (signsWithoutBeingCa(one) && !isSelfSigned(one) ? '' : undefined)),
-    ...withChain(cert, certificates),
+    ...withChain(cert, certificates, Date.now()),
   };
 }
 
@@ -74,7 +86,7 @@ export function serverTrust({ ca, cert }: PemFiles, wallMs: number): ServerTrust
   return {
     options: {
       ca: replaceCertificates(ca, (one) => (cas.has(one.fingerprint256) ? trustedForClientAuth(one) : undefined)),
-      ...withChain(cert, certificates),
+      ...withChain(cert, certificates, wallMs),
     },
     pinned: anchors.filter((one) => !one.ca && !hasUnknownCriticalExtension(one)),
     ...period,
@@ -96,12 +108,19 @@ function signsWithoutBeingCa(certificate: X509Certificate): boolean {
  * Appends a lone certificate's issuers from the CA file. OpenSSL would do that itself, but stops at
  * the first trust anchor, and the other side may trust only the root.
  */
-function withChain(cert: PemFiles['cert'], cas: readonly X509Certificate[]): Pick<SecureContextOptions, 'cert'> {
+function withChain(
+  cert: PemFiles['cert'],
+  cas: readonly X509Certificate[],
+  wallMs: number,
+): Pick<SecureContextOptions, 'cert'> {
   const chain = certificatesIn(cert);
   if (chain.length !== 1) return {};
-  const latestFirst = [...cas].sort((a, b) => validityOf(b)[1] - validityOf(a)[1]);
+  // A renewed CA can be in the file before it becomes valid.
+  const validFirst = [...cas].sort(
+    (a, b) => Number(isValidAt(b, wallMs)) - Number(isValidAt(a, wallMs)) || validityOf(b)[1] - validityOf(a)[1],
+  );
   for (let last = chain[0]!; !isSelfSigned(last); last = chain.at(-1)!) {
-    const issuer = latestFirst.find((one) => !chain.includes(one) && isIssuedBy(last, one));
+    const issuer = validFirst.find((one) => !chain.includes(one) && isIssuedBy(last, one));
     if (issuer === undefined) break;
     chain.push(issuer);
   }

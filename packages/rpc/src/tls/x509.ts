@@ -81,8 +81,8 @@ export function signerKeyType({ raw }: X509Certificate): string | undefined {
   return Object.entries(families).find(([, family]) => id.indexOf(oid(family).subarray(2)) === 0)?.[0];
 }
 
-/** Like Node.js, also accepts a list of bundles from JavaScript callers. */
-function textOf(bundle: string | Buffer | undefined): string {
+/** Returns a bundle as text. Like Node.js, also accepts a list of bundles. */
+export function textOf(bundle: string | Buffer | undefined): string {
   return [bundle ?? []]
     .flat()
     .map((part) => Buffer.from(part).toString('latin1'))
