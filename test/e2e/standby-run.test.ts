@@ -156,7 +156,7 @@ describe('a long-running program', needs('sleep'), () => {
     const { program } = await running.started();
     const metrics = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
     expect(metrics).toContain('standby_active{group="changes",member="a"} 1\n');
-    expect(metrics).toContain('standby_members{group="changes",member="a",condition="active"} 1\n');
+    expect(metrics).toContain('standby_members{condition="active",group="changes",member="a"} 1\n');
     expect(await running.signal('SIGTERM')).toBe(0);
     expect(await gone(program)).toBeLessThan(1);
     expect(readFileSync(join(directory, 'roles'), 'utf8')).toBe('standby\nactive\nstandby\nstopped\n');
