@@ -13,6 +13,8 @@ import { type Operation, operations } from './operations.ts';
 import { Orchestrator } from './orchestrator.ts';
 
 const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
+/** Progress requires that faults end: voters that keep restarting never see a grace period expire. */
+const faultsPerOperationMs = 120_000;
 
 export const deployerWorkload: WorkloadType = {
   name: 'deployer',
@@ -73,7 +75,7 @@ class Deployer implements Workload {
   }
 
   async #operate(): Promise<void> {
-    const { random, injector, trace, tally } = this.#context;
+    const { scheduler, random, injector, trace, tally } = this.#context;
     const site = this.#site;
     await (chance(random, 25) ? this.#grow() : this.#install());
     const drawn = Array.from({ length: 1 + random.below(3) }, () => pick(random, operations));
@@ -82,7 +84,9 @@ class Deployer implements Workload {
       if (operation.needsHealth === true) injector.heal();
       if (operation.startsWithSurge !== true || chance(random, 50)) await this.#settled();
       trace.addFault(`the operator starts ${operation.name}`);
+      const healing = scheduler.after(faultsPerOperationMs, () => injector.heal());
       await operation.run({ site, random, code: this.#code });
+      healing.cancel();
       tally('operations of the deployer');
     }
     injector.heal();
