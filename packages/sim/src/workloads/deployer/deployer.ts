@@ -13,7 +13,7 @@ import { type Operation, operations } from './operations.ts';
 import { Orchestrator } from './orchestrator.ts';
 
 const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
-/** Progress requires that faults end: voters that keep restarting never see a grace period expire. */
+/** Faults must end, because voters that keep restarting never see a grace period expire. */
 const faultsPerOperationMs = 120_000;
 
 export const deployerWorkload: WorkloadType = {
