@@ -55,10 +55,11 @@ test('gives up quickly on a shared directory that a contender has won', async ()
     symlinkSync(join(base, 'winner'), join(sockets, 'z'));
     return listen.apply(this, args);
   });
-  const after = vi.spyOn(nodeClock, 'after');
+  // A clock of its own, because the locks of other tests set timers on the shared one.
+  const after = vi.fn((delayMs: number, run: () => void) => nodeClock.after(delayMs, run));
   onTestFinished(() => void vi.restoreAllMocks());
 
-  expect(await tryLock(base, nodeClock, { isShared: true })).toBeUndefined();
+  expect(await tryLock(base, { ...nodeClock, after }, { isShared: true })).toBeUndefined();
   expect(after.mock.calls.reduce((sum, [delayMs]) => sum + delayMs, 0)).toBe(60);
 });
 
