@@ -178,6 +178,11 @@ export interface Backend {
    * It may add `rows` to the commit, so that state that changes often is written only once.
    */
   beforeCommit(stage: (rows: Pick<Backend, 'put'>) => void): void;
+  /**
+   * Sets the function that receives the first error that stops the store from writing, no matter
+   * which caller started the commit.
+   */
+  onWriteFailure(report: (error: unknown) => void): void;
   /** Number of distinct keys with staged changes that no commit has picked up yet. */
   readonly stagedCount: number;
   /** Total size of the staged keys and values. */

@@ -84,6 +84,7 @@ export class BufferedBackend implements Backend {
   #failure: unknown;
   #closing: Promise<void> | undefined;
   #beforeCommit: ((rows: Pick<Backend, 'put'>) => void) | undefined;
+  #onWriteFailure: ((error: unknown) => void) | undefined;
 
   constructor(options: BufferedBackendOptions) {
     this.#options = options;
@@ -95,9 +96,7 @@ export class BufferedBackend implements Backend {
       holdCommits: () => this.#holdCommits(),
       releaseCommits: () => this.#releaseCommits(),
       swap: (copy, afterClose) => this.#swap(copy, afterClose),
-      fail: (error) => {
-        this.#failure ??= error;
-      },
+      fail: (error) => this.#stopWriting(error),
     });
   }
 
@@ -158,6 +157,10 @@ export class BufferedBackend implements Backend {
 
   beforeCommit(stage: (rows: Pick<Backend, 'put'>) => void): void {
     this.#beforeCommit = stage;
+  }
+
+  onWriteFailure(report: (error: unknown) => void): void {
+    this.#onWriteFailure = report;
   }
 
   get stagedCount(): number {
@@ -268,7 +271,7 @@ export class BufferedBackend implements Backend {
           commit.durable.resolve();
         },
         (error: unknown) => {
-          this.#failure ??= error;
+          this.#stopWriting(error);
           commit.durable.reject(error);
         },
       );
@@ -286,10 +289,16 @@ export class BufferedBackend implements Backend {
   }
 
   #fail(commit: PendingCommit, error: unknown): void {
-    this.#failure ??= error;
     this.#running = false;
+    this.#stopWriting(error);
     commit.fail(error);
     this.#startNext();
+  }
+
+  #stopWriting(error: unknown): void {
+    if (this.#failure !== undefined) return;
+    this.#failure = error;
+    this.#onWriteFailure?.(error);
   }
 
   #startNext(): void {
@@ -332,9 +341,7 @@ export class BufferedBackend implements Backend {
       if (retired.isClosing || read.has(retired.engine)) continue;
       retired.close().then(
         () => this.#retired.delete(retired),
-        (error: unknown) => {
-          this.#failure ??= error;
-        },
+        (error: unknown) => this.#stopWriting(error),
       );
     }
   }

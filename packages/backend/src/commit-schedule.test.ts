@@ -1,4 +1,4 @@
-import { Deferred, StorageError } from '@quorate/base';
+import { Deferred, noCrashPoints, StorageError } from '@quorate/base';
 import { ManualClock, settled } from '@quorate/base/testing';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { Backend } from './backend.ts';
@@ -213,6 +213,7 @@ describe('the commit schedule', () => {
     const commit = new Deferred<void>();
     const failing: Backend = Object.create(backend, {
       commit: { value: () => ({ done: commit.promise, durable: commit.promise }) },
+      onWriteFailure: { value: () => {} },
       stagedCount: { value: 50 },
       stagedBytes: { value: 50 },
     });
@@ -227,6 +228,21 @@ describe('the commit schedule', () => {
     expect(schedule.durableMark).toBe(0);
     await expect(schedule.commitDurably()).rejects.toThrow('no space');
     await schedule.close();
+  });
+
+  test("reports another caller's failed commit as fatal, although nothing is left to commit", async () => {
+    const failure = new StorageError('backend', 'write', 'no space');
+    const crash = {
+      ...noCrashPoints,
+      hit(): void {
+        throw failure;
+      },
+    };
+    backend = await new MemoryBackendFactory({ crash }).open('db');
+    schedule = new CommitSchedule({ backend, clock, onFatal: (error) => void fatal.push(error) });
+    backend.put(buckets.key, 'key', Buffer.of(1));
+    await expect(backend.openView()).rejects.toBe(failure);
+    expect(fatal).toEqual([failure]);
   });
 
   test('treats a commit that misses its deadline as fatal', async () => {

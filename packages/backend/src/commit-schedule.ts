@@ -74,6 +74,10 @@ export class CommitSchedule {
     this.#deadlineMs = options.deadlineMs ?? 60_000;
     this.#durableMark = options.durableMark ?? 0;
     this.#mark = this.#durableMark;
+    // Other callers commit too, for example to open a view, and only pass the error to a client.
+    options.backend.onWriteFailure((error) => {
+      if (!this.#stopped) this.#fail(error);
+    });
   }
 
   /** The highest mark up to which all changes survive a power failure. Never decreases. */

@@ -89,6 +89,9 @@ export class TestBackend implements Backend {
     this.#beforeCommit = stage;
   }
 
+  /** Does nothing, because writes to this backend cannot fail. */
+  onWriteFailure(): void {}
+
   /** Commits staged rows, or rethrows an earlier error from {@link atomically}. */
   commit(): Commit {
     if (this.#isChanging) {
