@@ -1,5 +1,6 @@
 import type { ConfChange, ConfChangeV2, ConfState, Message } from '@quorate/proto';
 import { describe, expect, expectTypeOf, test } from 'vitest';
+import { ProgressState } from './progress.ts';
 import { RawNode } from './raw-node.ts';
 import { emptyConfState, type MemoryStorage } from './storage.ts';
 import {
@@ -680,6 +681,15 @@ describe('terms', () => {
     settle(node, storage);
     elect(node, storage, [3n]);
     expect([...node.status().progress.values()].map(({ match }) => match)).toEqual([12, 0, 0]);
+  });
+
+  test("keeps probing after a follower's response to a message of an earlier term", () => {
+    const storage = storageWith(three);
+    const node = nodeWith({ storage });
+    elect(node, storage, [2n]);
+    acknowledge(node, 3n, 0);
+    expect(settle(node, storage)).toEqual([]);
+    expect(node.progress(3n)).toMatchObject({ state: ProgressState.probe, match: 0, next: 11 });
   });
 
   test('a deposed leader learns the new term from its followers and from members that cannot campaign', () => {

@@ -104,7 +104,10 @@ function appendAccepted(raft: RaftState, peer: Peer, index: number): void {
   progress.recentActive = true;
   // A response that does not advance match still ends a probe, since the logs match up to there. It
   // does not end snapshot state, where match is too low.
-  const probeSucceeded = progress.state === ProgressState.probe && progress.match === index;
+  // Index 0 is also the response to a delayed message of an earlier term, and then says nothing about
+  // the log. Replicating from index 1 would resend the whole log, or a snapshot.
+  const isPosition = index > 0 || progress.next === 1;
+  const probeSucceeded = progress.state === ProgressState.probe && progress.match === index && isPosition;
   if (!progress.maybeUpdate(index) && !probeSucceeded) return;
   invariant(index <= raft.log.lastIndex(), 'a member acknowledged entries beyond the log', { id, index });
   advanceProgress(raft, peer, index);
