@@ -1,5 +1,5 @@
 /**
- * Runs etcd's Raft test scripts from QUORATE_RAFT_VECTORS, a checkout of etcd-io/raft. All output
+ * Runs etcd's Raft test scripts from QUORATE_RAFT_VECTORS, the sources of etcd-io/raft. All output
  * is compared except the text of log lines (INFO, DEBUG, …). Their presence still matters, because
  * a command with no output prints "ok".
  */
@@ -23,7 +23,8 @@ const kinds: readonly { readonly path: string; readonly handler: () => ScriptHan
 
 /** Scripts for unsupported features. */
 const unsupported: ReadonlySet<string> = new Set([
-  // Resending a probe's entries after a heartbeat response. Our repeated probe is empty.
+  // After a heartbeat response, etcd resends a probe with its entries, whereas our repeated probe is
+  // empty. The script expects those entries.
   'async_storage_writes_append_aba_race.txt',
   // Configuration changes without validation.
   'confchange_disable_validation.txt',
@@ -58,5 +59,5 @@ if (existsSync(directory)) {
     });
   }
 } else {
-  test.skip('raft vectors: set QUORATE_RAFT_VECTORS to a checkout of etcd-io/raft', () => {});
+  test.skip('raft vectors: set QUORATE_RAFT_VECTORS to the sources of etcd-io/raft', () => {});
 }
