@@ -10,6 +10,8 @@ export interface PlantedBug extends Mutation {
   readonly kind: 'safety' | 'liveness';
   /** The published bug, or the part of this project's history, that it is modeled on. */
   readonly origin: string;
+  /** Whether the bug affects only clusters with local reads, which the search then turns on. */
+  readonly needsLocalReads?: true;
 }
 
 /** Plants the mutant `id` of test/mutants. */

@@ -3,7 +3,8 @@
  * for each. Exits with 1 if it finds less than 90%, or if a seed fails for another reason.
  *
  *   npm run test:planted -- [ID...] [--set NAME] [--cpu-seconds 60] [--seed N] [--jobs N]
- *     [--local-reads]
+ *
+ * The independent set runs only when it is named, so that the simulator is not tuned to it.
  */
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
@@ -23,7 +24,6 @@ const { values, positionals: ids } = parseArgs({
   allowPositionals: true,
   options: {
     set: { type: 'string' },
-    'local-reads': { type: 'boolean' },
     'cpu-seconds': { type: 'string', default: '60' },
     seed: { type: 'string', default: freshSeed() },
     jobs: { type: 'string', default: String(availableParallelism()) },
@@ -44,7 +44,7 @@ symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'), 'juncti
 
 // Like `npm run test:sim`, prefer a newer Node.js, on which the simulator is faster.
 const [newer] = otherNodes();
-const build = { root, directory, node: newer?.program ?? process.execPath, localReads: values['local-reads'] };
+const build = { root, directory, node: newer?.program ?? process.execPath };
 const withoutBug = (await bundleSimulator(build))!;
 const found = new Set<PlantedBug>();
 const unexplainedSeeds = new Set<number>();
@@ -56,7 +56,8 @@ if (unexplainedSeeds.size > 0) summarize(`seeds that failed for another reason: 
 process.exitCode = found.size >= foundShareMin * chosen.length && unexplainedSeeds.size === 0 ? 0 : 1;
 
 function chooseBugs(): readonly PlantedBug[] {
-  const bugs = values.set === undefined ? [...sets.values()].flat() : sets.get(values.set);
+  const byDefault = [...sets].flatMap(([name, bugs]) => (name !== 'independent' || ids.length > 0 ? bugs : []));
+  const bugs = values.set === undefined ? byDefault : sets.get(values.set);
   if (bugs === undefined) throw new Error(`unknown set ${values.set}; the sets are: ${[...sets.keys()].join(', ')}`);
   const unknown = ids.filter((id) => !bugs.some((bug) => bug.id === id));
   if (unknown.length > 0) throw new Error(`unknown planted bugs: ${unknown.join(', ')}`);
@@ -67,7 +68,8 @@ function chooseBugs(): readonly PlantedBug[] {
 async function searchFor(bug: PlantedBug): Promise<string> {
   const withBug = await bundleSimulator({ ...build, directory: join(directory, bug.id) }, bug);
   if (withBug === undefined) return `MISSED ${bug.id}: the simulator does not load ${bug.file}`;
-  const { seed, cpuSeconds, failure } = await search({ withBug, withoutBug, firstSeed, cpuSecondsMax, onUnexplained });
+  const options = { withBug, withoutBug, firstSeed, cpuSecondsMax, localReads: bug.needsLocalReads, onUnexplained };
+  const { seed, cpuSeconds, failure } = await search(options);
   const effort = `${cpuSeconds.toFixed(1)} s, ${seed - firstSeed + 1} seeds`;
   if (failure === undefined) return `MISSED ${bug.id} (${effort}): ${bug.fault}`;
   found.add(bug);

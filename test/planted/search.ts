@@ -7,6 +7,7 @@ export interface SearchOptions {
   readonly firstSeed: number;
   /** Includes process startup and JIT compilation, but not the replays that confirm a failure. */
   readonly cpuSecondsMax: number;
+  readonly localReads?: boolean | undefined;
   /** Called for a seed whose failure the bug does not explain. The search skips it. */
   readonly onUnexplained: (seed: number, reason: string) => void;
 }
@@ -18,11 +19,11 @@ const hangFactor = 4;
 
 /** Resolves with a failure if the bug was found, and with the CPU time of the whole search. */
 export async function search(options: SearchOptions): Promise<Outcome> {
-  const { withBug, cpuSecondsMax } = options;
+  const { withBug, cpuSecondsMax, localReads } = options;
   let seed = options.firstSeed - 1;
   let cpuSeconds = 0;
   while (cpuSeconds < cpuSecondsMax) {
-    const limits = { cpuSecondsMax: cpuSecondsMax - cpuSeconds, hangSeconds };
+    const limits = { cpuSecondsMax: cpuSecondsMax - cpuSeconds, hangSeconds, localReads };
     const outcome = await withBug({ first: seed + 1, count: Number.POSITIVE_INFINITY, ...limits });
     seed = outcome.seed;
     cpuSeconds += outcome.cpuSeconds;
@@ -32,8 +33,8 @@ export async function search(options: SearchOptions): Promise<Outcome> {
 }
 
 async function isCausedByBug({ seed, failure }: Outcome, options: SearchOptions): Promise<boolean> {
-  const { withBug, withoutBug, onUnexplained } = options;
-  const replay = { first: seed, count: 1, cpuSecondsMax: Number.POSITIVE_INFINITY, hangSeconds };
+  const { withBug, withoutBug, localReads, onUnexplained } = options;
+  const replay = { first: seed, count: 1, cpuSecondsMax: Number.POSITIVE_INFINITY, hangSeconds, localReads };
   const baseline = await withoutBug(replay);
   if (baseline.failure !== undefined) {
     onUnexplained(seed, `fails without a planted bug: ${baseline.failure.text}`);

@@ -15,6 +15,8 @@ export interface Seeds {
   readonly cpuSecondsMax: number;
   /** CPU time after which a single seed counts as an infinite loop. */
   readonly hangSeconds: number;
+  /** Turns local reads on in every seed. */
+  readonly localReads?: boolean | undefined;
 }
 
 export interface Outcome {
@@ -31,8 +33,6 @@ export interface Build {
   readonly directory: string;
   /** The Node.js executable that runs the bundle. */
   readonly node: string;
-  /** Turns local reads on in every seed. */
-  readonly localReads?: boolean | undefined;
 }
 
 /** Runs seeds in a new process, and stops at the first failure. */
@@ -45,7 +45,7 @@ const stderrLengthMax = 64 * 1024;
 
 /** Resolves with undefined if the simulator does not load the file that `bug` changes. */
 export async function bundleSimulator(
-  { root, directory, node, localReads }: Build,
+  { root, directory, node }: Build,
   bug?: Mutation,
 ): Promise<Simulator | undefined> {
   const { output } = await build({
@@ -59,12 +59,12 @@ export async function bundleSimulator(
   });
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
   if (bug !== undefined && !modules.includes(join(root, bug.file))) return undefined;
-  return (seeds) =>
-    runProgram(node, join(directory, 'simulate.mjs'), seeds, localReads === true ? ['--local-reads'] : []);
+  return (seeds) => runProgram(node, join(directory, 'simulate.mjs'), seeds);
 }
 
 /** Runs a program that reports its {@link Progress}. Rejects if it exits before its first seed. */
-export async function runProgram(node: string, program: string, limits: Seeds, flags: string[] = []): Promise<Outcome> {
+export async function runProgram(node: string, program: string, limits: Seeds): Promise<Outcome> {
+  const flags = limits.localReads === true ? ['--local-reads'] : [];
   const args = [...nodeFlags, program, String(limits.first), String(limits.count), ...flags];
   const child = spawn(node, args, { stdio: ['ignore', 'ignore', 'pipe', 'pipe'] });
   const closed = once(child, 'close');

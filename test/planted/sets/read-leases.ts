@@ -4,7 +4,7 @@ import type { PlantedBug } from '../planted-bug.ts';
 const grantor = 'packages/server/src/consensus/read-lease-grantor.ts';
 const holder = 'packages/server/src/consensus/local-reads.ts';
 const effects = 'packages/apply/src/entry-effects.ts';
-const common = { kind: 'safety', origin: 'the design of read leases' } as const;
+const common = { kind: 'safety', origin: 'the design of read leases', needsLocalReads: true } as const;
 
 export const bugs: readonly PlantedBug[] = [
   {
