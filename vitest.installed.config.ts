@@ -2,7 +2,7 @@
  * Tests the adapters for Keyv, unstorage, and Express and Fastify sessions against those libraries.
  * `test/e2e/install.test.ts` uses this configuration on the package that it installs:
  *
- *   QUORATE_INSTALLED=my-app npx vitest run --config vitest.installed.config.ts
+ *   QUORATE_INSTALLED=my-app npx --no -- vitest run --config vitest.installed.config.ts
  *
  * Without that environment variable, the tests use the checkout's build.
  */

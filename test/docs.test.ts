@@ -174,8 +174,8 @@ describe('names', () => {
     expect(problems(/(?<![\w-])--([a-z][a-z0-9-]*)/g, isFine)).toEqual([]);
   });
 
-  test('npx never downloads a package named like our programs', () => {
-    expect(problems(/\bnpx (?!--no -- |vitest )\S+/g, () => false)).toEqual([]);
+  test('npx never downloads a package', () => {
+    expect(problems(/\bnpx (?!--no -- )\S+/g, () => false)).toEqual([]);
   });
 
   test('npm scripts exist', () => {

@@ -1,6 +1,6 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { withRow } from './page.ts';
+import { pagePath, pageText, type Rows, rowsPath } from './page.ts';
 import { batchesOf, planSteps } from './plan.ts';
 import { StepResult } from './results.ts';
 import { steps } from './steps.ts';
@@ -18,8 +18,8 @@ test('sums the tallies of all batches, quotes summaries and ignores other lines'
   expect(String(result)).toBe(
     'passed; 3 of 4; 4,002 kills, 2 tests skipped; recovery: p50 300 ms, p90 4000 ms, maximum 4000 ms in 3 samples',
   );
-  result.failures.push('SEED=7 npx vitest run a');
-  expect(String(result)).toMatch(/^\*\*failed\*\*: `SEED=7 npx vitest run a`; 3 of 4/);
+  result.failures.push('SEED=7 npm test');
+  expect(String(result)).toMatch(/^failed: `SEED=7 npm test`; 3 of 4/);
 });
 
 test('reports the total score of the planted bugs', () => {
@@ -29,16 +29,30 @@ test('reports the total score of the planted bugs', () => {
   expect(String(result)).toBe('passed; found 23 of 24; other');
 });
 
-test('replaces one row of the page, keeps the others, and lists each run once', () => {
-  const row = (id: string, run: string) => ({ result: `${run} | passed`, argument: `${id}=7`, run: `commit ${run}` });
-  const first = withRow(withRow('', 'raft', row('raft', 'a')), 'kills', row('kills', 'a'));
-  expect(first).toMatch(/^\| `kills=7`.* \| a \\\| passed \| 1 \|$.*\n\n1\. commit a\n$/ms);
-  const second = withRow(first, 'kills', row('kills', 'b'));
-  expect(second).toMatch(/^\| `raft=7`.* \| a \\\| passed \| 1 \|$/m);
-  expect(second).toMatch(/^\| `kills=7`.* \| b \\\| passed \| 2 \|$/m);
-  expect(second).toMatch(/^\| `disk`.* \| not run \| – \|$/m);
-  expect(second).toMatch(/\n\n1\. commit a\n2\. commit b\n$/);
-  expect(withRow(second, 'kills', row('kills', 'a'))).toBe(first);
+test('the verdict shows skipped tests and failures', () => {
+  const result = new StepResult();
+  result.addOutput('9 passed, 0 failed, 0 skipped\n');
+  expect(result.verdict).toBe('passed');
+  result.addOutput('8 passed, 0 failed, 1 skipped\n');
+  expect(result.verdict).toBe('passed, with skipped tests');
+  result.failures.push('npm run sim');
+  expect(result.verdict).toBe('failed');
+});
+
+test('the page shows the verdict of each step, and none of its figures', () => {
+  const row = { result: '4,321 kills', argument: 'kills=4321', run: 'commit 4321abcd' };
+  const page = pageText({ kills: { ...row, verdict: 'failed' }, raft: { ...row, verdict: 'passed' } });
+  expect(page).toMatch(/^\| processes killed under load \|.* \| \*\*failed\*\* \|$/m);
+  expect(page).toMatch(/^\| randomized Raft histories \|.* \| passed \|$/m);
+  expect(page).toMatch(/^\| disk faults and power failures \|.* \| not run \|$/m);
+  expect(page).not.toMatch(/\d/);
+});
+
+test('the published page matches the results file; REWRITE=1 regenerates it', () => {
+  const inRepository = (path: string): URL => new URL(`../../../${path}`, import.meta.url);
+  const expected = pageText(JSON.parse(readFileSync(inRepository(rowsPath), 'utf8')) as Rows);
+  if (process.env['REWRITE'] === '1') writeFileSync(inRepository(pagePath), expected);
+  expect(readFileSync(inRepository(pagePath), 'utf8')).toBe(expected);
 });
 
 describe('batches', () => {

@@ -1,5 +1,5 @@
 /**
- * Runs the randomized tests with new seeds, and generates docs/fault-injection.md row by row.
+ * Runs the randomized tests with new seeds, and publishes their results step by step.
  *
  *   npm run fault-injection -- [STEP[=SIZE]...] [--minutes N] [--seed N] [--jobs N] [--write]
  *   npm run fault-injection -- --publish STEP...
@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { currentCommit, describeHardware, resultsDirectory } from '../results.ts';
 import { root } from '../servers.ts';
-import { type Row, withRow } from './page.ts';
+import { pagePath, pageText, type Row, type Rows, rowsPath } from './page.ts';
 import { batchesOf, type PlannedStep, planSteps, positiveInteger } from './plan.ts';
 import { StepResult } from './results.ts';
 import { type Batch, type Step, steps } from './steps.ts';
@@ -33,7 +33,6 @@ const { values, positionals } = parseArgs({
     list: { type: 'boolean', default: false },
   },
 });
-const pagePath = 'docs/fault-injection.md';
 const logs = join(resultsDirectory, 'fault-injection');
 const seed = positiveInteger('--seed', values.seed);
 const jobs = positiveInteger('--jobs', values.jobs);
@@ -80,7 +79,7 @@ async function runStep(planned: PlannedStep, endMs: number, tested: string): Pro
     for (const batch of batches) {
       await runBatch(step, batch, result);
       const argument = step.unit === undefined ? step.id : `${step.id}=${result.size}`;
-      const row = { result: String(result), argument, run: `${tested}; seed ${seed}` };
+      const row = { verdict: result.verdict, result: String(result), argument, run: `${tested}; seed ${seed}` };
       writeFileSync(savedRowPath(step), JSON.stringify(row));
       if (values.write) publish(step, row);
     }
@@ -110,8 +109,9 @@ function savedRowPath({ id }: Step): string {
 }
 
 function publish({ id }: Step, row: Row): void {
-  const path = join(root, pagePath);
-  writeFileSync(path, withRow(readFileSync(path, 'utf8'), id, row));
+  const rows = { ...(JSON.parse(readFileSync(join(root, rowsPath), 'utf8')) as Rows), [id]: row };
+  writeFileSync(join(root, rowsPath), `${JSON.stringify(rows, undefined, 2)}\n`);
+  writeFileSync(join(root, pagePath), pageText(rows));
 }
 
 function describeCheckout(): string {

@@ -1,9 +1,12 @@
-/** Updates docs/fault-injection.md. The page itself stores the rows that are not rerun. */
+/** Generates docs/fault-injection.md from the published results. The page shows only verdicts. */
 import { markdownTable } from '../report.ts';
+import type { Verdict } from './results.ts';
 import { steps } from './steps.ts';
 
-/** The cells of a step's row that come from its run. */
+/** The last published run of a step. */
 export interface Row {
+  readonly verdict: Verdict;
+  /** The counts of the run, and the command that reproduces each failure. */
   readonly result: string;
   /** The step and its size, as on the command line. */
   readonly argument: string;
@@ -11,36 +14,36 @@ export interface Row {
   readonly run: string;
 }
 
+/** The contents of the results file, by step id. */
+export type Rows = Readonly<Record<string, Row>>;
+
+/** Both paths are relative to the repository root. */
+export const pagePath = 'docs/fault-injection.md';
+export const rowsPath = 'docs/internals/fault-injection-results.json';
+
 const introduction = `# Fault-injection results
 
-These tests crash members, cut connections and fail disks at random, and check the [guarantees](guarantees.md). Shorter
-versions [run on every change](internals/checks.md).
+quorate's [guarantees](guarantees.md) are tested by crashing members, cutting connections and failing disks at random.
+Some tests use real processes and disks. Others use a deterministic simulator, which runs the same code with a simulated
+network, disk and clock, and can replay any failure from its seed. Two more put bugs into the source on purpose, to check
+that the tests notice. Shorter versions [run on every change](internals/checks.md).
 
-Randomized tests can find bugs, but cannot prove their absence: earlier versions passed them and still had serious bugs,
-including store corruption. Long simulator runs [still find new failures](internals/testing.md#simulation), and the simulator
-[found fewer planted bugs](internals/testing.md#planted-bugs) when they were new to its authors. All members ran on one
-host; detecting an unresponsive host [takes longer](performance.md#failover-time) than detecting a killed process.
+Each verdict is that of the test's last published run, **which may predate this release**. The
+[results file](internals/fault-injection-results.json) has the commit, size and seed of each run, so that you can
+[repeat it](internals/testing.md#fault-injection).`;
 
-**Each result covers only the commit of its run.** To [repeat it](internals/testing.md#fault-injection), check out that commit
-and run \`npm run fault-injection -- STEP --seed SEED\`.`;
+const caveats = `## What these tests do not show
 
-/** Returns `page` with the row of the step `id` replaced. Rows from one run share a list item. */
-export function withRow(page: string, id: string, row: Row): string {
-  const rows = steps.map((step) => (step.id === id ? row : rowOf(page, step.id)));
-  const runs = [...new Set(rows.flatMap((one) => one?.run ?? []))];
-  const lines = steps.map((step, i) => {
-    const { result = 'not run', argument = step.id, run } = rows[i] ?? {};
-    const number = run === undefined ? '–' : String(runs.indexOf(run) + 1);
-    return [`\`${argument}\``, `${step.name}, to detect ${step.detects}`, result.replaceAll('|', '\\|'), number];
+Randomized tests can find bugs, but cannot prove their absence. Earlier versions passed them and still had serious bugs,
+including store corruption. Long simulator runs [still find new failures](internals/testing.md#simulation). The simulator
+misses some planted bugs, and [at first missed most](internals/testing.md#planted-bugs) of a set that was new to its authors.
+All members run on one host, so the tests do not cover real network hardware.`;
+
+export function pageText(rows: Rows): string {
+  const lines = steps.map(({ id, name, injects, checks }) => {
+    const verdict = rows[id]?.verdict ?? 'not run';
+    return [name, injects, checks, verdict === 'failed' ? '**failed**' : verdict];
   });
-  const list = runs.map((run, i) => `${i + 1}. ${run}\n`).join('');
-  return `${introduction}\n\n${markdownTable(['step', 'test', 'result', 'run'], lines)}\n\nRuns:\n\n${list}`;
-}
-
-function rowOf(page: string, id: string): Row | undefined {
-  const pattern = new RegExp(`^\\| \`(${id}(?:=\\d+)?)\` \\| [^|]* \\| (.*) \\| (\\d+) \\|$`, 'm');
-  const [, argument, result, number] = pattern.exec(page) ?? [];
-  if (argument === undefined) return undefined;
-  const [, run] = new RegExp(`^${number}\\. (.*)$`, 'm').exec(page)!;
-  return { argument, result: result!.replaceAll('\\|', '|'), run: run! };
+  const table = markdownTable(['test', 'what is injected', 'what is checked', 'verdict'], lines);
+  return `${introduction}\n\n${table}\n\n${caveats}\n`;
 }

@@ -2,6 +2,10 @@
 import { count } from '../format.ts';
 import type { Condense } from './steps.ts';
 
+export type Verdict = 'passed' | 'passed, with skipped tests' | 'failed';
+
+const skippedTally = 'tests skipped';
+
 export class StepResult {
   /** Total size of the finished batches. */
   size = 0;
@@ -30,13 +34,18 @@ export class StepResult {
     }
     for (const [, text] of output.matchAll(/^summary (.*)$/gm)) this.#summaries.push(text!);
     const skippedCount = Number(/^\d+ passed, \d+ failed, (\d+) skipped$/m.exec(output)?.[1] ?? 0);
-    if (skippedCount > 0) this.#count('tests skipped', skippedCount);
+    if (skippedCount > 0) this.#count(skippedTally, skippedCount);
+  }
+
+  get verdict(): Verdict {
+    if (this.failures.length > 0) return 'failed';
+    return this.#counts.has(skippedTally) ? 'passed, with skipped tests' : 'passed';
   }
 
   toString(): string {
     const failed = this.failures.map((command) => `\`${command}\``).join(', ');
     const parts = [
-      failed === '' ? 'passed' : `**failed**: ${failed}`,
+      failed === '' ? 'passed' : `failed: ${failed}`,
       ...this.#condense(this.#summaries),
       [...this.#counts].map(([name, total]) => `${count(total)} ${name}`).join(', '),
       ...[...this.#timesMs].map(([name, values]) => `${name}: ${percentiles(values)}`),

@@ -9,15 +9,17 @@ export interface Batch {
   readonly jobs: number;
 }
 
-/** Shortens the summary lines of a step for the results page. */
+/** Shortens the summary lines of a step for the results file. */
 export type Condense = (summaries: readonly string[]) => readonly string[];
 
 export interface Step {
-  /** Selects the step on the command line, and identifies its row on the results page. */
+  /** Selects the step on the command line, and identifies it in the results file. */
   readonly id: string;
   readonly name: string;
-  /** The violations that this step can detect. */
-  readonly detects: string;
+  /** The faults or inputs that the step applies. */
+  readonly injects: string;
+  /** What must hold for the step to pass. */
+  readonly checks: string;
   /** What a size counts. A step without a unit accepts no size. */
   readonly unit?: string;
   /** The default size, which is also the maximum of one batch unless the step runs `once`. */
@@ -35,7 +37,8 @@ export const steps: readonly Step[] = [
   {
     id: 'planted',
     name: 'planted bugs',
-    detects: 'blind spots of the simulator',
+    injects: 'known kinds of bugs, planted in the source one at a time',
+    checks: 'the simulator finds nearly all of them',
     condense: totalScore,
     unit: 'seconds of CPU time per bug',
     size: 60,
@@ -45,7 +48,8 @@ export const steps: readonly Step[] = [
   {
     id: 'mutants',
     name: 'mutation testing',
-    detects: 'gaps in the tests',
+    injects: 'small, deliberate mistakes in the source',
+    checks: 'a test fails for each one',
     unit: 'maximum number of mutants, sampled at random',
     size: 1_000,
     runs: 'once',
@@ -54,7 +58,8 @@ export const steps: readonly Step[] = [
   {
     id: 'kubernetes',
     name: 'Kubernetes storage tests',
-    detects: 'differences from etcd',
+    injects: 'no faults',
+    checks: "Kubernetes's own tests for etcd pass against `kvd`",
     size: 1,
     runs: 'once',
     command: () => 'npm run test:soak -- test/soak/kubernetes.test.ts',
@@ -62,7 +67,8 @@ export const steps: readonly Step[] = [
   {
     id: 'simulator',
     name: 'simulated clusters',
-    detects: 'lost or duplicated writes, stale reads, divergence and stalls',
+    injects: 'crashes, power failures, partitions, pauses and slow disks',
+    checks: 'no write is lost or duplicated, no read is stale, members agree, and a healthy quorum makes progress',
     unit: 'seeds',
     size: 500,
     tallies: ['clusters', 'faults'],
@@ -72,7 +78,8 @@ export const steps: readonly Step[] = [
   {
     id: 'raft',
     name: 'randomized Raft histories',
-    detects: 'two leaders in one term and changed commits',
+    injects: 'crashes, partitions, and lost, duplicated and reordered messages',
+    checks: 'a term has at most one leader, and committed entries never change',
     unit: 'histories',
     size: 1_000,
     runs: 'parallel',
@@ -82,7 +89,8 @@ export const steps: readonly Step[] = [
   {
     id: 'linearizability',
     name: 'real clusters under faults',
-    detects: 'linearizability violations, with two checkers',
+    injects: 'kills, pauses, partitions and power failures',
+    checks: 'two independent checkers find the history of calls linearizable',
     unit: 'seconds of faults',
     size: 60,
     runs: 'serial',
@@ -91,7 +99,8 @@ export const steps: readonly Step[] = [
   {
     id: 'kills',
     name: 'processes killed under load',
-    detects: 'lost writes, reused revisions and divergence',
+    injects: 'SIGKILL of one member or all of them',
+    checks: 'acknowledged writes survive, revisions are never reused, and members agree',
     tallies: ['kills', 'acknowledged writes', 'write outage after the leader is killed'],
     unit: 'kills',
     size: 40,
@@ -102,7 +111,8 @@ export const steps: readonly Step[] = [
   {
     id: 'crash-points',
     name: 'processes killed at every crash point',
-    detects: 'unrecoverable on-disk state',
+    injects: 'a kill at each named step of writing to disk',
+    checks: 'the member recovers from what is on disk',
     unit: 'rounds',
     size: 1,
     runs: 'serial',
@@ -112,7 +122,8 @@ export const steps: readonly Step[] = [
   {
     id: 'membership',
     name: 'members replaced under load',
-    detects: 'quorum loss and lost writes',
+    injects: 'membership changes and kills',
+    checks: 'the quorum holds, and no write is lost',
     tallies: ['members removed'],
     unit: 'rounds',
     size: 1,
@@ -122,7 +133,8 @@ export const steps: readonly Step[] = [
   {
     id: 'chaos',
     name: 'watches and leases while members are killed',
-    detects: 'wrong events and mistimed expiry',
+    injects: 'kills and frequent compactions',
+    checks: 'watches deliver the right events, and leases expire on time',
     tallies: ['leases', 'watch events'],
     unit: 'rounds',
     size: 1,
@@ -132,7 +144,8 @@ export const steps: readonly Step[] = [
   {
     id: 'disk',
     name: 'disk faults and power failures',
-    detects: 'writes acknowledged before they are durable',
+    injects: 'disks that fail, hang, fill up or lose unsynced writes',
+    checks: 'no write is acknowledged before it is durable',
     tallies: ['power failures'],
     unit: 'power failures',
     size: 30,
@@ -143,7 +156,8 @@ export const steps: readonly Step[] = [
   {
     id: 'differential',
     name: 'differential tests against etcd',
-    detects: 'undocumented differences',
+    injects: 'random sequences of requests, sent to both servers',
+    checks: 'responses are equal, except for the documented differences',
     tallies: ['responses compared'],
     unit: 'sequences',
     size: 1_000,
@@ -154,7 +168,8 @@ export const steps: readonly Step[] = [
   {
     id: 'standby',
     name: 'standby groups under faults',
-    detects: 'two instances active at the same time',
+    injects: 'kills, pauses, partitions and clock jumps',
+    checks: 'two instances are never active at the same time',
     unit: 'faults',
     size: 9,
     runs: 'serial',
@@ -173,5 +188,5 @@ function totalScore(summaries: readonly string[]): readonly string[] {
 
 /** Returns the command that runs test files of one vitest project. Names omit `.test.ts`. */
 function tests(project: string, ...names: readonly string[]): string {
-  return `npx vitest run --project ${project} ${names.map((name) => `${name}.test.ts`).join(' ')}`;
+  return `npx --no -- vitest run --project ${project} ${names.map((name) => `${name}.test.ts`).join(' ')}`;
 }
