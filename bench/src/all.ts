@@ -1,138 +1,164 @@
 /**
- * Runs the benchmarks behind the tables in the documentation, and writes their results to one file
- * together with the commit, the versions and the hardware.
+ * Measures every published figure on one commit, in about 20 minutes, and writes the results to
+ * docs/internals/figures/figures.json and to the tables of the README and the documentation.
  *
- *   npm run bench -- all [--steps headline,restarts] [--output bench/results/figures.json]
+ *   npm run bench -- all [--resume] [--steps callers,restarts] [--smoke]
  *
- * Keep the host otherwise idle. `headline` selects the steps load, large-values, go-client and
- * embedded. If a step fails, the others still run. Publish the results with `npm run bench --
- * page`.
+ * It needs etcd, `redis-server`, Go, a checkout without changes to the code, and an idle host.
+ * Each step is saved to bench/results/figures.json, and if one fails, the others still run. The
+ * pages are written once all steps have results.
+ *
+ * `--resume` runs only the steps without results from this commit and an idle host. `--steps` runs
+ * the named steps, and keeps those results for the others. `--smoke` checks that the steps work:
+ * it runs them briefly, accepts any checkout and host, and writes only to bench/results/smoke.
  */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import type { Measurement, StepName } from './figures.ts';
+import { choose } from './choose.ts';
+import { type Figures, type Measurement, type Origin, reusableSteps, type StepName } from './figures.ts';
 import { othersShare, readTicks } from './host-load.ts';
-import { missingForLan } from './lan.ts';
-import { missingForGo } from './load/go-generator.ts';
+import { generatorOf } from './load/go-generator.ts';
+import { writePages } from './page.ts';
 import { currentCommit, describeHardware, resultsDirectory } from './results.ts';
-import { programOf } from './servers.ts';
+import { type Kind, programOf, root } from './servers.ts';
 import { findRedis } from './services/clusters.ts';
-import { serversToCompare } from './side-by-side.ts';
 
 interface Step {
   /** Arguments of `npm run bench`, one string per run. */
   readonly commands: readonly string[];
-  /** Returns the requirement that this host lacks, if any. */
-  readonly missing?: () => string | undefined;
+  /** Further arguments that shorten each run for `--smoke`. */
+  readonly smoke: string;
 }
+
+/** The steps of the README and the user manual come first. */
+const steps: Readonly<Record<StepName, Step>> = {
+  callers: { commands: ['callers'], smoke: '--turns 1 --warm-up 0.1' },
+  memory: { commands: ['memory'], smoke: '--keys 10000 --watches 100 --leases 1000' },
+  restarts: { commands: ['restarts --rounds 1'], smoke: '--kills 2' },
+  'go-client': { commands: ['go-client'], smoke: '--seconds 1 --cold-rounds 1' },
+  reads: { commands: ['reads'], smoke: '--turns 1 --trials 1 --loads get-1,put-1 --faults follower-killed' },
+  'operation-growth': { commands: ['operation-growth'], smoke: '--only count' },
+  load: {
+    commands: [
+      'load --callers 1000 --rounds 1 --seconds 3',
+      'load --members 3 --operations kubernetes --values 6144 --watchers 200 --callers 100 --rounds 1 --seconds 3',
+    ],
+    smoke: '--members 1 --seconds 1 --cold',
+  },
+  pauses: { commands: ['pauses --rounds 1 --members 1'], smoke: '--while backups' },
+};
+const stepNames = Object.keys(steps) as StepName[];
+/** A run that takes longer than this is assumed to hang, and is killed. */
+const runTimeoutMs = 7 * 60_000;
 
 const { values } = parseArgs({
   options: {
+    resume: { type: 'boolean', default: false },
     steps: { type: 'string' },
-    output: { type: 'string', default: join(resultsDirectory, 'figures.json') },
+    smoke: { type: 'boolean', default: false },
   },
 });
+const selected = values.steps === undefined ? stepNames : choose('step', values.steps, stepNames);
+const directory = values.smoke ? join(resultsDirectory, 'smoke') : resultsDirectory;
+const savedFile = join(directory, 'figures.json');
+const origin = describeOrigin();
+// Build the Go client now, so that a failure shows before the first step.
+generatorOf('go');
+process.stderr.write(`measuring ${JSON.stringify(origin)}\n`);
 
-const steps: Readonly<Record<StepName, Step>> = {
-  load: {
-    commands: [
-      '--members 3 --operations put --callers 1 --rounds 1 --seconds 3',
-      '--callers 100,1000 --rounds 1 --seconds 3',
-    ],
-  },
-  // Disk throughput varies from second to second, so large values need a longer measurement.
-  'large-values': { commands: ['--members 3 --operations put --values 4096,16384,61440 --callers 100 --rounds 1'] },
-  'go-client': {
-    commands: ['--client go --cold --members 3 --operations put,range,txn-mixed --callers 1000 --rounds 1 --seconds 6'],
-    missing: missingForGo,
-  },
-  goals: { commands: ['goals'], missing: missingForGo },
-  embedded: { commands: ['embedded --plain --operations put --callers 1,100 --rounds 1'] },
-  growth: { commands: ['growth --rounds 1'] },
-  'operation-growth': { commands: ['operation-growth'] },
-  memory: { commands: ['memory --starts 1'] },
-  restarts: { commands: ['restarts'] },
-  recipes: { commands: ['recipes'], missing: missingRedis },
-  reads: { commands: ['reads'], missing: missingRedis },
-  services: { commands: ['services'], missing: missingRedis },
-  clients: { commands: ['clients --rounds 3'] },
-  tls: { commands: ['--tls --members 3 --callers 100 --rounds 1'] },
-  kubernetes: { commands: ['--operations kubernetes --values 6144 --watchers 200 --callers 100 --rounds 1'] },
-  cores: { commands: ['cores --rounds 1'] },
-  pauses: { commands: ['pauses --rounds 1'] },
-  watchers: { commands: ['scale leases='] },
-  network: { commands: ['network --rounds 1'], missing: missingForLan },
-};
-const headline: readonly string[] = ['load', 'large-values', 'go-client', 'embedded'] satisfies StepName[];
-
-const names = selectedSteps();
-const measurements: Partial<Record<StepName, Measurement>> = {};
-mkdirSync(dirname(values.output), { recursive: true });
-save();
-for (const name of names) {
-  const missing = steps[name].missing?.();
-  if (missing !== undefined) {
-    process.stderr.write(`${name}: skipped because it needs ${missing}\n`);
-    continue;
-  }
-  const startedMs = performance.now();
+const isContinued = (values.resume || values.steps !== undefined) && existsSync(savedFile);
+let figures = isContinued ? valid(JSON.parse(readFileSync(savedFile, 'utf8')) as Figures) : {};
+mkdirSync(directory, { recursive: true });
+for (const name of selected.filter((each) => !values.resume || figures[each] === undefined)) {
   try {
-    measurements[name] = await measure(steps[name]);
-    // Save after every step, so that a later failure loses nothing.
-    save();
+    const measurement = await measure(steps[name]);
+    figures = { ...figures, [name]: measurement };
+    writeFileSync(savedFile, `${JSON.stringify(figures, undefined, 1)}\n`);
+    const percent = Math.round(measurement.othersShare * 100);
+    process.stderr.write(`step ${name}: ${measurement.durationSeconds} s, ${percent}% of the CPU used by others\n`);
   } catch (error) {
     process.exitCode = 1;
-    process.stderr.write(`${name} failed: ${(error as Error).message}\n`);
+    process.stderr.write(`step ${name} failed: ${(error as Error).message}\n`);
   }
-  process.stderr.write(`${name}: ${((performance.now() - startedMs) / 60_000).toFixed(1)} min\n`);
-}
-process.stdout.write(`written to ${values.output}\n`);
-
-function missingRedis(): string | undefined {
-  return findRedis() === undefined ? 'redis-server: apt-get install redis-server' : undefined;
 }
 
-function selectedSteps(): StepName[] {
-  const known = Object.keys(steps);
-  const selected = values.steps?.split(',').flatMap((name) => (name === 'headline' ? headline : [name])) ?? known;
-  const unknown = selected.find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new Error(`unknown step "${unknown}"; choose from headline, ${known.join(', ')}`);
-  return selected as StepName[];
+const missing = stepNames.filter((name) => valid(figures)[name] === undefined);
+if (missing.length === 0) {
+  writePages(Object.fromEntries(stepNames.map((name) => [name, figures[name]])), values.smoke ? directory : root);
+} else {
+  if (missing.some((name) => selected.includes(name))) process.exitCode = 1;
+  process.stderr.write(`no results from an idle host for ${missing.join(', ')}; continue with --resume\n`);
 }
 
-function save(): void {
-  writeFileSync(values.output, `${JSON.stringify(measurements, undefined, 1)}\n`);
+/** Throws if a program is missing or the code has uncommitted changes. */
+function describeOrigin(): Origin {
+  const redis = findRedis();
+  if (redis === undefined) throw new Error('the benchmarks need redis-server: apt-get install redis-server');
+  const versionOf = (kind: Kind): string => programOf(kind).version.split(' ').at(-1)!;
+  const versions = {
+    kvd: versionOf('kvd'),
+    etcd: versionOf('etcd'),
+    redis: redis.version,
+    node: process.versions.node,
+  };
+  // Changed pages do not count, because an earlier run may have written them.
+  const diff = spawnSync('git', ['diff', '--quiet', 'HEAD', '--', '.', ':!docs', ':!*.md'], { cwd: root });
+  if (diff.status !== 0 && !values.smoke) throw new Error('the code has uncommitted changes; commit them first');
+  return { commit: currentCommit().replace(/-dirty$/, ''), versions, hardware: describeHardware() };
 }
 
-async function measure({ commands }: Step): Promise<Measurement> {
-  const servers = serversToCompare(undefined).map((kind) => [kind, programOf(kind).version.split(' ').at(-1)]);
-  const versions = { ...Object.fromEntries(servers), node: process.versions.node };
-  const origin = { takenAt: new Date().toISOString(), commit: currentCommit(), versions, hardware: describeHardware() };
-  const before = readTicks();
+function valid(measured: Figures): Figures {
+  if (!values.smoke) return reusableSteps(measured, origin);
+  // The origin of a smoke run is not published, so steps of other commits are relabeled.
+  return Object.fromEntries(Object.entries<Measurement>(measured).map(([name, step]) => [name, { ...step, origin }]));
+}
+
+async function measure(step: Step): Promise<Measurement> {
+  const commands = step.commands.map((command) => (values.smoke ? `${command} ${step.smoke}` : command));
+  const [takenAt, startedMs, before] = [new Date().toISOString(), performance.now(), readTicks()];
   const rows: unknown[] = [];
   for (const command of commands) rows.push(...(await run(command)));
-  return { commands, ...origin, othersShare: othersShare(before, readTicks()), rows };
+  const durationSeconds = Math.round((performance.now() - startedMs) / 1_000);
+  return { origin, commands, takenAt, durationSeconds, othersShare: othersShare(before, readTicks()), rows };
 }
 
 /** Runs one benchmark and returns the rows of its results file. Rejects if it fails. */
 async function run(command: string): Promise<unknown[]> {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-all-'));
+  const scratch = mkdtempSync(join(tmpdir(), 'quorate-bench-all-'));
+  const [data, output] = [join(scratch, 'data'), join(scratch, 'output')];
+  mkdirSync(data);
   const cli = fileURLToPath(new URL('./cli.js', import.meta.url));
-  const output = command.startsWith('scale') ? [`output=${directory}`] : ['--output', directory];
+  // In its own process group, the benchmark can be killed together with its servers.
+  const child = spawn(process.execPath, [cli, ...command.split(' '), '--directory', data, '--output', output], {
+    stdio: ['ignore', 'inherit', 'inherit'],
+    detached: true,
+  });
+  const interrupt = (): void => {
+    killGroup(child.pid!);
+    process.exit(130);
+  };
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+  for (const signal of signals) process.on(signal, interrupt);
+  const timer = setTimeout(() => killGroup(child.pid!), runTimeoutMs);
+  const [code, signal] = await once(child, 'exit');
+  clearTimeout(timer);
+  for (const each of signals) process.off(each, interrupt);
+  killGroup(child.pid!);
+  if (code !== 0) throw new Error(`"npm run bench -- ${command}" exited with ${code ?? signal}; see ${data}`);
+  const text = readFileSync(join(output, readdirSync(output)[0]!), 'utf8');
+  rmSync(scratch, { recursive: true, force: true });
+  return (JSON.parse(text) as { rows: unknown[] }).rows;
+}
+
+function killGroup(pid: number): void {
   try {
-    const child = spawn(process.execPath, [cli, ...command.split(' '), ...output], {
-      stdio: ['ignore', 'inherit', 'inherit'],
-    });
-    const [code, signal] = await once(child, 'close');
-    if (code !== 0) throw new Error(`"npm run bench -- ${command}" exited with ${code ?? signal}`);
-    const text = readFileSync(join(directory, readdirSync(directory)[0]!), 'utf8');
-    return (JSON.parse(text) as { rows: unknown[] }).rows;
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
+    process.kill(-pid, 'SIGKILL');
+  } catch {
+    // All of its processes have exited.
   }
 }

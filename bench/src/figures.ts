@@ -1,77 +1,83 @@
 /** The format of the results file from which the tables in the documentation are generated. */
-import type { ClientRow } from './clients-report.ts';
-import type { CoresRow } from './cores-report.ts';
-import type { EmbeddedRow } from './embedded.ts';
-import type { GoalRow } from './goals-report.ts';
-import type { NetworkRow } from './network-report.ts';
+import type { CallersRow } from './callers-report.ts';
+import type { GoClientRow } from './go-client-report.ts';
+import { othersShareMax } from './host-load.ts';
+import type { MemoryRow } from './memory-report.ts';
 import type { OperationGrowthRow } from './operation-growth/report.ts';
 import type { PauseRow } from './pauses-report.ts';
 import type { ReadsRow } from './reads/report.ts';
-import type { RecipesRow } from './recipes-report.ts';
 import type { Row } from './report.ts';
 import type { Restart } from './restarts-report.ts';
-import type { FanOutRow } from './scale-watches.ts';
-import type { Kind } from './servers.ts';
-import type { ServicesRow } from './services-report.ts';
 
-/** The row type of each step of `npm run bench -- all`. Each step produces one table. */
+/** The row type of each step of `npm run bench -- all`. */
 export interface StepRows {
-  readonly load: Row;
-  readonly 'large-values': Row;
-  readonly 'go-client': Row;
-  readonly goals: GoalRow;
-  readonly embedded: EmbeddedRow;
-  readonly growth: GrowthRow;
-  readonly 'operation-growth': OperationGrowthRow;
+  readonly callers: CallersRow;
   readonly memory: MemoryRow;
   readonly restarts: Restart;
-  readonly recipes: RecipesRow;
+  readonly 'go-client': GoClientRow;
   readonly reads: ReadsRow;
-  readonly services: ServicesRow;
-  readonly clients: ClientRow;
-  readonly tls: Row;
-  readonly kubernetes: Row;
-  readonly cores: CoresRow;
+  readonly 'operation-growth': OperationGrowthRow;
+  readonly load: Row;
   readonly pauses: PauseRow;
-  readonly watchers: FanOutRow;
-  readonly network: NetworkRow;
 }
 
 export type StepName = keyof StepRows;
-export type Figures = { readonly [Name in StepName]: Measurement<StepRows[Name]> };
+export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
 
-/**
- * The results of one step and their origin. Steps can be rerun separately, on different commits.
- */
+/** What was measured, and where. All published steps have the same origin. */
+export interface Origin {
+  readonly commit: string;
+  readonly versions: Readonly<Record<'kvd' | 'etcd' | 'redis' | 'node', string>>;
+  readonly hardware: string;
+}
+
+/** The results of one step. */
 export interface Measurement<Result = unknown> {
+  readonly origin: Origin;
   /** Arguments of `npm run bench`, one string per run. */
   readonly commands: readonly string[];
   /** Start time in ISO 8601 format. */
   readonly takenAt: string;
-  readonly commit: string;
-  readonly versions: Readonly<Partial<Record<Kind | 'node', string>>>;
-  readonly hardware: string;
+  readonly durationSeconds: number;
   /** Fraction of the host's CPU time that other processes used during the step. */
   readonly othersShare: number;
   readonly rows: readonly Result[];
 }
 
-interface GrowthRow {
-  readonly kind: Kind;
-  readonly keyCount: number;
-  readonly cpuMicrosPerPut: number;
-  readonly memory: { readonly resident: number };
+/** Returns the steps of `figures` that were measured at `origin` on an idle host. */
+export function reusableSteps(figures: Figures, origin: Origin): Figures {
+  const steps = Object.entries<Measurement>(figures);
+  return Object.fromEntries(steps.filter(([, step]) => difference(step.origin, origin) === undefined && isIdle(step)));
 }
 
-export interface MemoryRow {
-  readonly kind: Kind;
-  readonly afterFill: { readonly resident: number };
-  readonly disk: { readonly storeBytes: number; readonly totalBytes: number };
-  readonly cleanStarts: readonly Startup[];
-  readonly killedStarts: readonly Startup[];
+/** Throws unless all steps have the same origin. */
+export function checkOneOrigin(figures: Figures): void {
+  const steps = Object.entries<Measurement>(figures);
+  for (const [name, { origin }] of steps) {
+    const [firstName, first] = steps[0]!;
+    const found = difference(first.origin, origin);
+    if (found !== undefined) throw new Error(`steps "${firstName}" and "${name}" have different ${found}`);
+  }
 }
 
-interface Startup {
-  readonly healthyMs: number;
-  readonly memory: { readonly resident: number };
+/** Throws if the host was busy during a step. */
+export function checkIdleHost(figures: Figures): void {
+  for (const [name, step] of Object.entries<Measurement>(figures)) {
+    if (isIdle(step)) continue;
+    const percent = Math.round(step.othersShare * 100);
+    throw new Error(`other processes used ${percent}% of the CPU during step "${name}"; rerun it on an idle host`);
+  }
+}
+
+function isIdle({ othersShare }: Measurement): boolean {
+  return othersShare <= othersShareMax;
+}
+
+function difference(one: Origin, other: Origin): string | undefined {
+  const fields = { commit: 'commits', versions: 'versions', hardware: 'hardware' } as const;
+  for (const [field, plural] of Object.entries(fields) as [keyof Origin, string][]) {
+    const [first, second] = [JSON.stringify(one[field]), JSON.stringify(other[field])];
+    if (first !== second) return `${plural}: ${first} and ${second}`;
+  }
+  return undefined;
 }

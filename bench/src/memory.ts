@@ -1,129 +1,90 @@
 /**
- * Measures one member with a million keys: memory use after loading and after a restart, disk
- * space, and startup time after a clean shutdown and after SIGKILL.
+ * Measures the memory of one member when it is empty, and with many watches, leases or keys. With
+ * the keys, it also measures disk space, and startup time after SIGKILL and after a clean shutdown.
  *
- *   npm run bench -- memory [--keys 1000000] [--value-bytes 256] [--starts 3] [--only kvd] [--directory DIR]
+ *   npm run bench -- memory [--keys 1000000] [--watches 10000] [--leases 100000] [--value-bytes 256]
+ *     [--only kvd] [--directory DIR] [--output DIR]
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { fill } from './filling.ts';
-import { median } from './report.ts';
+import { grantLeases } from './grants.ts';
+import { H2Connection } from './load/h2-connection.ts';
+import { formatMemory, type MemoryRow } from './memory-report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
-import { type Kind, programOf } from './servers.ts';
+import type { Kind } from './servers.ts';
 import { serversToCompare } from './side-by-side.ts';
-import { type Disk, type Memory, SingleMember } from './single-member.ts';
+import { SingleMember } from './single-member.ts';
+import { openWatchers } from './watchers.ts';
 
 const { values } = parseArgs({
   options: {
     keys: { type: 'string', default: '1000000' },
+    watches: { type: 'string', default: '10000' },
+    leases: { type: 'string', default: '100000' },
     'value-bytes': { type: 'string', default: '256' },
-    starts: { type: 'string', default: '3' },
     only: { type: 'string' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-memory') },
     output: { type: 'string', default: resultsDirectory },
   },
 });
-const keyCount = Number(values.keys);
-const valueBytes = Number(values['value-bytes']);
-const startCount = Number(values.starts);
-
-/**
- * Time to wait before sampling memory, because a process keeps releasing it after a burst of work.
- */
+const sizes = { keys: Number(values.keys), watches: Number(values.watches), leases: Number(values.leases) };
+/** A process keeps releasing memory for several seconds after a burst of work. */
 const settleMs = 5_000;
+const putsPerTxn = 10;
 const port = 25_890;
 
-interface Start {
-  readonly healthyMs: number;
-  readonly cpuSeconds: number;
-  readonly memory: Memory;
+const rows: MemoryRow[] = [];
+for (const kind of serversToCompare(values.only)) {
+  const watches = await withNewMember(kind, measureWatches);
+  const leases = await withNewMember(kind, measureLeases);
+  rows.push({ kind, sizes, ...watches, ...leases, ...(await withNewMember(kind, measureKeys)) });
 }
+process.stdout.write(`${formatMemory(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
 
-interface Findings {
-  readonly fillSeconds: number;
-  readonly fillCpuMicrosPerPut: number;
-  readonly afterFill: Memory;
-  readonly disk: Disk;
-  readonly cleanStarts: Start[];
-  readonly killedStarts: Start[];
-}
-
-const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, settleMs));
-
-async function measure(kind: Kind): Promise<Findings> {
+async function withNewMember<Result>(kind: Kind, measure: (member: SingleMember) => Promise<Result>): Promise<Result> {
   const directory = join(values.directory, kind);
   rmSync(directory, { recursive: true, force: true });
   const member = new SingleMember({ kind, directory, port });
   try {
     await member.start();
-    const beganMs = performance.now();
-    await fill({ endpoint: member.endpoint, from: 0, to: keyCount, valueBytes });
-    const fillSeconds = (performance.now() - beganMs) / 1000;
-    await settle();
-    const afterFill = member.memory();
-    const disk = member.disk();
-    const fillCpuMicrosPerPut = (member.cpuSeconds() * 1e6) / keyCount;
-    const cleanStarts: Start[] = [];
-    const killedStarts: Start[] = [];
-    for (let i = 0; i < startCount; i++) {
-      killedStarts.push(await restart(member, 'SIGKILL'));
-      cleanStarts.push(await restart(member, 'SIGTERM'));
-    }
-    return { fillSeconds, fillCpuMicrosPerPut, afterFill, disk, cleanStarts, killedStarts };
+    return await measure(member);
   } finally {
     await member.end('SIGKILL');
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
-async function restart(member: SingleMember, signal: 'SIGTERM' | 'SIGKILL'): Promise<Start> {
-  await member.end(signal);
-  const healthyMs = await member.start();
-  const cpuSeconds = member.cpuSeconds();
-  await settle();
-  return { healthyMs, cpuSeconds, memory: member.memory() };
+async function measureWatches(member: SingleMember): Promise<Pick<MemoryRow, 'emptyBytes' | 'watchesBytes'>> {
+  const emptyBytes = member.memory().resident;
+  const watchers = await openWatchers({ endpoint: member.endpoint, count: sizes.watches, keyOf: (i) => `idle/${i}` });
+  const watchesBytes = member.memory().resident;
+  watchers.close();
+  return { emptyBytes, watchesBytes };
 }
 
-const medianOf = (starts: readonly Start[], read: (start: Start) => number): number => median(starts.map(read));
-const megabytes = (bytes: number): string => `${Math.round(bytes / 1e6)} MB`;
-const seconds = (value: number): string => `${value.toFixed(2)} s`;
-
-/** Rows of the output table: a title, a function that reads the value, and a formatter. */
-const figures: readonly (readonly [string, (found: Findings) => number, (value: number) => string])[] = [
-  ['RSS after loading', (found) => found.afterFill.resident, megabytes],
-  ['– anonymous', (found) => found.afterFill.anonymous, megabytes],
-  ['RSS after a restart', (found) => medianOf(found.cleanStarts, (start) => start.memory.resident), megabytes],
-  ['– anonymous', (found) => medianOf(found.cleanStarts, (start) => start.memory.anonymous), megabytes],
-  ['– peak', (found) => medianOf(found.cleanStarts, (start) => start.memory.peak), megabytes],
-  ['store on disk', (found) => found.disk.storeBytes, megabytes],
-  ['store, log and snapshots on disk', (found) => found.disk.totalBytes, megabytes],
-  [
-    'startup after a clean shutdown',
-    (found) => medianOf(found.cleanStarts, (start) => start.healthyMs / 1000),
-    seconds,
-  ],
-  ['– CPU', (found) => medianOf(found.cleanStarts, (start) => start.cpuSeconds), seconds],
-  ['startup after SIGKILL', (found) => medianOf(found.killedStarts, (start) => start.healthyMs / 1000), seconds],
-  ['– CPU', (found) => medianOf(found.killedStarts, (start) => start.cpuSeconds), seconds],
-  ['CPU per put while loading', (found) => found.fillCpuMicrosPerPut, (value) => `${value.toFixed(1)} µs`],
-];
-
-const found: Partial<Record<Kind, Findings>> = {};
-const versions: Partial<Record<Kind, string>> = {};
-for (const kind of serversToCompare(values.only)) {
-  versions[kind] = programOf(kind).version;
-  process.stderr.write(`${kind}\n`);
-  found[kind] = await measure(kind);
+async function measureLeases(member: SingleMember): Promise<Pick<MemoryRow, 'leasesBytes'>> {
+  const connection = await H2Connection.open(member.endpoint);
+  await grantLeases([connection], { count: sizes.leases, ttl: 3_600 });
+  connection.close();
+  return { leasesBytes: member.memory().resident };
 }
-const { etcd, kvd } = found;
-const lines = figures.map(([name, read, write]) => {
-  const cell = (findings: Findings | undefined): string => (findings === undefined ? '–' : write(read(findings)));
-  const ratio = etcd === undefined || kvd === undefined ? '–' : `${(read(kvd) / read(etcd)).toFixed(2)}×`;
-  return `| ${name} | ${cell(etcd)} | ${cell(kvd)} | ${ratio} |`;
-});
-process.stdout.write(`| ${keyCount} keys | etcd | kvd | ratio |\n| --- | --- | --- | --- |\n${lines.join('\n')}\n`);
-const rows = Object.entries(found).map(([kind, findings]) => ({ kind, ...findings }));
-const file = writeResults(values.output, { versions, keyCount, valueBytes, rows });
-process.stdout.write(`\nwritten to ${file}\n`);
+
+async function measureKeys(
+  member: SingleMember,
+): Promise<Pick<MemoryRow, 'loadedBytes' | 'diskBytes' | 'killedStartMs' | 'cleanStartMs' | 'restartedBytes'>> {
+  const valueBytes = Number(values['value-bytes']);
+  await fill({ endpoint: member.endpoint, from: 0, to: sizes.keys, valueBytes, putsPerTxn });
+  const loadedBytes = member.memory().resident;
+  await sleep(settleMs);
+  const diskBytes = member.disk().totalBytes;
+  await member.end('SIGKILL');
+  const killedStartMs = await member.start();
+  await member.end('SIGTERM');
+  const cleanStartMs = await member.start();
+  await sleep(settleMs);
+  return { loadedBytes, diskBytes, killedStartMs, cleanStartMs, restartedBytes: member.memory().resident };
+}

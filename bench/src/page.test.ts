@@ -1,53 +1,77 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { Figures } from './figures.ts';
-import { figuresPath, pagePaths, stepNames, withMeasurements, withTables } from './page.ts';
-import type { Row } from './report.ts';
+import { checkIdleHost, type Figures, type Measurement, type Origin, reusableSteps } from './figures.ts';
+import { figuresPath, markerNames, pagePaths, withTables } from './page.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 const published = JSON.parse(read(figuresPath)) as Figures;
+
+const origin: Origin = {
+  commit: 'abcd1234',
+  versions: { kvd: '1.2.3', etcd: '3.7.4', redis: '7.0.15', node: '24.0.0' },
+  hardware: '2 cores',
+};
+
+function step<Row = never>(fields: Partial<Measurement<Row>> = {}): Measurement<Row> {
+  return {
+    origin,
+    commands: [],
+    takenAt: '2026-01-02T03:04Z',
+    durationSeconds: 60,
+    othersShare: 0,
+    rows: [],
+    ...fields,
+  };
+}
 
 test.each(pagePaths)('%s matches the results file; `npm run bench -- page` regenerates it', (path) => {
   expect(read(path)).toBe(withTables(read(path), published));
   expect(read(path)).not.toMatch(/NaN|undefined|Infinity/);
 });
 
-test('publishes each measurement exactly once', () => {
+test('publishes each table exactly once', () => {
   const markers = pagePaths.flatMap((path) => [...read(path).matchAll(/<!-- ([a-z-]+) -->/g)]);
-  expect(markers.map(([, name]) => name).sort()).toEqual([...stepNames, 'conditions'].sort());
-  expect(stepNames).toEqual(expect.arrayContaining(Object.keys(published)));
+  expect(markers.map(([, name]) => name).sort()).toEqual([...markerNames].sort());
 });
 
-test('labels a rerun step with its own commit and command, and leaves other steps unchanged', () => {
-  const common = { p50Ms: 1, cpuMicrosPerOperation: 1, diskBytes: 1 };
-  const row: Row = {
-    ...{ members: 3, operation: 'put', callers: 100, over: 'leader', valueBytes: 4_096, watchers: 0 },
-    figures: {
-      kvd: { ...common, perSecond: 3_000, p99Ms: 2.5, residentBytes: 900e6 },
-      etcd: { ...common, perSecond: 2_000, p99Ms: 12, residentBytes: 300e6 },
-    },
-    throughputRatio: 1.5,
-    p99Ratio: 2.5 / 12,
-  };
-  const load = { ...published.load, commit: 'abcd1234', versions: { kvd: '1.2.3' }, commands: ['--tls'], rows: [row] };
-  const figures = withMeasurements(published, { load });
-  const page = withTables('before\n<!-- load -->\nstale\n<!-- /load -->\nafter', figures);
+test('shows latencies for one caller, rates for many, and memory in the README', () => {
+  const result = { perSecond: 21_000.4, p50Ms: 0.456, p99Ms: 12, cpuMicros: 30, residentBytes: 250e6 };
+  const results = { 'embedded-1': result, client: result };
+  const callers = step({ rows: (['put-1', 'put-100', 'limiter'] as const).map((workload) => ({ workload, results })) });
+  const page = withTables('before\n<!-- headline -->\nstale\n<!-- /headline -->\nafter', { callers });
   expect(page.split('\n').filter(Boolean)).toEqual([
     'before',
-    '<!-- load -->',
-    '| members | operation | callers | requests/s | ratio | p99 (ms) | RSS per member (MB) |',
-    '| --- | --- | --- | --- | --- | --- | --- |',
-    '| 3 | put, 4 KiB | 100 | 3,000 / 2,000 | 1.50× | 2.5 / 12 | 300 / 100 |',
-    'Version 1.2.3, commit abcd1234: `npm run bench -- --tls`',
-    '<!-- /load -->',
+    '<!-- headline -->',
+    '| load | embedded | client and `kvd` | etcd | Redis |',
+    '| --- | --- | --- | --- | --- |',
+    '| put, one caller | – | 0.46 ms | – | – |',
+    '| put, 100 callers | – | 21,000/s | – | – |',
+    '| memory per replica | – | 250 MB | – | – |',
+    '<!-- /headline -->',
     'after',
   ]);
-  expect(figures).toEqual({ ...published, load });
+});
+
+test('rejects results from more than one commit', () => {
+  const figures = { callers: step(), reads: step({ origin: { ...origin, commit: '5678ef90' } }) };
+  expect(() => withTables('', figures)).toThrow(
+    'steps "callers" and "reads" have different commits: "abcd1234" and "5678ef90"',
+  );
 });
 
 test('rejects results from a busy host', () => {
-  const merge = (othersShare: number) => () =>
-    withMeasurements(published, { load: { ...published.load, othersShare } });
-  expect(merge(0.1)).not.toThrow();
-  expect(merge(0.37)).toThrow('other processes used 37% of the CPU during step "load"');
+  expect(() => checkIdleHost({ load: step({ othersShare: 0.1 }) })).not.toThrow();
+  expect(() => checkIdleHost({ load: step({ othersShare: 0.37 }) })).toThrow(
+    'other processes used 37% of the CPU during step "load"',
+  );
+});
+
+test('resumes with only the steps from the same commit, the same versions and an idle host', () => {
+  const figures = {
+    callers: step(),
+    memory: step({ origin: { ...origin, commit: '5678ef90' } }),
+    reads: step({ origin: { ...origin, versions: { ...origin.versions, node: '20.19.0' } } }),
+    load: step({ othersShare: 0.37 }),
+  };
+  expect(reusableSteps(figures, origin)).toEqual({ callers: step() });
 });

@@ -3,7 +3,7 @@
  * heartbeats, and the latency of fixed-rate puts relative to an idle baseline. All results,
  * including maximums, are medians over the rounds.
  *
- *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--while ranges] [--only kvd]
+ *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--members 1,3] [--while ranges] [--only kvd]
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,6 +23,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     'per-second': { type: 'string', default: '500' },
+    members: { type: 'string', default: '1,3' },
     while: { type: 'string', default: '' },
     only: { type: 'string' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-pauses') },
@@ -120,7 +121,10 @@ const kinds = serversToCompare(values.only);
 const parts = [
   { members: 1, prepare: fillKeys, disturbances: loneDisturbances },
   { members: 3, prepare: grantMany, disturbances: clusterDisturbances },
-].filter(({ disturbances }) => disturbances.some(({ name }) => name.includes(values.while)));
+].filter(
+  ({ members, disturbances }) =>
+    values.members.split(',').includes(String(members)) && disturbances.some(({ name }) => name.includes(values.while)),
+);
 for (let round = 0; round < Number(values.rounds); round++) {
   for (const { members, prepare, disturbances } of parts) {
     for (const kind of kinds) samples.push(...(await measureAll(kind, members, prepare, disturbances)));

@@ -15,6 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { choose } from './choose.ts';
 import { Deployment } from './reads/deployment.ts';
 import {
   type Fault,
@@ -69,13 +70,6 @@ const rows: ReadsRow[] = loadNames.length > 0 ? await measureLoads() : [];
 for (const fault of faultNames) rows.push(await measureFault(fault));
 const file = writeResults(values.output, { node: process.version, redis: redis?.version, rows });
 process.stdout.write(`${formatDetails(rows)}\n\n${formatReads(rows)}\n\nwritten to ${file}\n`);
-
-function choose<Name extends string>(kind: string, list: string, known: readonly Name[]): Name[] {
-  const names = list.split(',').filter((name) => name !== '') as Name[];
-  const unknown = names.find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new Error(`unknown ${kind} "${unknown}"; choose from ${known.join(', ')}`);
-  return names;
-}
 
 function start(setup: Setup): Promise<Deployment> {
   const common = { directory: join(values.directory, setup), port: basePort + 3 * setups.indexOf(setup) };
@@ -140,7 +134,7 @@ async function runTurn(
   if (operation === 'sessions') {
     const visit = (at: number): Promise<string> =>
       visitors[at]!.request(Math.random() < sessionChangeShare ? 'POST' : 'GET');
-    return { ...(await rateOf(visit, visitors.length, durationMs, deployment.pids)), p99Ms: 0 };
+    return rateOf(visit, visitors.length, durationMs, deployment.pids);
   }
   // Puts wait only for members that hold a lease, and only members that serve reads get one.
   if (operation === 'put') await deployment.callAll('keepReading', true);

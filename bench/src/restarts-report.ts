@@ -15,7 +15,7 @@ export interface Restart {
 export function formatRestarts(restarts: readonly Restart[]): string {
   const spread = (times: readonly number[]): string => `${seconds(median(times))} (${seconds(Math.max(...times))})`;
   const lines = [...groupBy(restarts, ({ kind, victim }) => `${kind} ${victim}`).values()].map((group) => [
-    group[0].kind,
+    group[0].kind === 'kvd' ? 'quorate' : 'etcd',
     group[0].victim,
     spread(group.map(({ healthyMs }) => healthyMs)),
     spread(group.map(({ longestGapMs }) => longestGapMs)),

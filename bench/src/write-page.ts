@@ -1,28 +1,20 @@
 /**
- * Regenerates the tables in docs/performance.md and docs/internals/benchmarks.md from
+ * Regenerates the tables in the README, docs/performance.md and docs/internals/benchmarks.md from
  * docs/internals/figures/figures.json.
  *
  *   npm run bench -- page [--from bench/results/figures.json]
  *
- * `--from` first merges the results of `npm run bench -- all` into that file. Results from a busy
- * host are rejected.
+ * `--from` first replaces that file, for example with the steps that an incomplete run of `all` has
+ * saved. Results from more than one commit or from a busy host are rejected.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import type { Figures } from './figures.ts';
-import { figuresPath, pagePaths, withMeasurements, withTables } from './page.ts';
+import { checkIdleHost, type Figures } from './figures.ts';
+import { figuresPath, writePages } from './page.ts';
 import { root } from './servers.ts';
 
-const { values } = parseArgs({ options: { from: { type: 'string' } } });
-const published = JSON.parse(readFileSync(join(root, figuresPath), 'utf8')) as Figures;
-const measured = values.from === undefined ? {} : (JSON.parse(readFileSync(values.from, 'utf8')) as Partial<Figures>);
-const figures = withMeasurements(published, measured);
-const files = new Map([
-  [figuresPath, `${JSON.stringify(figures, undefined, 1)}\n`],
-  ...pagePaths.map((path) => [path, withTables(readFileSync(join(root, path), 'utf8'), figures)] as const),
-]);
-for (const [path, content] of files) {
-  writeFileSync(join(root, path), content);
-  process.stdout.write(`${path}\n`);
-}
+const { values } = parseArgs({ options: { from: { type: 'string', default: join(root, figuresPath) } } });
+const figures = JSON.parse(readFileSync(values.from, 'utf8')) as Figures;
+checkIdleHost(figures);
+writePages(figures, root);

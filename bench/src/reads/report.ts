@@ -12,19 +12,15 @@ interface Load {
   readonly operation: Operation | 'sessions';
   /** Callers per process. */
   readonly callers: number;
-  /** The lowest acceptable ratios to Redis. */
-  readonly goals?: Partial<Record<Setup, number>>;
 }
-
-const mixedGoals = { default: 0.4, local: 1 };
 
 export type LoadName = `${'get' | 'mixed' | 'put'}-${1 | 30}` | 'serializable' | 'sessions';
 
 export const loads: Readonly<Record<LoadName, Load>> = {
-  'get-1': { title: '`text.get`', operation: 'get', callers: 1, goals: { default: 0.6, local: 5 } },
-  'get-30': { title: '`text.get`', operation: 'get', callers: 30, goals: { default: 0.8, local: 2 } },
-  'mixed-1': { title: '95% gets, 5% puts', operation: 'mixed', callers: 1, goals: mixedGoals },
-  'mixed-30': { title: '95% gets, 5% puts', operation: 'mixed', callers: 30, goals: mixedGoals },
+  'get-1': { title: '`text.get`', operation: 'get', callers: 1 },
+  'get-30': { title: '`text.get`', operation: 'get', callers: 30 },
+  'mixed-1': { title: '95% gets, 5% puts', operation: 'mixed', callers: 1 },
+  'mixed-30': { title: '95% gets, 5% puts', operation: 'mixed', callers: 30 },
   serializable: { title: 'serializable `get`', operation: 'serializable', callers: 1 },
   sessions: { title: 'Express sessions, 5% changed', operation: 'sessions', callers: 10 },
   'put-1': { title: 'put', operation: 'put', callers: 1 },
@@ -39,7 +35,7 @@ export interface Sample {
   readonly perSecond: number;
   /** CPU time per operation, of the applications and the Redis server together. */
   readonly cpuMicros: number;
-  /** The highest put p99 of the processes. */
+  /** For puts, the highest p99 of the processes. */
   readonly p99Ms: number;
 }
 
@@ -68,15 +64,11 @@ const members = ['default', 'local'] as const;
 export function formatReads(rows: readonly ReadsRow[]): string {
   const reads = loadRows(rows).filter(({ load }) => loads[load].operation !== 'put');
   const readLines = reads.map(({ load, results }) => {
-    const { title, callers, goals } = loads[load];
-    const cells = members.flatMap((setup) => {
-      const [result, goal] = [results[setup], goals?.[setup]];
-      const isMissed = goal !== undefined && (result?.toRedis ?? goal) < goal;
-      return [cell(result?.toRedis, times), cell(goal, (ratio) => `≥ ${ratio}×${isMissed ? ', missed' : ''}`)];
-    });
+    const { title, callers } = loads[load];
+    const cells = members.map((setup) => cell(results[setup]?.toRedis, times));
     return [title, count(callers), cell(results.redis?.perSecond, count), ...cells];
   });
-  const head = ['load', 'callers per process', 'Redis (operations/s)', 'default', 'goal', 'local reads', 'goal'];
+  const head = ['load', 'callers per process', 'Redis (operations/s)', 'default', 'local reads'];
   const costs = markdownTable(['cost', 'default', 'local reads'], rows.flatMap(costLines));
   return `${markdownTable(head, readLines)}\n\n${costs}`;
 }

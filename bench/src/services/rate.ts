@@ -1,33 +1,41 @@
-/** Measures the throughput and CPU cost of a call with closed-loop callers. */
+/** Measures the throughput, latency and CPU cost of a call with closed-loop callers. */
 import { readFileSync } from 'node:fs';
-import { env, pid } from 'node:process';
-import { setTimeout as sleep } from 'node:timers/promises';
-import type { Rate } from '../services-report.ts';
+import { Histogram } from '../load/histogram.ts';
+
+export interface Rate {
+  readonly perSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** CPU time per operation, summed over the callers' process and all servers. */
+  readonly cpuMicros: number;
+}
 
 export type Call = (caller: number) => Promise<unknown>;
 
 /**
- * Counts the calls that complete within `durationMs`, then waits for those still in flight. CPU
- * time is that of `pids`: by default, this process and the servers.
+ * Counts the calls that complete within `durationMs`, then waits for those still in flight, which
+ * count only toward the latencies. CPU time is that of `pids`.
  */
-export async function rateOf(
-  call: Call,
-  callers: number,
-  durationMs: number,
-  pids: readonly number[] = [pid, ...env['SERVERS']!.split(',').map(Number)],
-): Promise<Rate> {
-  let count = 0;
-  let isOver = false;
-  const [fromMs, cpuBefore] = [performance.now(), cpuMicrosOf(pids)];
+export async function rateOf(call: Call, callers: number, durationMs: number, pids: readonly number[]): Promise<Rate> {
+  const latencies = new Histogram();
+  let completed = 0;
+  const [cpuBefore, fromMs] = [cpuMicrosOf(pids), performance.now()];
   const running = Array.from({ length: callers }, async (_, caller) => {
-    for (; !isOver; count++) await call(caller);
+    for (let startedMs = performance.now(); startedMs < fromMs + durationMs; ) {
+      await call(caller);
+      const nowMs = performance.now();
+      latencies.record(nowMs - startedMs);
+      if (nowMs <= fromMs + durationMs) completed++;
+      startedMs = nowMs;
+    }
   });
-  await sleep(durationMs);
-  isOver = true;
-  const perSecond = (count * 1_000) / (performance.now() - fromMs);
-  const rate = { perSecond, cpuMicros: (cpuMicrosOf(pids) - cpuBefore) / count };
   await Promise.all(running);
-  return rate;
+  return {
+    perSecond: (completed * 1_000) / durationMs,
+    p50Ms: latencies.percentileMs(0.5),
+    p99Ms: latencies.percentileMs(0.99),
+    cpuMicros: (cpuMicrosOf(pids) - cpuBefore) / latencies.count,
+  };
 }
 
 /** Returns the CPU microseconds that these processes have used, at a resolution of 10 ms. */

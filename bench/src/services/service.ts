@@ -1,8 +1,7 @@
 /**
  * Interfaces of common services, each implemented idiomatically with several libraries. All
- * implementations behave alike: a lock is released when its process dies, a crashed worker's job is
- * redelivered, a session expires a day after its last write, and changed settings reach every
- * process.
+ * implementations behave alike: a lock is released when its process dies, and a crashed worker's
+ * job is redelivered.
  */
 
 /** Imports a library's implementation of a service. */
@@ -20,6 +19,7 @@ export interface Limiter {
 
 export interface Plain {
   put(key: string, value: string): Promise<unknown>;
+  get(key: string): Promise<unknown>;
 }
 
 export interface Lock {
@@ -31,15 +31,4 @@ export interface Queue {
   add(job: unknown): Promise<unknown>;
   /** Starts processing jobs, up to `concurrency` at a time. */
   work(handler: (job: unknown) => Promise<void>, concurrency: number): unknown;
-}
-
-export interface Sessions {
-  get(id: string): Promise<unknown>;
-  set(id: string, session: unknown): Promise<unknown>;
-}
-
-export interface Settings {
-  /** In-memory view that reflects a change from any process within milliseconds. */
-  readonly settings: ReadonlyMap<string, unknown>;
-  set(name: string, value: unknown): Promise<unknown>;
 }
