@@ -236,7 +236,7 @@ export const raft: readonly Mutant[] = [
     {
       id: 'stuck-in-probe',
       fault: 'A caught-up follower stays in the probe state and receives one append at a time.',
-      from: 'progress.state === ProgressState.probe && progress.match === index;',
+      from: 'progress.state === ProgressState.probe && progress.match === index && isPosition;',
       to: 'false;',
       test: scenarios,
     },
