@@ -1,10 +1,9 @@
 /**
  * Runs a kvd or etcd cluster on loopback whose members can be stopped and restarted individually.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { memberFlags, ServerProcess } from '@quorate/test/launcher';
 import { type Kind, programOf } from './servers.ts';
 
 /** This quota exceeds the size of any benchmark's store. */
@@ -24,37 +23,31 @@ export interface RestartableClusterOptions {
 
 export class RestartableMember {
   readonly endpoint: string;
-  readonly #start: () => ChildProcess;
-  #child: ChildProcess;
+  readonly #start: () => ServerProcess;
+  #process: ServerProcess;
 
-  constructor(endpoint: string, start: () => ChildProcess) {
+  constructor(endpoint: string, start: () => ServerProcess) {
     this.endpoint = endpoint;
     this.#start = start;
-    this.#child = start();
+    this.#process = start();
   }
 
   get pid(): number {
-    return this.#child.pid!;
+    return this.#process.pid;
   }
 
   async kill(signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL'): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
-    this.#child.kill(signal);
-    await once(this.#child, 'exit');
+    await this.#process.kill(signal);
   }
 
   restart(): void {
-    this.#child = this.#start();
+    this.#process = this.#start();
   }
 
   /** Returns the CPU seconds used and the bytes read from files and sockets since startup. */
   usage(): { readonly cpuS: number; readonly readBytes: number } {
-    const fields = readFileSync(`/proc/${this.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
     const io = readFileSync(`/proc/${this.pid}/io`, 'utf8');
-    return {
-      cpuS: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,
-      readBytes: Number(/^rchar: (\d+)$/m.exec(io)?.[1]),
-    };
+    return { cpuS: this.#process.usage().cpuSeconds, readBytes: Number(/^rchar: (\d+)$/m.exec(io)?.[1]) };
   }
 
   /**
@@ -62,13 +55,10 @@ export class RestartableMember {
    * reclaim them.
    */
   heapBytes(): number {
-    const status = readFileSync(`/proc/${this.#child.pid}/status`, 'utf8');
+    const status = readFileSync(`/proc/${this.pid}/status`, 'utf8');
     return Number(/^RssAnon:\s+(\d+) kB$/m.exec(status)?.[1] ?? 0) * 1024;
   }
 }
-
-/** Clock ticks per second of /proc/<pid>/stat. */
-const ticksPerSecond = 100;
 
 /** Starts `size` members without waiting for them to become healthy. */
 export function startTrio(options: RestartableClusterOptions, size = 3): RestartableMember[] {
@@ -96,17 +86,9 @@ export function startMember(
 ): RestartableMember {
   const { command, args } = programOf(kind, program);
   const endpoint = `127.0.0.1:${port + 2 * i}`;
-  const [name, peerUrl] = [nameOf(i), peerUrlOf(port, i)];
-  const all = [
-    ...['--name', name, '--data-dir', join(directory, name), '--log-level', 'info'],
-    ...['--listen-client-urls', `http://${endpoint}`, '--advertise-client-urls', `http://${endpoint}`],
-    ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
-    ...['--initial-cluster', cluster.join(), '--quota-backend-bytes', String(quotaBytes), ...flags],
-  ];
-  return new RestartableMember(endpoint, () => {
-    const log = openSync(join(directory, `${name}.log`), 'a');
-    const child = spawn(command, [...args, ...all], { stdio: ['ignore', log, log] });
-    closeSync(log);
-    return child;
-  });
+  const name = nameOf(i);
+  const urls = { clientUrl: `http://${endpoint}`, peerUrl: peerUrlOf(port, i), initialCluster: cluster.join() };
+  const ownFlags = memberFlags({ name, dataDir: join(directory, name), ...urls, logLevel: 'info' });
+  const line = [command, ...args, ...ownFlags, '--quota-backend-bytes', String(quotaBytes), ...flags];
+  return new RestartableMember(endpoint, () => new ServerProcess(line, join(directory, `${name}.log`)));
 }

@@ -1,9 +1,10 @@
 /** Starts the kvd and etcd clusters under test, with identical settings and on the same disk. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { isHealthy, killServers, memberFlags, ServerProcess, type Usage } from '@quorate/test/launcher';
 import type { Certificate } from './load/h2-connection.ts';
 
 const here = dirname(fileURLToPath(import.meta.url));
@@ -11,12 +12,6 @@ const here = dirname(fileURLToPath(import.meta.url));
 export const root: string = dirname(dirname(dirname(here)));
 
 export type Kind = 'kvd' | 'etcd';
-
-/** CPU seconds and resident bytes, summed over all members. */
-export interface Usage {
-  readonly cpuSeconds: number;
-  readonly residentBytes: number;
-}
 
 export interface Server {
   readonly kind: Kind;
@@ -27,6 +22,7 @@ export interface Server {
   readonly certificate: Certificate | undefined;
   /** Process ids of the members, leader first. */
   readonly pids: readonly number[];
+  /** Returns the sum over all members. */
   usage(): Usage;
   /** Returns the disk space allocated to all data directories. */
   diskBytes(): number;
@@ -105,25 +101,25 @@ export async function startServer(
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
   const members = addressesOf(size, basePort, options.hosts);
-  const children = members.map((member) => {
-    const log = openSync(join(directory, `${member.name}.log`), 'a');
-    const preload = isProbed ? ['--import', join(here, `${options.probe}.js`)] : [];
-    const stdio = isProbed ? (['ignore', log, log, 'ipc'] as const) : (['ignore', log, log] as const);
-    const flags = flagsOf(member, members, directory, options);
-    const [program, ...rest] = [...member.prefix, command, ...preload, ...args, ...flags, ...(options.flags ?? [])];
-    const child = spawn(program!, rest, { stdio: [...stdio] });
-    closeSync(log);
-    return child;
+  const preload = isProbed ? ['--import', join(here, `${options.probe}.js`)] : [];
+  const processes = members.map((member) => {
+    const flags = [...flagsOf(member, members, directory, options), ...(options.flags ?? [])];
+    const logPath = join(directory, `${member.name}.log`);
+    return new ServerProcess([...member.prefix, command, ...preload, ...args, ...flags], logPath, { ipc: isProbed });
   });
   try {
-    await Promise.all(members.map((member, i) => serving(member.metrics, children[i]!)));
+    await Promise.all(
+      members.map(({ name, metrics }, i) =>
+        processes[i]!.waitFor(`${kind} ${name} healthy`, 30_000, () => isHealthy(metrics)),
+      ),
+    );
   } catch (error) {
-    await stopAll(children);
-    throw new Error(`${kind} failed to start; see the logs in ${directory}`, { cause: error });
+    await killServers(processes);
+    throw error;
   }
   const ranked = await leaderFirst(members);
   const endpoints = ranked.map(({ client }) => client);
-  const byLeader = ranked.map((member) => children[members.indexOf(member)]!);
+  const byLeader = ranked.map((member) => processes[members.indexOf(member)]!.child);
   const signal = (name: NodeJS.Signals, endpoint: string | undefined): void => {
     for (const [i, child] of byLeader.entries())
       if (endpoint === undefined || endpoint === endpoints[i]) child.kill(name);
@@ -136,10 +132,10 @@ export async function startServer(
     suspend: (endpoint) => signal('SIGSTOP', endpoint),
     resume: (endpoint) => signal('SIGCONT', endpoint),
     pids: byLeader.map(({ pid }) => pid!),
-    usage: () => usageOf(children, directory),
+    usage: () => usageOf(processes),
     diskBytes: () => diskBytesOf(directory),
     queryProbes: <T>() => Promise.all(isProbed ? byLeader.map((child) => reportOf<T>(child)) : []),
-    stop: () => stopAll(children),
+    stop: () => killServers(processes),
   };
 }
 
@@ -173,14 +169,11 @@ function flagsOf(
   { electionTimeoutMs = 1_000, certificate }: ServerOptions,
 ): string[] {
   const scheme = certificate === undefined ? 'http' : 'https';
-  const cluster = members.map((member) => `${member.name}=${scheme}://${member.peer}`).join(',');
+  const initialCluster = members.map((member) => `${member.name}=${scheme}://${member.peer}`).join(',');
   const [clientUrl, peerUrl] = [`${scheme}://${client}`, `${scheme}://${peer}`];
   return [
-    ...['--name', name, '--data-dir', join(directory, name), '--log-level', 'error'],
-    ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
-    ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
-    ...['--listen-metrics-urls', `http://${metrics}`],
-    ...['--initial-cluster', cluster, '--quota-backend-bytes', String(8 * 1024 ** 3)],
+    ...memberFlags({ name, dataDir: join(directory, name), clientUrl, peerUrl, initialCluster, logLevel: 'error' }),
+    ...['--listen-metrics-urls', `http://${metrics}`, '--quota-backend-bytes', String(8 * 1024 ** 3)],
     ...['--election-timeout', String(electionTimeoutMs)],
     ...(certificate === undefined ? [] : ['', 'peer-'].flatMap((prefix) => tlsFlags(prefix, certificate))),
   ];
@@ -218,19 +211,6 @@ function diskBytesOf(directory: string): number {
   return bytes;
 }
 
-/** Resolves when the member is healthy. Rejects if it exits or the wait times out. */
-async function serving(endpoint: string, child: ChildProcess): Promise<void> {
-  const deadline = Date.now() + 30_000;
-  for (;;) {
-    const response = await fetch(`http://${endpoint}/health`).catch(() => undefined);
-    // Check for an exit first, because another server on this port could have responded.
-    if (child.exitCode !== null) throw new Error(`the member at ${endpoint} exited during startup`);
-    if (response?.ok === true) return;
-    if (Date.now() > deadline) throw new Error(`timed out waiting for ${endpoint} to become healthy`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-}
-
 async function leaderFirst(members: readonly MemberAddresses[]): Promise<MemberAddresses[]> {
   const leading = await Promise.all(
     members.map(async ({ metrics }) => {
@@ -241,35 +221,8 @@ async function leaderFirst(members: readonly MemberAddresses[]): Promise<MemberA
   return [...members].sort((a, b) => Number(leading[members.indexOf(b)]) - Number(leading[members.indexOf(a)]));
 }
 
-/** Clock ticks per second of /proc/<pid>/stat. */
-const ticksPerSecond = 100;
-const pageBytes = 4096;
-
-function usageOf(children: readonly ChildProcess[], directory: string): Usage {
-  let ticks = 0;
-  let pages = 0;
-  for (const child of children) {
-    const exit = child.exitCode ?? child.signalCode;
-    if (exit !== null) throw new Error(`a member exited with ${exit}; see the logs in ${directory}`);
-    const fields = readFileSync(`/proc/${child.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
-    ticks += Number(fields[11]) + Number(fields[12]);
-    pages += Number(fields[21]);
-  }
-  return { cpuSeconds: ticks / ticksPerSecond, residentBytes: pages * pageBytes };
-}
-
-async function stopAll(children: readonly ChildProcess[]): Promise<void> {
-  await Promise.all(
-    children.map(
-      (child) =>
-        new Promise<void>((resolve) => {
-          if (child.exitCode !== null || child.signalCode !== null) {
-            resolve();
-            return;
-          }
-          child.once('exit', () => resolve());
-          child.kill('SIGKILL');
-        }),
-    ),
-  );
+function usageOf(processes: readonly ServerProcess[]): Usage {
+  const usages = processes.map((member) => member.usage());
+  const sum = (field: keyof Usage): number => usages.reduce((total, usage) => total + usage[field], 0);
+  return { cpuSeconds: sum('cpuSeconds'), residentBytes: sum('residentBytes') };
 }

@@ -16,7 +16,8 @@ import {
   services,
 } from '@quorate/proto';
 import { KvdProcess, waitFor } from './kvd-process.ts';
-import { freePorts } from './ports.ts';
+import { killServers } from './launcher.ts';
+import { clusterLocations, freePorts, type MemberLocation } from './ports.ts';
 import { RawClient } from './raw-client.ts';
 import { leaderOf } from './storm.ts';
 
@@ -40,14 +41,7 @@ export class ChangingCluster {
   /** Starts members m1, m2, … and waits until they are healthy. */
   static async start(size: number, flags: readonly string[] = []): Promise<ChangingCluster> {
     const cluster = new ChangingCluster(flags);
-    const ports = await freePorts(2 * size);
-    const place = Array.from({ length: size }, (_, i) => ({
-      name: `m${i + 1}`,
-      clientPort: ports[2 * i]!,
-      peerPort: ports[2 * i + 1]!,
-    }));
-    const initialCluster = place.map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`).join(',');
-    for (const one of place) cluster.members.set(one.name, cluster.#process({ ...one, initialCluster }));
+    for (const location of await clusterLocations(size)) cluster.members.set(location.name, cluster.#process(location));
     for (const member of cluster.members.values()) member.start();
     try {
       await cluster.healthy();
@@ -200,7 +194,7 @@ export class ChangingCluster {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#everyone.map((member) => member.kill('SIGKILL')));
+    await killServers(this.#everyone);
     rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
   }
 
@@ -213,8 +207,8 @@ export class ChangingCluster {
     return client.call(memberList, MemberListRequest.create({ linearizable: true }), 5_000);
   }
 
-  #process(place: { name: string; clientPort: number; peerPort: number; initialCluster: string }): KvdProcess {
-    const process = new KvdProcess({ ...place, directory: join(this.directory, place.name), flags: this.flags });
+  #process(location: MemberLocation): KvdProcess {
+    const process = new KvdProcess({ ...location, directory: join(this.directory, location.name), flags: this.flags });
     this.#everyone.push(process);
     return process;
   }

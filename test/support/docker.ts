@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { type Needs, needs } from '@quorate/base/testing';
 import { runCommand } from './kvctl.ts';
-import { isHealthy, waitFor } from './kvd-process.ts';
+import { isHealthy, waitFor } from './launcher.ts';
 import type { MemberWithDisk } from './lost-disks.ts';
 
 const composeFile = fileURLToPath(new URL('../../deploy/compose.yaml', import.meta.url));

@@ -2,16 +2,14 @@
  * Locates and starts real etcd servers and clients as test oracles. Signals are sent only to child
  * processes started here.
  */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { createConnection } from 'node:net';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { env } from 'node:process';
 import { findProgram, type Needs, needs } from '@quorate/base/testing';
-import { waitFor } from './kvd-process.ts';
-import { freePorts } from './ports.ts';
+import { isHealthy, memberFlags, ServerProcess } from './launcher.ts';
+import { clusterLocations, freePorts, type MemberLocation } from './ports.ts';
 
 /** An installed etcd version. */
 export interface EtcdInstallation {
@@ -81,14 +79,9 @@ export interface EtcdOptions {
   readonly prepare?: (etcd: EtcdProcess) => Promise<void>;
 }
 
-/** A member's name and addresses. */
-interface Location {
-  readonly name: string;
-  readonly clientPort: number;
+interface Location extends MemberLocation {
   readonly securePort?: number;
-  readonly peerPort: number;
   readonly peerUrl: string;
-  readonly initialCluster: string;
 }
 
 /** An etcd process with its own temporary directory. */
@@ -100,7 +93,7 @@ export class EtcdProcess {
   readonly #options: EtcdOptions;
   readonly #location: Location;
   readonly #directory: string = mkdtempSync(join(tmpdir(), 'etcd-oracle-'));
-  #child: ChildProcess | undefined;
+  #process: ServerProcess | undefined;
 
   private constructor(options: EtcdOptions, place: Location) {
     this.#options = options;
@@ -127,15 +120,10 @@ export class EtcdProcess {
     installation: EtcdInstallation,
     flags: readonly string[] = [],
   ): Promise<EtcdProcess[]> {
-    const ports = await freePorts(2 * count);
-    const members = Array.from({ length: count }, (_, i) => ({
-      name: `m${i + 1}`,
-      clientPort: ports[2 * i]!,
-      peerPort: ports[2 * i + 1]!,
-      peerUrl: `http://127.0.0.1:${ports[2 * i + 1]}`,
-    }));
-    const initialCluster = members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',');
-    const processes = members.map((member) => new EtcdProcess({ installation, flags }, { ...member, initialCluster }));
+    const processes = (await clusterLocations(count)).map(
+      (member) =>
+        new EtcdProcess({ installation, flags }, { ...member, peerUrl: `http://127.0.0.1:${member.peerPort}` }),
+    );
     try {
       await Promise.all(processes.map((process) => process.up()));
     } catch (error) {
@@ -162,84 +150,45 @@ export class EtcdProcess {
   /** Starts or restarts the process and waits until it has a leader. */
   async up(): Promise<void> {
     const { installation, flags = [] } = this.#options;
-    const { name, clientPort, securePort, peerPort, peerUrl, initialCluster } = this.#location;
-    const secureUrl = securePort === undefined ? '' : `,https://127.0.0.1:${securePort}`;
-    this.#child = spawnEtcd(installation.etcd, this.#directory, [
-      ...['--name', name, '--data-dir', this.dataDir, '--log-level', 'error'],
-      ...['--listen-client-urls', `http://127.0.0.1:${clientPort}${secureUrl}`],
-      ...['--advertise-client-urls', `http://127.0.0.1:${clientPort}`],
-      ...['--listen-peer-urls', `http://127.0.0.1:${peerPort}`, '--initial-advertise-peer-urls', peerUrl],
-      ...['--initial-cluster', initialCluster, ...flags],
-    ]);
+    const { name, securePort, peerPort } = this.#location;
+    const clientUrl = `http://${this.endpoint}`;
+    const ownFlags = memberFlags({
+      ...this.#location,
+      dataDir: this.dataDir,
+      clientUrl,
+      listenClientUrls: securePort === undefined ? clientUrl : `${clientUrl},https://${this.secureEndpoint}`,
+      listenPeerUrls: `http://127.0.0.1:${peerPort}`,
+      logLevel: 'error',
+    });
+    const inherited = Object.fromEntries(Object.entries(env).filter(([key]) => !key.startsWith('ETCD')));
+    // One thread and fewer garbage collections save CPU time, and are safe with a test's small heap.
+    this.#process = new ServerProcess([installation.etcd, ...ownFlags, ...flags], join(this.#directory, 'log'), {
+      env: { ...inherited, GOMAXPROCS: '1', GOGC: '400' },
+    });
     try {
-      await this.#ready(clientPort);
+      await this.#process.waitFor(`etcd ${name} healthy`, 30_000, () => isHealthy(this.endpoint));
     } catch (error) {
-      const log = this.logTail();
       this.stop();
-      throw new Error(`etcd did not start: ${log}`, { cause: error });
+      throw error;
     }
   }
 
-  /** Returns the tail of the log. */
   logTail(): string {
-    return readFileSync(join(this.#directory, 'log'), 'utf8').slice(-2_000);
+    return this.#process?.log().slice(-2_000) ?? '';
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.#child?.kill(signal);
+    this.#process?.child.kill(signal);
   }
 
   /** Kills the process with SIGKILL and waits for it to exit. */
   async kill(): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.exitCode !== null) return;
-    const gone = once(child, 'exit');
-    child.kill('SIGKILL');
-    await gone;
+    await this.#process?.kill();
   }
 
   /** Kills the process and removes its directory. */
   stop(): void {
-    this.#child?.kill('SIGKILL');
+    this.signal('SIGKILL');
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
-  }
-
-  async #ready(clientPort: number): Promise<void> {
-    await waitFor('an etcd with a leader', 30_000, async () => {
-      if (this.#child?.exitCode !== null) throw new Error(`exit ${this.#child?.exitCode}`);
-      return (await isListening(clientPort)) && (await isHealthy(clientPort)) ? true : undefined;
-    });
-  }
-}
-
-/**
- * Spawns etcd with its output in `<directory>/log`. To save CPU, it runs on one thread and collects
- * garbage less often, which is safe with a test's small heap.
- */
-function spawnEtcd(etcd: string, directory: string, flags: string[]): ChildProcess {
-  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD')));
-  return spawn('/bin/sh', ['-c', 'exec "$0" "$@" >"$LOG" 2>&1', etcd, ...flags], {
-    env: { ...env, GOMAXPROCS: '1', GOGC: '400', LOG: join(directory, 'log') },
-    stdio: 'ignore',
-  });
-}
-
-function isListening(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = createConnection({ port, host: '127.0.0.1' }, () => done(true));
-    const done = (listening: boolean): void => {
-      socket.destroy();
-      resolve(listening);
-    };
-    socket.on('error', () => done(false));
-  });
-}
-
-async function isHealthy(port: number): Promise<boolean> {
-  try {
-    const response = await fetch(`http://127.0.0.1:${port}/health`, { signal: AbortSignal.timeout(2_000) });
-    return response.ok && (await response.text()).includes('true');
-  } catch {
-    return false;
   }
 }

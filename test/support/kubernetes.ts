@@ -8,7 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { findProgram, type Needs, needs } from '@quorate/base/testing';
 import { runCommand } from './kvctl.ts';
-import { isHealthy, waitFor } from './kvd-process.ts';
+import { isHealthy, waitFor } from './launcher.ts';
 import type { MemberWithDisk } from './lost-disks.ts';
 
 const file = fileURLToPath(new URL('../../deploy/statefulset.yaml', import.meta.url));

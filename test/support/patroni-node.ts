@@ -2,22 +2,12 @@
  * A PostgreSQL server managed by Debian's Patroni, which stores its cluster state in etcd. Neither
  * runs as root, so they use the user that Debian's packages create.
  */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import {
-  chownSync,
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  writeFileSync,
-} from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { chownSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { findProgram } from '@quorate/base/testing';
 import { runCommand } from './kvctl.ts';
-import { waitFor } from './kvd-process.ts';
+import { ServerProcess, waitFor } from './launcher.ts';
 
 const patroni = findProgram('patroni');
 const versions = '/usr/lib/postgresql';
@@ -43,7 +33,7 @@ export interface PatroniOptions {
 export class PatroniNode {
   readonly #options: PatroniOptions;
   readonly #directory: string;
-  readonly #child: ChildProcess;
+  readonly #process: ServerProcess;
 
   constructor(options: PatroniOptions) {
     this.#options = options;
@@ -54,23 +44,17 @@ export class PatroniNode {
     writeFileSync(config, JSON.stringify(this.#config()));
     const owner = ownerOfPostgres();
     if (owner !== undefined) chownSync(this.#directory, owner.uid, owner.gid);
-    const log = openSync(this.#logPath, 'a');
-    this.#child = spawn(patroni!, [config], { ...owner, cwd: this.#directory, stdio: ['ignore', log, log] });
-    closeSync(log);
+    const logPath = join(options.directory, `${options.name}.log`);
+    this.#process = new ServerProcess([patroni!, config], logPath, { ...owner, cwd: this.#directory });
   }
 
   /** Waits until Patroni reports this node as the `primary` or a running `replica`. */
   async is(role: 'primary' | 'replica', limitMs: number): Promise<void> {
-    try {
-      await waitFor(`${this.#options.name} to be ${role}`, limitMs, async () => {
-        if (this.#child.exitCode !== null) throw new Error(`Patroni exited with ${this.#child.exitCode}`);
-        const url = `http://127.0.0.1:${this.#options.ports[1]}/${role}`;
-        const response = await fetch(url, { signal: AbortSignal.timeout(2_000) }).catch(() => undefined);
-        return response?.ok === true ? true : undefined;
-      });
-    } catch (error) {
-      throw new Error(`${String(error)}\n${readFileSync(this.#logPath, 'utf8').slice(-4_000)}`);
-    }
+    await this.#process.waitFor(`${this.#options.name} to be ${role}`, limitMs, async () => {
+      const url = `http://127.0.0.1:${this.#options.ports[1]}/${role}`;
+      const response = await fetch(url, { signal: AbortSignal.timeout(2_000) }).catch(() => undefined);
+      return response?.ok === true ? true : undefined;
+    });
   }
 
   /** Runs a SQL statement and returns one line per row. */
@@ -84,18 +68,13 @@ export class PatroniNode {
 
   /** Kills Patroni and PostgreSQL with SIGKILL. */
   async kill(): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
-    this.#child.kill('SIGKILL');
-    await once(this.#child, 'exit');
+    if (this.#process.exitStatus !== undefined) return;
+    await this.#process.kill();
     const pidFile = join(this.#directory, 'data', 'postmaster.pid');
     if (!existsSync(pidFile)) return;
     const pid = Number(readFileSync(pidFile, 'utf8').split('\n')[0]);
     process.kill(pid, 'SIGKILL');
     await waitFor('PostgreSQL to exit', 10_000, async () => (existsSync(`/proc/${pid}`) ? undefined : true));
-  }
-
-  get #logPath(): string {
-    return join(this.#options.directory, `${this.#options.name}.log`);
   }
 
   #config(): object {

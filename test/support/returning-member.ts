@@ -6,6 +6,7 @@ import { formatId } from '@quorate/base';
 import { Client } from '@quorate/client';
 import type { EtcdProcess } from './etcd-process.ts';
 import { type KvdProcess, waitFor } from './kvd-process.ts';
+import { isHealthy } from './launcher.ts';
 import { RawClient } from './raw-client.ts';
 import { leaderOf } from './storm.ts';
 
@@ -113,7 +114,7 @@ export async function awayAndBack(
   const backMs = performance.now();
   if (fault === 'pause') {
     lone.signal('SIGCONT');
-    await waitFor('a healthy member', 120_000, () => isHealthy(lone));
+    await waitFor('a healthy member', 120_000, () => isHealthy(lone.endpoint));
   } else {
     await lone.up();
   }
@@ -164,15 +165,6 @@ async function countsOf(members: readonly AnyMember[], ids: readonly string[]): 
 function metricsOf({ endpoint }: AnyMember): Promise<string> {
   const send = async (): Promise<string> => (await fetch(`http://${endpoint}/metrics`)).text();
   return waitFor('the metrics of a member', 30_000, () => send().catch(() => undefined));
-}
-
-async function isHealthy({ endpoint }: AnyMember): Promise<true | undefined> {
-  try {
-    const response = await fetch(`http://${endpoint}/health`, { signal: AbortSignal.timeout(2_000) });
-    return response.ok && (await response.text()).includes('true') ? true : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 async function asked<T>({ endpoint }: AnyMember, send: (client: RawClient) => Promise<T>): Promise<T | undefined> {

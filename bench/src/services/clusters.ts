@@ -1,10 +1,10 @@
 /** Starts three replicas of each store on loopback, with a way to kill the leader. */
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '@quorate/client';
+import { killServers, ServerProcess, waitFor } from '@quorate/test/launcher';
 import { Redis } from 'ioredis';
 import { type RestartableMember, startTrio } from '../restartable-cluster.ts';
 import type { Kind } from '../servers.ts';
@@ -19,7 +19,6 @@ export interface Cluster {
 }
 
 const startLimitMs = 60_000;
-const pollMs = 50;
 /** Matches the election timeout of etcd and kvd. Sentinel's default is 30 seconds. */
 const sentinelDownAfterMs = 1_000;
 
@@ -50,7 +49,7 @@ export async function startRedis(directory: string, port: number, appendfsync?: 
     writeFileSync(file, `port ${sentinelPort}\nsentinel monitor main 127.0.0.1 ${port} 2\n${downAfter}\n`);
     return spawnRedis(directory, `sentinel-${sentinelPort}`, file, '--sentinel');
   });
-  const stop = (): Promise<void> => killAll([...sentinels, ...servers]);
+  const stop = (): Promise<void> => killServers([...sentinels, ...servers]);
   try {
     await untilReplicated(port);
     await Promise.all(sentinelPorts.map((sentinelPort) => untilComplete(sentinelPort)));
@@ -58,30 +57,27 @@ export async function startRedis(directory: string, port: number, appendfsync?: 
     await stop();
     throw new Error(`Redis failed to start; see the logs in ${directory}`, { cause: error });
   }
-  const pids = [...sentinels, ...servers].map(({ pid }) => pid!);
-  return { env: { PORTS: sentinelPorts.join() }, pids, killLeader: () => killAll([servers[0]!]), stop };
+  const pids = [...sentinels, ...servers].map(({ pid }) => pid);
+  return { env: { PORTS: sentinelPorts.join() }, pids, killLeader: () => killServers([servers[0]!]), stop };
 }
 
 /** Starts one Redis server without replicas or an append-only file. */
 export async function startRedisServer(directory: string, port: number): Promise<Cluster> {
   mkdirSync(directory, { recursive: true });
   const server = spawnRedis(directory, 'redis', '--port', String(port));
-  const stop = (): Promise<void> => killAll([server]);
+  const stop = (): Promise<void> => killServers([server]);
   try {
     await pollRedis(port, async (redis) => (await redis.ping()) === 'PONG');
   } catch (error) {
     await stop();
     throw new Error(`Redis failed to start; see the logs in ${directory}`, { cause: error });
   }
-  return { env: {}, pids: [server.pid!], killLeader: stop, stop };
+  return { env: {}, pids: [server.pid], killLeader: stop, stop };
 }
 
-function spawnRedis(directory: string, name: string, ...args: string[]): ChildProcess {
-  const log = openSync(join(directory, `${name}.log`), 'a');
+function spawnRedis(directory: string, name: string, ...args: string[]): ServerProcess {
   const options = ['--bind', '127.0.0.1', '--dir', directory, '--dbfilename', `${name}.rdb`];
-  const child = spawn('redis-server', [...args, ...options], { stdio: ['ignore', log, log] });
-  closeSync(log);
-  return child;
+  return new ServerProcess(['redis-server', ...args, ...options], join(directory, `${name}.log`));
 }
 
 /** Resolves when both replicas are in sync. Redis delays the initial sync by five seconds. */
@@ -106,7 +102,7 @@ async function pollRedis(port: number, isDone: (server: Redis) => Promise<boolea
   // Ignore connection errors until the server is listening.
   server.on('error', () => {});
   try {
-    await within(startLimitMs, () => isDone(server));
+    await waitFor(`Redis on port ${port}`, startLimitMs, async () => (await isDone(server)) || undefined);
   } finally {
     server.disconnect();
   }
@@ -133,7 +129,7 @@ async function servingTrio(kind: Kind, directory: string, port: number): Promise
     await leaderOf(members);
     return members;
   } catch (error) {
-    await stopMembers(members);
+    await killServers(members);
     throw new Error(`${kind} failed to start; see the logs in ${directory}`, { cause: error });
   }
 }
@@ -143,17 +139,12 @@ function clusterOf(members: readonly RestartableMember[]): Cluster {
     env: { PORTS: members.map(({ endpoint }) => endpoint.split(':')[1]).join() },
     pids: members.map(({ pid }) => pid),
     killLeader: async () => (await leaderOf(members)).kill(),
-    stop: () => stopMembers(members),
+    stop: () => killServers(members),
   };
 }
 
-async function leaderOf(members: readonly RestartableMember[]): Promise<RestartableMember> {
-  let leader: RestartableMember | undefined;
-  await within(startLimitMs, async () => {
-    leader = (await Promise.all(members.map(async (member) => ((await leads(member)) ? [member] : [])))).flat()[0];
-    return leader !== undefined;
-  });
-  return leader!;
+function leaderOf(members: readonly RestartableMember[]): Promise<RestartableMember> {
+  return waitFor('a leader', startLimitMs, async () => members[(await Promise.all(members.map(leads))).indexOf(true)]);
 }
 
 async function leads({ endpoint }: RestartableMember): Promise<boolean> {
@@ -165,18 +156,6 @@ async function leads({ endpoint }: RestartableMember): Promise<boolean> {
     return false;
   } finally {
     client.close();
-  }
-}
-
-async function stopMembers(members: readonly RestartableMember[]): Promise<void> {
-  await Promise.all(members.map((member) => member.kill()));
-}
-
-async function within(limitMs: number, isDone: () => Promise<boolean>): Promise<void> {
-  const untilMs = performance.now() + limitMs;
-  while (!(await isDone())) {
-    if (performance.now() > untilMs) throw new Error(`timed out after ${limitMs / 1_000} s waiting for the cluster`);
-    await sleep(pollMs);
   }
 }
 
