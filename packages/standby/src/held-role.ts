@@ -115,6 +115,8 @@ export class Role implements HeldRole {
   isReady: boolean;
   /** The phase last written to the role's key. */
   phase: string | undefined;
+  /** The revision of that write; 0 if the phase has not changed yet. */
+  phaseRevision = 0;
   /** When the role started waiting for colocated groups to stop. */
   leavingMs: number | undefined;
   readonly #space: Space;

@@ -151,9 +151,69 @@ describe('StandbyMember', () => {
     const [a, b] = machines as [Machine, Machine];
     a.line.cutAfterWrite();
     await world.during(admin.set({ failoverDelay: 2 }));
-    await clock.run(2_500);
+    await clock.run(a.deadlineMs + 1_000 - clock.nowMs());
     expect(active()).toBe('b');
     expect(a.stoppedMs).toBeLessThan(b.startedMs);
+  });
+
+  test.each([0, 3_000, 8_500])(
+    'keeps others from starting before an earlier deadline, %i ms after the failover delay was shortened',
+    async (afterMs) => {
+      const { world, clock, machines, active, admin } = await setup(2);
+      const [a, b] = machines as [Machine, Machine];
+      const promisedMs = a.deadlineMs;
+      await world.during(admin.set({ failoverDelay: 2 }));
+      await clock.run(afterMs);
+      expect(a.deadlineMs).toBeGreaterThanOrEqual(promisedMs);
+      a.line.cut();
+      await clock.run(11_000);
+      expect(active()).toBe('b');
+      expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
+    },
+  );
+
+  test('keeps its lease when a shorter failover delay is reverted before it applies', async () => {
+    const { world, clock, machines, admin } = await setup(1);
+    const leases = [...world.cluster.leases];
+    await world.during(admin.set({ failoverDelay: 2 }));
+    await world.during(admin.set({ failoverDelay: 10 }));
+    await clock.run(20_000);
+    expect([...world.cluster.leases]).toEqual(leases);
+    expect(machines[0]!.role!.signal.aborted).toBe(false);
+  });
+
+  test('is not affected by any of its writes being applied again later', async () => {
+    const { world, clock, machines, admin } = await setup(1, [{ reportsReady: true }]);
+    const [a] = machines as [Machine];
+    const { kv } = world.line().client;
+    const sent = vi.spyOn(a.line.client.kv, 'txn');
+    // Old leases outlive a TTL change for as long as their revocation is delayed.
+    vi.spyOn(a.line.client.lease, 'revoke').mockReturnValue(new Promise(() => {}));
+    const stored = async () => {
+      const { kvs } = await world.during(kv.get('standby/g/', { prefix: true }));
+      return kvs.flatMap(({ key, value, lease }) => (/active|members/.test(String(key)) ? [`${value} ${lease}`] : []));
+    };
+    await world.during(admin.drain('a'));
+    await world.during(admin.resume('a'));
+    await clock.run(200);
+    a.role!.ready();
+    await clock.run(200);
+    await world.during(admin.set({ failoverDelay: 20 }));
+    await clock.run(200);
+    const before = await stored();
+    for (const [request] of [...sent.mock.calls]) await world.during(kv.txn(request));
+    expect(await stored()).toEqual(before);
+  });
+
+  test('rewrites the phase of its role when a stale write is applied late', async () => {
+    const { world, clock } = await setup(1);
+    const { kv } = world.line().client;
+    const key = 'standby/g/active/0';
+    const read = async () => JSON.parse(String((await world.during(kv.get(key))).kvs[0]!.value));
+    const record = await read();
+    await world.during(kv.put(key, JSON.stringify({ ...record, phase: 'stopping' }), { ignoreLease: true }));
+    await clock.run(500);
+    expect(await read()).toEqual(record);
   });
 
   test('stops its program before a successor starts when its lease is revoked early', async () => {

@@ -183,11 +183,15 @@ export class StandbyMember {
     if (settings === undefined) return;
     const { signal } = this.#leaving;
     const who = { keys: this.#keys, name: this.name };
+    const onRenewed = (): void => {
+      this.#renewed();
+      if (this.#registration?.isChangingTtl === true) this.#changed.notify();
+    };
     const registration = await Registration.open(
       this.#space,
       who,
       { ttl: settings.failoverDelay, records: this.#records(), signal },
-      { onRenewed: () => this.#renewed(), onProblem: (problem) => this.#problems.set('lease', problem) },
+      { onRenewed, onProblem: (problem) => this.#problems.set('lease', problem) },
     );
     this.#registration = registration;
     registration.lost.addEventListener('abort', () => this.#changed.notify(), { once: true });
@@ -248,7 +252,7 @@ export class StandbyMember {
     const held = this.#held;
     if (held !== undefined && isLost(view.slot(held.slot), held)) held.stop('lost');
     const { settings } = view;
-    if (settings !== undefined && settings.failoverDelay !== registration.ttl) {
+    if (settings !== undefined && (settings.failoverDelay !== registration.ttl || registration.isChangingTtl)) {
       if (!(await this.#changeTtl(registration, settings.failoverDelay))) return clock.nowMs() + catchUpMs;
     }
     if (this.#backoff.advance(clock.nowMs())) {
@@ -281,9 +285,12 @@ export class StandbyMember {
     const isLeaving = decision.do === 'release' && view.followers.size > 0;
     held.leavingMs = isLeaving ? (held.leavingMs ?? clock.nowMs()) : undefined;
     const phase = isLeaving ? 'stopping' : held.isReady ? undefined : 'starting';
-    const { holder } = view.slot(held.slot);
-    if (phase !== held.phase && holder?.token === held.token) {
-      await registration.writeRole({ ...recordOf(holder), slot: held.slot, token: held.token, phase });
+    const { slot, token } = held;
+    const { holder, changedAt } = view.slot(slot);
+    // An attempt that timed out can be applied after a later write.
+    const isOverwritten = changedAt > held.phaseRevision && holder?.phase !== phase;
+    if ((phase !== held.phase || isOverwritten) && holder?.token === token) {
+      held.phaseRevision = await registration.writeRole({ ...recordOf(holder), slot, token, phase });
       held.phase = phase;
     }
     const hasColocated = [...view.followers].some((group) =>
@@ -333,6 +340,8 @@ export class StandbyMember {
     const stop = reason instanceof StandbyStop ? reason : undefined;
     const last = { slot, token, name: this.name, to: stop?.next, ordered: stop?.reason === 'switch', at: this.#since };
     await registration.release(last, this.#records());
+    // The release skips the member's records if they have moved to the next lease.
+    this.#isDirty ||= registration.isChangingTtl;
     this.#held = undefined;
     role.end();
     const why = failed === undefined ? (stop?.message ?? 'its program exited') : `its program failed: ${failed}`;
@@ -341,12 +350,13 @@ export class StandbyMember {
 
   async #changeTtl(registration: Registration, ttl: number): Promise<boolean> {
     const held = this.#held;
-    if (held === undefined) return registration.changeTtl(ttl, this.#records(), undefined);
+    if (held === undefined) return registration.changeTtl(ttl, this.#records());
     const { holder } = this.#watch.view.slot(held.slot);
     // The view will catch up.
     if (holder?.token !== held.token) return false;
     const { slot, token, phase } = held;
-    const isChanged = await registration.changeTtl(ttl, this.#records(), { ...recordOf(holder), slot, token, phase });
+    const role = { ...recordOf(holder), slot, token, phase };
+    const isChanged = await registration.changeTtl(ttl, this.#records(), { role, promisedMs: () => held.deadlineMs });
     this.#renewed();
     return isChanged;
   }
@@ -386,8 +396,8 @@ export class StandbyMember {
   }
 
   #extend({ shortestTtl }: Registration, held: Role, deadlineMs: number): void {
-    held.extend(deadlineMs, shortestTtl);
-    callListener(this.#options.onDeadline, deadlineMs);
+    held.extend(Math.max(deadlineMs, held.deadlineMs), shortestTtl);
+    callListener(this.#options.onDeadline, held.deadlineMs);
   }
 
   #setRole(change: Omit<StandbyChange, 'reason'>): void {

@@ -54,6 +54,8 @@ export class Registration {
   #lease: MemberLease;
   /** During a TTL change, the keys may be attached to either lease, so both are kept alive. */
   #nextLease: MemberLease | undefined;
+  /** Whether a request to move the keys to the next lease has been sent. */
+  #isMoveSent = false;
   /** A role whose program has stopped, but whose release has not been written yet. */
   #ended: ReleasedRole | undefined;
   /** Revision of the last write to the member key; 0 before the first. */
@@ -94,6 +96,10 @@ export class Registration {
   /** The requested lease TTL in seconds. The server may have granted more. */
   get ttl(): number {
     return this.#lease.ttl;
+  }
+
+  get isChangingTtl(): boolean {
+    return this.#nextLease !== undefined;
   }
 
   /** The TTL that limits {@link deadlineMs}. It differs from {@link ttl} during a TTL change. */
@@ -145,9 +151,9 @@ export class Registration {
     return first?.lease === this.#lease.id ? { token: first.createRevision, state: second?.value } : undefined;
   }
 
-  /** Updates the record of the held role. */
-  async writeRole(role: RoleRecord): Promise<void> {
-    await this.#txn(writeRole(this.#author, role));
+  /** Updates the record of the held role, and resolves to the revision of the write. */
+  async writeRole(role: RoleRecord): Promise<number> {
+    return (await this.#txn(writeRole(this.#author, role))).header.revision;
   }
 
   /** Rewrites the role's key to show that it is still held. Resolves to false on failure. */
@@ -174,11 +180,24 @@ export class Registration {
 
   /**
    * Switches to a new lease of `ttl` seconds. Returns false if the stored keys differ from what was
-   * expected. The caller retries in that case, and after an error.
+   * expected. The caller retries in that case, after an error, and while {@link isChangingTtl}.
+   *
+   * A role stays on its old lease until the new one outlasts `promisedMs`, its latest deadline. A
+   * frozen guard, a watchdog or the application may still rely on that deadline.
    */
-  async changeTtl(ttl: number, records: OwnRecords, role: RoleRecord | undefined): Promise<boolean> {
+  async changeTtl(
+    ttl: number,
+    records: OwnRecords,
+    held?: { readonly role: RoleRecord; readonly promisedMs: () => number },
+  ): Promise<boolean> {
     const limits = { timeoutMs: writeMaxMs, signal: this.lost };
+    const unused = this.#isMoveSent ? undefined : this.#nextLease;
+    if (unused !== undefined && unused.ttl !== ttl) {
+      this.#nextLease = undefined;
+      void unused.end();
+    }
     if (this.#nextLease === undefined) {
+      if (ttl === this.ttl) return true;
       this.#nextLease = await MemberLease.grant(this.#space, ttl, this.#events, limits);
       this.#follow(this.#nextLease);
       // The earlier of the two deadlines applies from here on.
@@ -186,10 +205,13 @@ export class Registration {
     }
     const next = this.#nextLease;
     const before = this.#lease;
-    const { succeeded, header, responses } = await this.#txn(changeLease(this.#author, records, role, next.id));
+    if (held !== undefined && next.deadlineMs < held.promisedMs()) return true;
+    this.#isMoveSent = true;
+    const { succeeded, header, responses } = await this.#txn(changeLease(this.#author, records, held?.role, next.id));
     const found = responses[0]?.responseRange?.kvs[0];
     const isChanged = succeeded || found?.lease === next.id;
     this.#nextLease = undefined;
+    this.#isMoveSent = false;
     if (isChanged) {
       this.#lease = next;
       this.#revision = found?.modRevision ?? header.revision;

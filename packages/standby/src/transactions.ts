@@ -45,12 +45,12 @@ export function takeRole(
   };
 }
 
-/** Updates the record of a held role. */
-export function writeRole({ keys, lease }: Author, { slot, token, ...record }: RoleRecord): Txn {
+/** Updates the record of a held role. It names no lease, because it may be applied after a TTL change. */
+export function writeRole({ keys }: Pick<Author, 'keys'>, { slot, token, ...record }: RoleRecord): Txn {
   const key = keys.active(slot);
   return {
     compare: [compare.createRevision(key, '=', token)],
-    success: [op.put(key, JSON.stringify(record), { lease })],
+    success: [op.put(key, JSON.stringify(record), { ignoreLease: true })],
     failure: [],
   };
 }
@@ -78,9 +78,11 @@ export type ReleasedRole = LastRecord & { readonly slot: number; readonly token:
 
 /** Releases a role and atomically updates the member's availability. */
 export function releaseRole(author: Author, role: ReleasedRole, records: OwnRecords): Txn {
-  const own = putOwnRecords(author, records);
-  const { compare, success } = endRole(author, role);
-  return { compare, success: [...success, ...own], failure: own };
+  // A delayed attempt must not attach the member's key to a lease that it has left since.
+  const isRegistered = compare.lease(author.keys.member(author.name), '=', author.lease);
+  const own = op.txn({ compare: [isRegistered], success: putOwnRecords(author, records) });
+  const end = endRole(author, role);
+  return { compare: end.compare, success: [...end.success, own], failure: [own] };
 }
 
 /**

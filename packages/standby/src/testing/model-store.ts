@@ -2,7 +2,7 @@
  * A minimal store for testing decisions: transactions with equality comparisons, expiring leases,
  * and an event log that each observer reads at its own pace.
  */
-import { type Compare, CompareCompareTarget, KeyValue, type TxnRequest } from '@quorate/proto';
+import { type Compare, CompareCompareTarget, KeyValue, type RequestOp, type TxnRequest } from '@quorate/proto';
 import type { LeaseResponse } from '../observed-lease.ts';
 
 export interface ModelEvent {
@@ -55,7 +55,7 @@ export class ModelStore {
   /** Returns whether the transaction succeeded. Its revision is then the store's current one. */
   txn({ compare = [], success = [], failure = [] }: Partial<TxnRequest>): boolean {
     const succeeded = compare.every((one) => this.#holds(one));
-    const ops = succeeded ? success : failure;
+    const ops = this.#flatten(succeeded ? success : failure);
     const leases = ops.flatMap(({ requestPut }) => requestPut?.lease ?? 0n);
     if (leases.some((lease) => lease !== 0n && !this.#leases.has(lease))) return false;
     this.#write(() => {
@@ -66,6 +66,15 @@ export class ModelStore {
       }
     });
     return succeeded;
+  }
+
+  /** Replaces nested transactions with the branches that they take. */
+  #flatten(ops: readonly RequestOp[]): RequestOp[] {
+    return ops.flatMap((op) => {
+      if (op.requestTxn === undefined) return [op];
+      const { compare, success, failure } = op.requestTxn;
+      return this.#flatten(compare.every((one) => this.#holds(one)) ? success : failure);
+    });
   }
 
   /** Applies all changes in one revision. */
