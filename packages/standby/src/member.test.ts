@@ -201,8 +201,10 @@ describe('StandbyMember', () => {
     await world.during(admin.set({ failoverDelay: 20 }));
     await clock.run(200);
     const before = await stored();
-    for (const [request] of [...sent.mock.calls]) await world.during(kv.txn(request));
-    expect(await stored()).toEqual(before);
+    for (const [request] of [...sent.mock.calls]) {
+      await world.during(kv.txn(request));
+      expect(await stored()).toEqual(before);
+    }
   });
 
   test('rewrites the phase of its role when a stale write is applied late', async () => {
