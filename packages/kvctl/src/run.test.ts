@@ -145,7 +145,9 @@ describe('the command line', () => {
     const message = 'etcdserver: mvcc: database space exceeded';
     const { code, stderr } = await cluster().reject(kv.put, Status.RESOURCE_EXHAUSTED, message).run('put k v');
     expect(code).toBe(1);
-    expect(stderr).toMatch(new RegExp(`^Hint: .*kvctl alarm disarm\\n.*\\nError: ${message}\\n$`, 's'));
+    expect(stderr).toMatch(
+      new RegExp(`^Hint: .*kvctl alarm disarm\\n.*--auto-compaction-on-nospace\\.\\nError: ${message}\\n$`, 's'),
+    );
   });
 });
 

@@ -37,6 +37,7 @@ const noSpaceHint = `Hint: the store has reached its quota. To discard its histo
   kvctl defrag --cluster                  # needed only on etcd
   kvctl alarm disarm
 If it is still full, delete keys and repeat, or raise --quota-backend-bytes on the members.
+To prevent this, start kvd with --auto-compaction-on-nospace.
 `;
 
 interface SessionOptions {

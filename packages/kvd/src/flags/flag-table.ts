@@ -216,15 +216,15 @@ export const flagTable = {
     'exactlyOnce',
     (group, value, help) => choice(group, ['auto', 'on', 'off'], help, value),
     'Clustering',
-    "Let quorate clients retry writes safely. 'auto' does so in clusters created by 0.10.0 or later. 'on' also does in " +
-      'upgraded clusters, which then cannot be rolled back.',
+    "Let quorate clients retry writes safely. 'auto' does so in new clusters. 'on' also does in upgraded and " +
+      'imported clusters, which then cannot be rolled back to a release without this flag.',
   ),
   localReads: memberFlag(
     'localReads',
     bool,
     'Clustering',
-    'Serve linearizable reads from local state under a read lease. Writes then wait for this member, and for about ' +
-      '500 ms if it fails. The cluster can no longer be rolled back to 0.10.0.',
+    'Serve linearizable reads from local state under a read lease. Writes then wait for this member, and for up to ' +
+      '600 ms if it fails. The cluster can no longer be rolled back to a release without this flag.',
   ),
   preVote: memberFlag(
     'preVote',
