@@ -33,13 +33,17 @@ const [connecting, ...others] = examplesOf('client.md');
 const [locksSetup, ...locks] = examplesOf('locks.md');
 const [choosing, ...recipes] = examplesOf('recipes.md');
 const [queueSetup, ...queue] = examplesOf('queue.md');
-const monitoring = examplesOf('monitoring.md');
-const parts = [...recipes, ...queue, ...monitoring];
+const parts = [...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
 /** Pages on which each example is a complete program. */
-const programs = ['clusters.md', 'history.md', 'serving.md', 'shared-directory.md', 'unit-testing.md'].flatMap((page) =>
-  examplesOf(page).map(({ code }, i) => ({ name: `${page} (${i + 1})`, code })),
-);
+const programs = [
+  'clusters.md',
+  'history.md',
+  'monitoring.md',
+  'serving.md',
+  'shared-directory.md',
+  'unit-testing.md',
+].flatMap((page) => examplesOf(page).map(({ code }, i) => ({ name: `${page} (${i + 1})`, code })));
 
 /** Returns the expected output: comments after print statements, and comments on their own line. */
 function promised(code: string): string[] {
@@ -77,13 +81,11 @@ describe('with a cluster', () => {
 
   test('the manual has an example of every published recipe', () => {
     const files = readdirSync(join(root, 'packages', 'recipes', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
-    const code = parts.map((part) => part.code).join('');
+    const code = [...parts, ...programs].map((part) => part.code).join('');
     expect(files.filter((name) => !code.includes(`from 'quorate/${name.slice(0, -3)}'`))).toEqual([]);
   });
 
   test.each(recipes)('docs/recipes.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
-
-  test.each(monitoring)('docs/monitoring.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 
   test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });
@@ -123,14 +125,15 @@ test('the examples compile as strict TypeScript', () => {
       'embedding.ts': [opening, ...embedded],
       ...Object.fromEntries(programs.map((program, i) => [`program-${i}.ts`, [program]])),
     };
-    for (const [file, [first, ...more]] of Object.entries(pages)) {
-      writeFileSync(join(directory, file), `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`);
-    }
     // The recipes are subpaths of `quorate` when published, but a separate package in the
     // workspace.
+    const inWorkspace = (code: string): string => code.replaceAll(/'quorate\/(?!client'|grpc')/g, "'@quorate/recipes/");
+    for (const [file, [first, ...more]] of Object.entries(pages)) {
+      const text = `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`;
+      writeFileSync(join(directory, file), inWorkspace(text));
+    }
     const partFiles = parts.map(({ code }, i) => {
-      const text = `${choosing.code}${code.replaceAll(/'quorate\/(?!client')/g, "'@quorate/recipes/")}`;
-      writeFileSync(join(directory, `part-${i}.ts`), text);
+      writeFileSync(join(directory, `part-${i}.ts`), inWorkspace(`${choosing.code}${code}`));
       return `part-${i}.ts`;
     });
     const options = '--noEmit --strict --skipLibCheck --module nodenext --target es2023 --lib es2023 --types node';

@@ -3,7 +3,16 @@
  * built package.
  */
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -63,9 +72,9 @@ test('the quickstart grows the program of the README to three replicas, and kill
   const ports = await freePorts(6);
   // The page derives its ports from the replica's number.
   const page = read('docs/quickstart.md')
-    .replaceAll(/:([123])23(79|80)/g, (_, n, kind) => `:${ports[n - 1 + (kind === '79' ? 0 : 3)]}`)
-    .replace(/\$\{n\}2379/, `\${[${ports.slice(0, 3)}][n - 1]}`)
-    .replace(/\$\{n\}2380/, `\${[${ports.slice(3)}][n - 1]}`);
+    .replaceAll(/:([123])24(79|80)/g, (_, n, kind) => `:${ports[n - 1 + (kind === '79' ? 0 : 3)]}`)
+    .replace(/\$\{n\}2479/, `\${[${ports.slice(0, 3)}][n - 1]}`)
+    .replace(/\$\{n\}2480/, `\${[${ports.slice(3)}][n - 1]}`);
   const [single, status] = blocks(page, 'console').map((block) => /^\$ (.*)\n([^…]*)/.exec(block)!);
   const [grow, kill, restart, stop] = blocks(page, 'sh');
   const project = new Project();
@@ -113,22 +122,29 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
     .replaceAll('10.0.0.', '127.0.0.')
     .replaceAll(':2380', `:${peerPort}`)
     .replaceAll(':2381', `:${metricsPort}`);
-  const [secret, start, check, backUp, restore] = blocks(page, 'sh');
+  const [secret, start, ready, status, backUp, restore] = blocks(page, 'sh');
   const hosts = [new Project(), new Project(), new Project()];
   const first = hosts[0]!;
+  const secretPath = join(first.directory, 'peer-secret');
+  await first.run(`umask 022\n${secret}`);
+  expect(statSync(secretPath).mode & 0o777).toBe(0o600);
+  const secretText = readFileSync(secretPath, 'utf8');
   await first.run(secret!);
+  expect(readFileSync(secretPath, 'utf8')).toBe(secretText);
   for (const host of hosts) {
     host.save('service.mjs', blocks(page, 'js')[0]!);
-    host.save('peer-secret', readFileSync(join(first.directory, 'peer-secret'), 'utf8'));
+    host.save('peer-secret', secretText);
   }
   const startAll = async (): Promise<CommandSession[]> => {
     const replicas = hosts.map((host, i) => host.start(start!.replace('127.0.0.1', `127.0.0.${i + 1}`)));
-    await first.until(check!, '3 of 3 voters running');
+    await first.until(`${ready}${status}`, '3 of 3 voters running');
     return replicas;
   };
 
   const replicas = await startAll();
-  await first.run(`kvctl --data-dir data put hello world\n${backUp}${restore}`);
+  await first.run(`${backUp}${restore}kvctl --data-dir data put hello world`);
+  // Both steps can be repeated. A snapshot's name changes once per second.
+  await first.until(`${backUp}${restore}`, 'Restored');
   replicas[2]!.signal('SIGTERM');
   expect(await replicas[2]!.ended()).toMatchObject({ end: 0 });
 
