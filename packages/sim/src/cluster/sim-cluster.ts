@@ -3,7 +3,7 @@
  */
 import { type CrashPointName, formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
 import { checkHistory, type Finding, History } from '@quorate/checker';
-import { type InitialMember, initialMemberIds, type MemberConfig, memberDefaults } from '@quorate/server';
+import { type InitialMember, initialMemberIds, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from '../scheduler.ts';
 import { forkRandom } from './random.ts';
 import { ReferenceHistory } from './reference-history.ts';
@@ -46,6 +46,8 @@ export class SimCluster {
   readonly hits: Map<string, number> = new Map();
   /** Called when a member passes a crash point. */
   onCrashPoint: ((member: SimMember, name: CrashPointName) => void) | undefined;
+  /** Called whenever a member has started, before it serves clients. */
+  onMemberStarted: ((member: Member) => void) | undefined;
   /** The largest deviation of any member's clock rate so far, as a fraction. */
   clockDrift = 0;
   /** Time limit for each step of a recovery. It covers the longest backoffs and timeouts. */
@@ -108,6 +110,7 @@ export class SimCluster {
       truth,
       hits,
       onCrashPoint: (name) => this.onCrashPoint?.(member, name),
+      onStarted: (started) => this.onMemberStarted?.(started),
       variesDisk: this.#variesDisks,
     });
     member.diskDelayMs = this.normalDiskMs;

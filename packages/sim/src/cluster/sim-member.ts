@@ -40,6 +40,8 @@ export interface SimMemberOptions {
   readonly hits?: Map<string, number>;
   /** Called at each crash point that does not crash the process. */
   readonly onCrashPoint?: (name: CrashPointName) => void;
+  /** Called whenever a member has started. */
+  readonly onStarted?: (member: Member) => void;
   /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisk?: boolean;
   /** Peer discovery for automatic bootstrap. */
@@ -292,6 +294,7 @@ export class SimMember {
     this.#member = member;
     this.#memberId = member.identity.memberId;
     this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
+    this.#options.onStarted?.(member);
     if (this.volume.defect === 'rebuilding') this.volume.defect = undefined;
     simProcess.guard(() => this.#checkRecovery(member))();
     member.published().then(

@@ -7,8 +7,8 @@
 import { exactlyOnceWrites, isAtLeast } from '@quorate/apply';
 import { randomId } from '@quorate/base';
 import { type CallOptions, ClosedError, compare, op } from '@quorate/client';
-import { type KeyValue, KvError, type ResponseHeader } from '@quorate/proto';
-import { memberDefaults } from '@quorate/server';
+import { type KeyValue, KvError, type ResponseHeader, Status } from '@quorate/proto';
+import { type Member, memberDefaults } from '@quorate/server';
 import { chance, pick } from '../../cluster/random.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import { checkSessions, drawSessionLimits, sendDuplicates } from '../duplicates.ts';
@@ -35,6 +35,8 @@ class ExactlyOnce extends ClientWorkload {
   readonly #slowWrite = this.sometimes('a write succeeds after more than a second', 10);
   /** Whether a member stays faulty after the healing, and may so keep write sessions disabled. */
   #hasFaultyMember = false;
+  /** When a member last rejected a session, because another member was not yet connected. */
+  #sessionRejectedMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
@@ -43,6 +45,7 @@ class ExactlyOnce extends ClientWorkload {
     const hasDefaults =
       sessionBytesMax === memberDefaults.sessionBytesMax && sessionTtlMs === memberDefaults.sessionTtlMs;
     this.#knowsOutcomes = hasDefaults && this.topology.usesRequestIds;
+    cluster.onMemberStarted = (member) => this.#observeSessions(member);
     cluster.truth.expectUniqueValues(this.history.prefix);
     this.spawn('once', 2, (actor) => {
       for (let i = this.random.below(3); i < 3; i++) this.repeat(actor, 'a write', () => this.#writeSome(actor), 800);
@@ -88,8 +91,11 @@ class ExactlyOnce extends ClientWorkload {
       const isExcused = error instanceof ClosedError ? actor.isClosing() : codeOf(error) === 'leaseNotFound';
       // A session belongs to its user, so enabling authentication ends the anonymous ones.
       const processStartedMs = this.nowMs - actor.clock.nowMs();
-      const mayHaveLostSession = !isDefinite(error) && precedesAuthentication(this.context.cluster, processStartedMs);
-      const mustSucceed = isUnbounded && this.#knowsOutcomes && !isExcused && !mayHaveLostSession;
+      const mayHaveLostSession = precedesAuthentication(this.context.cluster, processStartedMs);
+      // After a rejection, a client writes without request IDs until its backoff has passed.
+      const mayLackSession = processStartedMs <= this.#sessionRejectedMs;
+      const mayBeUnknown = !isDefinite(error) && (mayHaveLostSession || mayLackSession);
+      const mustSucceed = isUnbounded && this.#knowsOutcomes && !isExcused && !mayBeUnknown;
       this.expect(!mustSucceed, () => `the write of ${operation.value} has no timeout, but failed: ${error}`);
       return false;
     }
@@ -100,6 +106,18 @@ class ExactlyOnce extends ClientWorkload {
     return this.context.cluster.members.some(
       ({ serving }) => serving !== undefined && isAtLeast(serving.state.members.neededVersion, exactlyOnceWrites.since),
     );
+  }
+
+  #observeSessions({ sessions }: Member): void {
+    const open = sessions.open.bind(sessions);
+    sessions.open = (reply, call) => {
+      const fail = reply.fail.bind(reply);
+      reply.fail = (error) => {
+        if ((error as { status?: number }).status === Status.FAILED_PRECONDITION) this.#sessionRejectedMs = this.nowMs;
+        fail(error);
+      };
+      open(reply, call);
+    };
   }
 
   async #put({ actor, value, call }: Operation): Promise<void> {
