@@ -24,6 +24,11 @@ export const calmWorkload: WorkloadType = {
   faultsMsMin: 8_000,
   // These inject faults of their own, or make calls fail.
   excludes: ['client-auth', 'client-backup', 'client-full-store', 'client-restores'],
+  // With tiny limits, a member on a slow disk cannot keep up with the load, or needs snapshots.
+  settings: () => {
+    const { logWindowBytesMax, snapshotCatchUpEntries, snapshotBytesPerSecond } = memberDefaults;
+    return { logWindowBytesMax, snapshotCatchUpEntries, snapshotBytesPerSecond };
+  },
   start: (context) => new Calm(context),
 };
 
