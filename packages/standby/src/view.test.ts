@@ -24,3 +24,21 @@ test.each([
 
   expect(view.freeFromMs(0, 'a')).toBe(70_000);
 });
+
+test.each([
+  ['does not prolong the wait for a vacant role', 2, 11_000],
+  ['can hide a term that a reload skipped', 3, 19_000],
+])("an operator's assignment %s", (_, version, freeFromMs) => {
+  const view = new GroupView(keys);
+  const put = (key: string, record: object, version: number, nowMs: number): void => {
+    const value = JSON.stringify(record);
+    view.put({ key, value, lease: 1n, createRevision: 10, modRevision: 10 * version, version }, nowMs);
+  };
+  put(keys.active(0), { name: 'b' }, 1, 0);
+  put(keys.last(0), { name: 'b' }, 1, 0);
+  view.delete(keys.active(0), 11, 1_000);
+
+  put(keys.last(0), { name: 'b', to: 'a', ordered: true }, version, 9_000);
+
+  expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
+});

@@ -24,6 +24,7 @@ import { defaultSettings, type GroupSettings, readSettings } from './settings.ts
 export interface StoredKey extends Pick<KeyValue, 'lease' | 'createRevision' | 'modRevision'> {
   readonly key: Buffer | string;
   readonly value: Buffer | string;
+  readonly version?: number;
 }
 
 /** A member whose lease is alive. */
@@ -55,6 +56,8 @@ export interface SlotView {
   changedAt: number;
   last: LastRecord | undefined;
   lastRevision: number;
+  /** Number of writes to the key of `last`, or 0 if it is unknown. */
+  lastVersion: number;
   order: OrderRecord | undefined;
 }
 
@@ -155,7 +158,7 @@ export class GroupView {
     else if (kind === 'followers') this.followers.delete(name);
     else if (slot === undefined) return;
     else if (kind === 'active') this.#free(slot, revision, nowMs);
-    else if (kind === 'last') this.#change(slot, { last: undefined, lastRevision: 0 });
+    else if (kind === 'last') this.#change(slot, { last: undefined, lastRevision: 0, lastVersion: 0 });
     else if (kind === 'orders') this.#change(slot, { order: undefined });
   }
 
@@ -181,16 +184,19 @@ export class GroupView {
   }
 
   /** The last holder may record its release after the role's key has already expired. */
-  #follow(slot: number, { value, modRevision }: StoredKey, nowMs: number): void {
+  #follow(slot: number, { value, modRevision, version = 0 }: StoredKey, nowMs: number): void {
     const last = readLast(value);
-    const { holder, last: before, lastRevision } = this.#slotOf(slot);
+    const { holder, last: before, lastRevision, lastVersion } = this.#slotOf(slot);
     const isNewRelease = isReleased(last) && !isReleased(before);
+    // An operator who assigns a vacant role rewrites the record, which does not start a term.
+    const isAssignment = last.to !== undefined && last.name === before?.name && version === lastVersion + 1;
     // A reload can skip a whole term. What was observed before says nothing about its holder.
-    if (!isReleased(last) && modRevision > Math.max(lastRevision, holder?.token ?? 0)) {
+    if (!isReleased(last) && !isAssignment && modRevision > Math.max(lastRevision, holder?.token ?? 0)) {
       const unobserved = holder && { ...holder, seen: new ObservedLease(this.#delayMs) };
       this.#change(slot, { holder: unobserved, freeSinceMs: nowMs, graceMs: undefined });
     }
-    this.#change(slot, { last, lastRevision: modRevision, ...(isNewRelease ? { freeSinceMs: nowMs } : {}) });
+    if (isNewRelease) this.#change(slot, { freeSinceMs: nowMs });
+    this.#change(slot, { last, lastRevision: modRevision, lastVersion: version });
   }
 
   #readSettings(stored: Buffer | string | undefined, revision: number, nowMs: number): void {
@@ -224,6 +230,7 @@ export class GroupView {
       changedAt: 0,
       last: undefined,
       lastRevision: 0,
+      lastVersion: 0,
       order: undefined,
     };
     this.#slots.set(slot, made);
