@@ -94,6 +94,24 @@ describe('a colocated group', () => {
     expect(Object.keys(world.cluster.state).filter((key) => key.includes('followers'))).toEqual([]);
   });
 
+  test("does not delay the reset of its target's failure count", async () => {
+    const all = new Company();
+    const { world } = all;
+    all.failures.set('db at a', 1);
+    await world.during(all.admin('db').set({ failbackDelay: 5 }));
+    await all.add('db', 'a');
+    // This program never stops, so the target waits for it.
+    await world.during(new StandbyMember(all.client, 'web', { name: 'a' }).acquire());
+    await world.clock.run(3_500);
+    await world.during(all.admin('web').set({ colocation: ['db'] }));
+    await world.during(all.admin('db').set({ drained: ['a'] }));
+    const failures = async (): Promise<number> =>
+      JSON.parse(String((await world.during(all.client.kv.get('standby/db/members/a'))).kvs[0]!.value)).failures;
+    expect(await failures()).toBe(1);
+    await world.clock.run(5_000);
+    expect([await all.where('db'), await failures()]).toEqual(['a', 0]);
+  });
+
   test('moves or stays together with its target when the host is drained', async () => {
     const all = await colocated(['db', 'web'], ['a', 'b']);
     const { world } = all;

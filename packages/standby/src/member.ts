@@ -268,7 +268,7 @@ export class StandbyMember {
     const decision = decide(view, { name: this.name, held }, clock.nowMs());
     if (held !== undefined) {
       const untilMs = await this.#publishPhase(registration, held, decision);
-      if (untilMs > clock.nowMs()) return untilMs;
+      if (untilMs > clock.nowMs()) return Math.min(untilMs, this.#backoff.nextMs);
     }
     if (decision.do === 'release') held?.stop(decision.why, decision.to, decision.detail);
     if (decision.do === 'take' && this.#taker !== undefined) return this.#take(registration, decision.slot);
