@@ -14,6 +14,8 @@ export interface KeyCopy {
   delete(key: string, revision: number): void;
   /** Called whenever the copy is consistent at one revision: after a load and after each update. */
   complete(): void;
+  /** Called after each load. Keys that came and went since the previous state are not reported. */
+  loaded?(): void;
 }
 
 const pageKeys = 1_000;
@@ -47,6 +49,7 @@ export class LiveRange extends RangeFollower {
     }
     for (const key of gone) this.#delete(key, first!.revision);
     this.#copy.complete();
+    this.#copy.loaded?.();
     return first!;
   }
 

@@ -79,6 +79,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   #isOpen = false;
   /** The last reported problem, or undefined if there is none. */
   #problem: string | undefined;
+  #onReload: (() => void) | undefined;
 
   private constructor(space: Space, options: LiveMapOptions<Value> & Source<Value>) {
     this.#options = options;
@@ -174,6 +175,11 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     return this.#range.sync(options);
   }
 
+  /** @internal Sets the listener for reloads, in which `onChange` misses keys that came and went. */
+  onReload(listener: () => void): void {
+    this.#onReload = listener;
+  }
+
   /** Stops updating the map. Its contents remain readable. */
   close(): void {
     this.#done.abort();
@@ -189,6 +195,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
       put: (kv) => this.#put(kv),
       delete: (key) => this.#delete(key),
       complete: () => {},
+      loaded: () => this.#onReload?.(),
     };
   }
 

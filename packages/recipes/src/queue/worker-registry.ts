@@ -26,6 +26,8 @@ export class WorkerRegistry<Data> {
         onDeparture();
       },
     });
+    // A worker may have started and died during the changes that were missed.
+    this.#workers.onReload(onDeparture);
     this.#updatePosition();
   }
 
