@@ -31,7 +31,7 @@ jobs:
       - name: Install the tools that .ci/setup and the fault tests expect
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends default-jdk-headless iproute2 maven python3-venv
+          apt-get install -y -qq --no-install-recommends default-jdk-headless iproute2 maven postgresql python3-venv
       - name: Run .ci/run
         run: |
           git config --global --add safe.directory "$PWD"
