@@ -70,6 +70,15 @@ export function errors<Request, Response>(
   return results(method, (result) => Object.assign(result, { response: undefined, error }));
 }
 
+/** Rejects every call of one method without sending it. */
+export function unsent(path: string): Tamper {
+  return ({ requests }) => {
+    const send = requests.send.bind(requests);
+    requests.send = (host, method, ...rest) =>
+      method.path === path ? Promise.resolve({ error: 'down' }) : send(host, method, ...rest);
+  };
+}
+
 /** Calls `change` once for each member, soon after it has started. */
 export function members(change: (member: Member, host: SimMember, cluster: SimCluster) => void): Tamper {
   return (cluster) => {

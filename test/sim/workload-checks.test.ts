@@ -5,7 +5,18 @@ import { Queue } from '@quorate/recipes/queue';
 import { OwnMetadata } from '@quorate/server';
 import type { SimCluster, SimMember } from '@quorate/sim';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { at, type Case, errors, members, override, responses, results, type Tamper, violationOf } from './tampering.ts';
+import {
+  at,
+  type Case,
+  errors,
+  members,
+  override,
+  responses,
+  results,
+  type Tamper,
+  unsent,
+  violationOf,
+} from './tampering.ts';
 
 const { put, range, deleteRange, txn } = services.kv.methods;
 const { leaseGrant, leaseKeepAlive, leaseTimeToLive } = services.lease.methods;
@@ -208,15 +219,6 @@ function servedWithoutAccess(valuesOnly: string | undefined): Tamper {
       if (isChosen && result.error === 'invalidAuthToken') Object.assign(result, { error: undefined });
       return result;
     };
-  };
-}
-
-/** Rejects every call of one method without sending it. */
-function unsent(path: string): Tamper {
-  return ({ requests }) => {
-    const send = requests.send.bind(requests);
-    requests.send = (host, method, ...rest) =>
-      method.path === path ? Promise.resolve({ error: 'down' }) : send(host, method, ...rest);
   };
 }
 

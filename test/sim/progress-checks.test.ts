@@ -1,0 +1,372 @@
+/** Stalls each step that the simulator waits for, and requires the run to name that step. */
+import { Election, Namespace, Values, type Watcher } from '@quorate/client';
+import { type RangeResponse, services } from '@quorate/proto';
+import { Queue } from '@quorate/recipes/queue';
+import { Member } from '@quorate/server';
+import { appsOf, deployerOperations, SimCluster, type SimMember } from '@quorate/sim';
+import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
+import type { Quorate } from 'quorate/internal';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { at, type Case, errors, members, override, responses, type Tamper, unsent, violationOf } from './tampering.ts';
+
+type OperationContext = Parameters<(typeof deployerOperations)[number]['run']>[0];
+
+const { range, txn } = services.kv.methods;
+const { leaseGrant, leaseKeepAlive, leaseTimeToLive } = services.lease.methods;
+const { memberAdd, memberList, memberPromote, memberRemove } = services.cluster.methods;
+const { alarm, defragment, moveLeader } = services.maintenance.methods;
+const healed = /^all faults end/;
+const restarted = /and restarts/;
+/** Replaces the limit of every wait, because a stalled cluster still uses CPU time. */
+const limitMs = 10_000;
+
+const clusterCases: Case[] = [
+  [/a read on m1 kept failing/, errors(range, 'timeout')],
+  [/waiting for m\d to step down/, responses(range, (_, __, cluster) => claimLeadership(cluster)), 3],
+  [/waiting for all members to converge/, at(restarted, stallStartups)],
+  [/waiting for convergence/, crashAfterConvergence],
+  [/waiting for m1 to commit its store/, members(({ state }) => override(state.backend, 'stagedCount', 1))],
+  [/a defragmentation kept failing/, errors(defragment, 'timeout')],
+  [/a leadership transfer kept failing/, errors(moveLeader, 'timeout')],
+  [/waiting for m1 to refuse to start/, at(/is corrupt$/, stallStartups)],
+];
+
+const workloadCases: Record<string, Case[]> = {
+  auth: [[/waiting for users to be served/, errors(services.auth.methods.authEnable, 'timeout')]],
+  discovery: [
+    [/waiting for all hosts to be voters/, at(healed, members(listLearnersOnly)), 3],
+    [/waiting for the old disk to be rejected/, at(/^the old disk/, stallStartups), 3],
+    [/waiting for an empty cluster to bootstrap/, at(/without their volumes/, stallStartups), 3],
+  ],
+  leases: [
+    [/waiting for a leader/, at(/while a lease is running/, crashAll), 3],
+    [/waiting for lease \d+ to expire/, unanswered(leaseGrant.path)],
+  ],
+  'long-leases': [
+    [/a renewal kept failing/, errors(leaseKeepAlive, 'timeout')],
+    [/a lease query kept failing/, at(/after a long lease was renewed/, errors(leaseTimeToLive, 'timeout'))],
+  ],
+  'local-reads': [
+    [/waiting for a local read on m1/, delayReads],
+    [/stale read: m1 returned revision 0 /, streamedRanges(({ header }) => override(header!, 'revision', 0))],
+    [/stale read: m1 returned local\/\d of revision none/, streamedRanges(({ kvs }) => kvs.pop())],
+  ],
+  membership: [
+    [/waiting for a leader/, (cluster) => override(cluster, 'leader', () => undefined)],
+    [/waiting for this change: n1 is added/, unsent(memberAdd.path)],
+    [/waiting for this change: n\d is promoted/, unsent(memberPromote.path)],
+    [/waiting for this change: n1 joins/, newHosts((host) => override(host, 'start', () => {}))],
+    [/waiting for this change: \w+ is removed/, unsent(memberRemove.path)],
+    [/waiting for this change: \w+ has exited/, everyHost((host) => override(host, 'startError', undefined))],
+    [/waiting for \w+ to exit/, at(restarted, stallRemovedMembers)],
+    [/the member list kept failing/, at(restarted, errors(memberList, 'timeout'))],
+  ],
+  'client-calm': [[/waiting for a leader/, stallStartups]],
+  'client-full-store': [
+    [/waiting for small to start/, stallStartups],
+    [
+      /waiting for client-full-store: its jobs to complete/,
+      () => vi.spyOn(Queue.prototype, 'add').mockImplementation(never),
+    ],
+    [/changing an alarm of small failed/, errors(alarm, 'timeout')],
+  ],
+  'client-restores': [
+    [/a write to replaceable failed/, errors(txn, 'timeout')],
+    [/waiting for client-restores: its clients to catch up/, unanswered(txn.path)],
+  ],
+  'client-elections': [
+    [
+      /observer\S+ to observe a new leader/,
+      () => vi.spyOn(Election.prototype, 'observe').mockImplementation(silentStream),
+    ],
+  ],
+  'client-values': [
+    [
+      /the watch of \S+ to deliver revision/,
+      () => vi.spyOn(Values.prototype, 'watch').mockImplementation(silentStream),
+    ],
+  ],
+  'client-watches': [
+    [/a watch of \S+ to be created/, watchers((watcher) => override(watcher, 'created', never()))],
+    [/a watch of \S+ to deliver revision/, watchers((watcher) => Object.assign(watcher, silentStream()))],
+  ],
+  'client-job-admin': [
+    [
+      /client-job-admin: job \w+ to complete/,
+      () => vi.spyOn(Queue.prototype, 'work').mockReturnValue(undefined as never),
+    ],
+  ],
+  deployer: [
+    [/waiting for \w+ to become ready/, stallStartups, 3],
+    [/waiting for the script to open/, duringOperation('a host that once ran alone', stallStartups), 3],
+    [
+      /waiting for \w+ to reject its directory/,
+      duringOperation('a host that once ran alone', ({ site }) => hideStartErrors(site.cluster)),
+      3,
+    ],
+    [/waiting for 3 voters/, insteadOfOperations(({ site }) => override(site.checks, 'votersAmong', () => [])), 3],
+    [/waiting for the member list to have the address/, insteadOfOperations(forgetAddresses), 3],
+    [
+      /waiting for \w+ to become a voter or a client/,
+      insteadOfOperations(({ site }) => override(site.containers[0]!, 'db', undefined)),
+      3,
+    ],
+    [/waiting for calls through \w+ to succeed/, stallWritesAfter(0), 3],
+    [/waiting for calls to end/, stallWritesAfter(1), 3],
+  ],
+  embedded: [
+    [
+      /waiting for \S+ to open/,
+      at(
+        healed,
+        handles((_, app) => override(app, 'handle', undefined)),
+      ),
+    ],
+    [/waiting for \S+ to close/, at(healed, handles(stallClose))],
+    [/waiting for calls through \S+ to succeed/, handles((db) => override(db.kv, 'put', never))],
+    [/waiting for db.leader of \S+ to be/, handles((db) => override(db, 'leader', 0n))],
+  ],
+  fleet: [
+    [
+      /waiting for exactly 3 voters and no learner/,
+      at(
+        healed,
+        everyHost((host) => override(host, 'serving', undefined)),
+      ),
+      3,
+    ],
+    [/waiting for \w+ to leave/, handles((db) => override(db, 'leave', never)), 3],
+    [
+      /waiting for \w+ to become a voter or a client/,
+      at(
+        healed,
+        handles((_, app) => override(app, 'handle', undefined)),
+      ),
+      3,
+    ],
+    [
+      /reports the fleet's status/,
+      handles((db) => override(db.cluster, 'fleetStatus', () => Promise.resolve({} as never))),
+      3,
+    ],
+  ],
+  standby: [
+    [
+      /waiting for standby: the groups to be configured/,
+      () => vi.spyOn(StandbyAdmin.prototype, 'set').mockImplementation(never),
+    ],
+    [
+      /waiting for standby: \S+ to join its group/,
+      () => vi.spyOn(StandbyGroup.prototype, 'run').mockImplementation(never),
+    ],
+  ],
+};
+
+afterEach(() => vi.restoreAllMocks());
+
+test.for(clusterCases)('reports %s', (one) => expectViolation(one));
+
+describe.each(Object.entries(workloadCases))('%s', (workload, cases) => {
+  test.for(cases)('reports %s', (one) => expectViolation(one, workload));
+});
+
+test('reports a simulation that does not finish', async () => {
+  const cluster = new SimCluster({ seed: 1, size: 1, config: {} });
+  await expect(cluster.simulate(never)).rejects.toThrow('the simulation did not finish');
+});
+
+async function expectViolation([expected, tamper, size = 1]: Case, workload?: string): Promise<void> {
+  const withShortWaits: Tamper = (cluster) => {
+    // The previous seed's mocks must not affect this one's startup.
+    vi.restoreAllMocks();
+    const waitFor = cluster.waitFor.bind(cluster);
+    cluster.recoveryLimitMs = limitMs;
+    cluster.waitFor = (missing) => waitFor(missing, limitMs);
+    tamper(cluster);
+  };
+  const violation = await violationOf([expected, withShortWaits, size], workload);
+  expect(violation).toMatch(expected);
+}
+
+function never(): Promise<never> {
+  return new Promise(() => {});
+}
+
+function silentStream<Stream>(): Stream {
+  return { [Symbol.asyncIterator]: () => ({ next: never }) } as Stream;
+}
+
+/** Makes every later startup of a member hang. */
+function stallStartups(): void {
+  vi.spyOn(Member, 'start').mockImplementation(never);
+}
+
+function crashAll(cluster: SimCluster): void {
+  stallStartups();
+  for (const host of cluster.members) host.crash('process');
+}
+
+/** Makes the followers claim to lead. */
+function claimLeadership(cluster: SimCluster): void {
+  for (const { running } of cluster.members) override(running!.leadership, 'isLeader', true);
+}
+
+function crashAfterConvergence(cluster: SimCluster): void {
+  const converge = cluster.converge.bind(cluster);
+  let count = 0;
+  cluster.converge = async () => {
+    const leader = await converge();
+    if (++count === 2) crashAll(cluster);
+    return leader;
+  };
+}
+
+function listLearnersOnly({ state }: Member): void {
+  const learners = state.members.list().map((member) => ({ ...member, isLearner: true }));
+  override(state.members, 'list', () => learners);
+}
+
+/** Never responds to the requests of one method. */
+function unanswered(path: string): Tamper {
+  return ({ requests }) => {
+    const send = requests.send.bind(requests);
+    requests.send = (host, method, ...rest) => (method.path === path ? never() : send(host, method, ...rest));
+  };
+}
+
+/** Delays each read, as if it needed a round trip to the leader. */
+function delayReads({ requests, scheduler }: SimCluster): void {
+  const stream = requests.stream.bind(requests);
+  requests.stream = (host, method, ...rest) => {
+    if (method.path !== range.path && method.path !== txn.path) return stream(host, method, ...rest);
+    return scheduler.after(1, () => stream(host, method, ...rest)).cancel;
+  };
+}
+
+/** Lets `change` modify each range response, including those that bypass `requests.send`. */
+function streamedRanges(change: (response: RangeResponse) => unknown): Tamper {
+  return ({ requests }) => {
+    const stream = requests.stream.bind(requests);
+    requests.stream = (host, method, request, metadata, receive) =>
+      stream(host, method, request, metadata, (result) => {
+        if (method.path === range.path && result.response) change(result.response as never);
+        return receive(result);
+      });
+  };
+}
+
+/** Calls `change` for each watcher that a workload creates. Those of live maps stay intact. */
+function watchers(change: (watcher: Watcher) => unknown): Tamper {
+  return () => {
+    const { watch } = Namespace.prototype;
+    vi.spyOn(Namespace.prototype, 'watch').mockImplementation(function (this: Namespace, key, options) {
+      const watcher = watch.call(this, key, options);
+      if (options?.noPut !== undefined) change(watcher);
+      return watcher;
+    });
+  };
+}
+
+/** Calls `change` for each host that is created from now on. */
+function newHosts(change: (host: SimMember) => void): Tamper {
+  return (cluster) => {
+    const create = cluster.createMember.bind(cluster);
+    cluster.createMember = (...options) => {
+      const host = create(...options);
+      change(host);
+      return host;
+    };
+  };
+}
+
+function everyHost(change: (host: SimMember) => void): Tamper {
+  return (cluster) => {
+    cluster.members.forEach(change);
+    newHosts(change)(cluster);
+  };
+}
+
+function hideStartErrors(cluster: SimCluster): void {
+  everyHost((host) => override(host, 'startError', undefined))(cluster);
+}
+
+/** Makes the startup of every host hang that is no longer a member. */
+function stallRemovedMembers(cluster: SimCluster): void {
+  if (vi.isMockFunction(Member.start)) return;
+  const { start } = Member;
+  vi.spyOn(Member, 'start').mockImplementation((config, runtime) =>
+    cluster.members.some(({ name }) => name === config.name) ? start.call(Member, config, runtime) : never(),
+  );
+}
+
+/** Replaces every operation of the deployer, so that a case does not depend on which are drawn. */
+function insteadOfOperations(run: (context: OperationContext) => unknown): Tamper {
+  return () => {
+    for (const operation of deployerOperations)
+      vi.spyOn(operation, 'run').mockImplementation(async (context) => void (await run(context)));
+  };
+}
+
+/** Runs only the deployer's operation `name`, each time after `change`. */
+function duringOperation(name: string, change: (context: OperationContext) => void): Tamper {
+  const { run } = deployerOperations.find((operation) => operation.name === name)!;
+  return insteadOfOperations((context) => {
+    change(context);
+    return run(context);
+  });
+}
+
+function forgetAddresses({ site: { checks } }: OperationContext): void {
+  override(
+    checks,
+    'members',
+    checks.members.map((member) => ({ ...member, peerUrls: [] })),
+  );
+}
+
+/** Lets each of the deployer's replicas finish `count` writes after the faults, and no more. */
+function stallWritesAfter(count: number): Tamper {
+  return insteadOfOperations(({ site: { checks, cluster } }) => {
+    const write = checks.write.bind(checks);
+    const counts = new Map<Quorate, number>();
+    const stall = async (db: Quorate): Promise<void> => {
+      counts.set(db, (counts.get(db) ?? 0) + 1);
+      await (counts.get(db)! > count ? never() : write(db));
+    };
+    // The workloads require progress once the leader has been stable for two election timeouts.
+    const stableMs = 2 * cluster.config.electionMs;
+    at(healed, () => cluster.scheduler.after(count === 0 ? 0 : stableMs, () => override(checks, 'write', stall)))(
+      cluster,
+    );
+  });
+}
+
+/** An application that embeds a member. */
+interface EmbeddingApp {
+  readonly handle?: { readonly db: Quorate } | undefined;
+  close(): void;
+}
+
+/** Calls `change` once for each handle of an embedded topology, soon after it has opened. */
+function handles(change: (db: Quorate, app: EmbeddingApp) => void): Tamper {
+  return (cluster) => {
+    const changed = new WeakSet<Quorate>();
+    const poll = (): void => {
+      for (const app of appsOf(cluster).all as unknown as EmbeddingApp[]) {
+        const db = app.handle?.db;
+        if (db === undefined || changed.has(db)) continue;
+        changed.add(db);
+        change(db, app);
+      }
+      cluster.scheduler.after(20, poll);
+    };
+    poll();
+  };
+}
+
+function stallClose(db: Quorate, app: EmbeddingApp): void {
+  override(db, 'close', never);
+  // A call that succeeds after close() would be reported first.
+  override(db.kv, 'put', never);
+  app.close();
+}
