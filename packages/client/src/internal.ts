@@ -5,6 +5,7 @@ export { decodeResponse } from './calls/call.ts';
 export { callNames } from './calls/call-options.ts';
 export { isRead, reachMaxMs } from './calls/call-retry.ts';
 export type { BidiCall, Caller } from './calls/caller.ts';
+export { callerAccess } from './calls/caller-access.ts';
 export { Calls, embeddedEndpoint } from './calls/calls.ts';
 export { Turns, turnMsMax } from './calls/conflict-turns.ts';
 export { hotRunMs } from './calls/starvation-guard.ts';

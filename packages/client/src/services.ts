@@ -7,6 +7,7 @@ import { Maintenance } from './admin/maintenance.ts';
 import { saveSnapshot } from './admin/snapshot-file.ts';
 import type { CallOptions } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
+import { callerAccess } from './calls/caller-access.ts';
 import { PrefixingCaller } from './calls/prefixing-caller.ts';
 import { type Stubs, stubsOf } from './calls/stubs.ts';
 import { type Bytes, toBuffer } from './common/bytes.ts';
@@ -35,6 +36,10 @@ export class KeyServices extends ValueSpace {
     this.clock = caller.clock;
     this.kv = new Kv(caller);
     this.lease = new Lease(caller);
+  }
+
+  static {
+    callerAccess.callerOf = (services) => (services as KeyServices).#caller;
   }
 
   /**

@@ -6,7 +6,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { type ProcessEvents, processEventsOf } from './process-events.ts';
 
 /** Wall-clock time at the start of every simulation. */
-const epochMs = 1_700_000_000_000;
+export const epochMs = 1_700_000_000_000;
 /** Added to the timers of a drifting clock, so that rounding never makes them fire early. */
 const roundingMs = 1e-6;
 

@@ -3,6 +3,7 @@
  * served again by the process that invalidated it, and every other process eventually drops it.
  * The limiter never allows more than its burst plus its refill.
  */
+import { sleep } from '@quorate/base';
 import { Cache } from '@quorate/recipes/cache';
 import { RateLimiter } from '@quorate/recipes/rate-limiter';
 import { chance, pick } from '../../cluster/random.ts';
@@ -15,44 +16,65 @@ interface Cached {
   readonly version?: number;
 }
 
-const key = 'key';
-const claimKey = `cache/c/claims/${key}`;
+/** An acknowledged `set`, `delete` or `clear`. */
+interface Invalidation {
+  readonly actor: Actor;
+  readonly version: number;
+  /** The last revision before the call. */
+  readonly revision: number;
+  readonly acknowledgedMs: number;
+}
+
+/** What is known about one key. */
+interface Entry {
+  readonly key: string;
+  /** The current version of the source data. */
+  version: number;
+  readonly invalidations: Invalidation[];
+  /** The start times of the loaders that are running. */
+  readonly loaders: Map<Cached, number>;
+  /** The start time of the latest invalidation. */
+  invalidatingMs: number;
+}
+
+const [valuePrefix, claimPrefix] = ['cache/c/values/', 'cache/c/claims/'];
 const bucket = { points: 3, duration: 2 };
 
 class Caches extends ClientWorkload {
-  /** The current version of the source data. */
-  #version = 0;
-  /** The latest version whose invalidation was acknowledged, in any process and in each one. */
-  #invalidated = 0;
-  readonly #invalidatedBy = new Map<Actor, number>();
-  /** IDs of the values that reached the cluster. */
-  readonly #stored = new Set<string>();
-  /** The processes that have not yet been seen to serve a current value at the end. */
+  /**
+   * All writes go to the newest key. Any later write would repair a stale copy, so the older keys
+   * are only read.
+   */
+  readonly #entries: Entry[] = [newEntry('0')];
+  readonly #newKeyPercent = pick(this.random, [10, 60, 60]);
+  readonly #clearPercent = pick(this.random, [0, 0, 15]);
+  /** The revision at which each value last reached the cluster, by ID. */
+  readonly #stored = new Map<string, number>();
+  /** The processes that have not yet been seen to serve current values at the end. */
   readonly #unchecked = new Set<Actor>();
-  /** Start times of the calls that the limiter allowed. */
+  /** Start times of the calls that the limiter allowed, once per point. */
   readonly #allowedMs: number[] = [];
   /** The calls of the limiter that are in flight, and when the last that was not rejected ended. */
   #consumerCount = 0;
   #consumedMs = Number.NEGATIVE_INFINITY;
-  /** When each invalidation was acknowledged, by version. */
-  readonly #invalidatedMs = new Map<number, number>();
   /** When each value expires at the latest. */
   readonly #expiresMs = new Map<string, number>();
-  /** The start times of the loaders that are running, and of the latest invalidation. */
-  readonly #loaders = new Map<Cached, number>();
-  #invalidatingMs = 0;
-  readonly #ttl = pick(this.random, [1, 600, 600]);
+  /** The start time of the latest `clear`. */
+  #clearingMs = 0;
+  readonly #ttl = pick(this.random, [1, 600, 600, 600]);
   readonly #rejected = this.sometimes('the limiter rejects a call', 20);
   readonly #revoked = this.sometimes('a value is invalidated while it loads', 20);
+  readonly #overtaken = this.sometimes('a read returns a value that was replaced during the call', 5);
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
     this.history.onRevision((changes) => {
-      for (const change of changes) {
-        if (change.key !== `cache/c/values/${key}` || change.value === undefined) continue;
-        const { value } = JSON.parse(change.value) as { value: Cached };
-        this.#stored.add(value.id);
-        this.expect(!isOlder(value, this.#invalidated), () => `${value.id} was stored after its invalidation`);
+      for (const { key, value: text, revision } of changes) {
+        if (!key.startsWith(valuePrefix) || text === undefined) continue;
+        const { value } = JSON.parse(text) as { value: Cached };
+        const { invalidations } = this.#entries[Number(key.slice(valuePrefix.length))]!;
+        this.#stored.set(value.id, revision);
+        this.expect(!this.#isStale(value, invalidations), () => `${value.id} was stored after its invalidation`);
       }
     });
     this.spawn('reader', 2, (actor) => {
@@ -61,70 +83,95 @@ class Caches extends ClientWorkload {
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a cached read', () => this.#get(actor, cache));
       this.repeat(actor, 'an invalidation', () => this.#invalidate(actor, cache), 3_000);
       this.repeat(actor, 'consuming points', () => this.#consumeConcurrently(actor, limiter), 3_000);
-      return this.#checkFinalValue(actor, cache);
+      return this.#checkFinalValues(actor, cache);
     });
   }
 
   protected override missing(): string | undefined {
-    const stale = [...this.#unchecked].find(({ process: simProcess }) => simProcess.alive);
     if (this.phase !== 'stopped') return undefined;
-    if (this.history.live.has(claimKey)) return 'the claim of a loader to be released';
+    if (this.history.under(claimPrefix).length > 0) return 'the claim of a loader to be released';
+    const stale = [...this.#unchecked].find(({ process: simProcess }) => simProcess.alive);
     return stale && `${stale.id} to drop an invalidated value`;
   }
 
   async #get(actor: Actor, cache: Cache<Cached>): Promise<boolean> {
-    const [floor, startedMs] = [this.#invalidatedBy.get(actor) ?? 0, this.nowMs];
-    const load = async (): Promise<Cached> => {
-      const value = { id: this.newId(actor), version: this.#version };
-      // An invalidation revokes the claim of a loader, which keeps running.
-      const isDuplicate = [...this.#loaders.values()].some(
-        (sinceMs) => sinceMs > this.#invalidatingMs + promptMs / 2 && this.calm?.isUndisturbedSince(sinceMs) === true,
-      );
-      this.expect(!isDuplicate, () => `${actor.id} loads a value that is already being loaded`);
-      this.#loaders.set(value, this.nowMs);
-      actor.process.onDeath(() => this.#loaders.delete(value));
-      await this.rest(actor, 1_000);
-      this.#loaders.delete(value);
-      this.#revoked(value.version < this.#invalidated);
-      this.#expiresMs.set(value.id, this.nowMs + this.#ttl * 1_000);
-      if (chance(this.random, 10)) throw new Aborted();
-      return value;
-    };
-    const value = await cache.get(key, load, this.limits(actor));
+    const loads = chance(this.random, 75);
+    const entry = pick(this.random, this.#entries.slice(loads ? -1 : -3));
+    const [earlier, startedMs] = [[...entry.invalidations], this.nowMs];
+    const value = await (loads
+      ? cache.get(entry.key, () => this.#load(actor, entry), this.limits(actor))
+      : cache.get(entry.key, this.limits(actor)));
+    if (value === undefined) return false;
+    this.#overtaken(this.nowMs > startedMs && this.#isReplaced(entry, value));
     const isExpired = this.#expiresMs.get(value.id)! + promptMs < startedMs;
     const isUndisturbed = this.calm?.isUndisturbedSince(startedMs - 2 * promptMs) === true;
     this.expect(!isExpired || !isUndisturbed, () => `${actor.id} got ${value.id} after it had expired`);
-    const isStale = [...this.#invalidatedMs].some(([one, atMs]) => isOlder(value, one) && atMs + promptMs < startedMs);
-    this.expect(!isStale || !isUndisturbed, () => `${actor.id} got ${value.id} long after its invalidation`);
-    this.expect(!isOlder(value, floor), () => `${actor.id} got ${value.id} after invalidating it`);
+    const old = earlier.filter(({ acknowledgedMs }) => isUndisturbed && acknowledgedMs + promptMs < startedMs);
+    this.expect(!this.#isStale(value, old), () => `${actor.id} got ${value.id} long after its invalidation`);
+    const own = earlier.filter((invalidation) => invalidation.actor === actor);
+    this.expect(!this.#isStale(value, own), () => `${actor.id} got ${value.id} after invalidating it`);
     return true;
   }
 
+  async #load(actor: Actor, { version, loaders, invalidations, invalidatingMs }: Entry): Promise<Cached> {
+    const value = { id: this.newId(actor), version };
+    // An invalidation revokes the claim of a loader, which keeps running.
+    const revokedMs = Math.max(invalidatingMs, this.#clearingMs) + promptMs / 2;
+    const isDuplicate = [...loaders.values()].some(
+      (sinceMs) => sinceMs > revokedMs && this.calm?.isUndisturbedSince(sinceMs) === true,
+    );
+    this.expect(!isDuplicate, () => `${actor.id} loads a value that is already being loaded`);
+    loaders.set(value, this.nowMs);
+    actor.process.onDeath(() => loaders.delete(value));
+    await this.rest(actor, 1_000);
+    loaders.delete(value);
+    this.#revoked(this.#isStale(value, invalidations));
+    this.#expiresMs.set(value.id, this.nowMs + this.#ttl * 1_000);
+    if (chance(this.random, 10)) throw new Aborted();
+    return value;
+  }
+
   async #invalidate(actor: Actor, cache: Cache<Cached>): Promise<boolean> {
-    const version = ++this.#version;
+    const { random } = this;
+    if (chance(random, 50)) await this.restForCalls(actor, 1, 500);
+    const entry = this.#entries.at(-1)!;
+    const invalidation = { actor, version: ++entry.version, revision: this.context.cluster.truth.lastRevision };
     const id = this.newId(actor);
-    const dice = this.random.below(10);
     this.#expiresMs.set(id, this.nowMs + this.#ttl * 1_000);
-    this.#invalidatingMs = this.nowMs;
-    if (dice < 3) await cache.set(key, { id }, this.limits(actor));
-    else if (dice === 3) await cache.clear(this.limits(actor));
-    else await cache.delete(key, this.limits(actor));
-    this.#invalidatedMs.set(version, this.nowMs);
-    this.#invalidated = Math.max(this.#invalidated, version);
-    this.#invalidatedBy.set(actor, version);
+    entry.invalidatingMs = this.nowMs;
+    const isUsed = this.history.live.has(valuePrefix + entry.key) || entry.loaders.size > 0;
+    if (isUsed && chance(random, this.#newKeyPercent)) this.#entries.push(newEntry(String(this.#entries.length)));
+    if (chance(random, this.#clearPercent)) {
+      this.#clearingMs = this.nowMs;
+      await cache.clear(this.limits(actor));
+    } else if (chance(random, 40)) await cache.set(entry.key, { id }, this.limits(actor));
+    else await cache.delete(entry.key, this.limits(actor));
+    entry.invalidations.push({ ...invalidation, acknowledgedMs: this.nowMs });
     return true;
   }
 
   /** A value that was loaded during an outage is exempt: it stays in memory until it expires. */
-  async #checkFinalValue(actor: Actor, cache: Cache<Cached>): Promise<void> {
+  async #checkFinalValues(actor: Actor, cache: Cache<Cached>): Promise<void> {
     this.#unchecked.add(actor);
-    while (this.#unchecked.has(actor)) {
-      await this.rest(actor, 1_000);
-      if (this.phase !== 'stopped') continue;
-      const value = await cache.get(key).catch((error: unknown) => this.tolerate(error));
-      if (value === undefined || !isOlder(value, this.#invalidated) || !this.#stored.has(value.id))
-        this.#unchecked.delete(actor);
-    }
+    while (this.phase !== 'stopped') await sleep(actor.clock, 250);
+    const check = async (entry: Entry): Promise<void> => {
+      for (; ; await sleep(actor.clock, 250)) {
+        const value = await cache.get(entry.key).catch((error: unknown) => this.tolerate(error));
+        if (value === undefined || !this.#isReplaced(entry, value)) return;
+      }
+    };
+    await Promise.all(this.#entries.map(check));
+    this.#unchecked.delete(actor);
+  }
+
+  /** Whether a value was stored, but no longer is. */
+  #isReplaced({ key }: Entry, { id }: Cached): boolean {
+    return this.#stored.has(id) && this.history.live.get(valuePrefix + key)?.revision !== this.#stored.get(id);
+  }
+
+  #isStale({ id, version = Number.POSITIVE_INFINITY }: Cached, invalidations: readonly Invalidation[]): boolean {
+    const revision = this.#stored.get(id) ?? Number.POSITIVE_INFINITY;
+    return invalidations.some((one) => version < one.version || revision <= one.revision);
   }
 
   async #consumeConcurrently(actor: Actor, limiter: RateLimiter): Promise<boolean> {
@@ -136,33 +183,34 @@ class Caches extends ClientWorkload {
 
   async #consume(actor: Actor, limiter: RateLimiter): Promise<boolean> {
     const startedMs = this.nowMs;
+    const points = pick(this.random, [1, 1, 1, 2]);
     let isAllowed = true;
     this.#consumerCount++;
     try {
-      ({ isAllowed } = await limiter.consume(key, 1, this.limits(actor)));
+      ({ isAllowed } = await limiter.consume('key', points, this.limits(actor)));
     } finally {
       this.#consumerCount--;
       if (isAllowed) this.#consumedMs = this.nowMs;
     }
     if (!isAllowed) {
       this.#rejected();
-      const refilledMs = this.#consumedMs + (1_000 * bucket.duration) / bucket.points + promptMs;
+      const refilledMs = this.#consumedMs + (1_000 * bucket.duration * points) / bucket.points + promptMs;
       const isWrong = this.#consumerCount === 0 && startedMs > refilledMs && this.isCalm;
       this.expect(!isWrong, () => `the limiter rejected a call of ${actor.id}, although its bucket had refilled`);
       return true;
     }
-    this.#allowedMs.push(startedMs);
+    for (let i = 0; i < points; i++) this.#allowedMs.push(startedMs);
     for (const [i, sinceMs] of this.#allowedMs.sort((a, b) => b - a).entries()) {
       const windowMs = this.nowMs - sinceMs + timerSlackMs;
       const allowedMax = bucket.points * (1 + windowMs / (1_000 * bucket.duration));
-      this.expect(i + 1 <= allowedMax, () => `the limiter allowed ${i + 1} calls in ${Math.round(windowMs)} ms`);
+      this.expect(i + 1 <= allowedMax, () => `the limiter allowed ${i + 1} points in ${Math.round(windowMs)} ms`);
     }
     return true;
   }
 }
 
-function isOlder({ version }: Cached, floor: number): boolean {
-  return version !== undefined && version < floor;
+function newEntry(key: string): Entry {
+  return { key, version: 0, invalidations: [], loaders: new Map(), invalidatingMs: 0 };
 }
 
 export const cacheWorkload: WorkloadType = clientWorkload('client-cache', 25, Caches);

@@ -24,6 +24,7 @@ interface Write {
 const diagnosisMs = 300;
 
 class Calls extends ClientWorkload {
+  protected override readonly hasCallFaults = false;
   /** Writes by their unique values. */
   readonly #writes = new Map<string, Write>();
   /** When each lease was first used, which is after it was granted. */

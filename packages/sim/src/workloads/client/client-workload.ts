@@ -3,18 +3,13 @@
  * runs their loops, and requires progress from every loop once a quorum is healthy.
  */
 import { type Random, SimulatedCrash, sleep } from '@quorate/base';
-import {
-  ClosedError,
-  KvError,
-  LeaseLostError,
-  type Limits,
-  type Namespace,
-  RpcError,
-  StatusCode,
-} from '@quorate/client';
+import { ClosedError, KvError, LeaseLostError, type Limits, Namespace, RpcError, StatusCode } from '@quorate/client';
+import { callerAccess } from '@quorate/client/internal';
 import { type KvErrorCode, services } from '@quorate/proto';
 import { appFaults } from '../../apps/app-faults.ts';
+import { CallFaults, drawCallFaultRates } from '../../apps/call-faults.ts';
 import type { SimApp } from '../../apps/sim-app.ts';
+import { epochMs } from '../../cluster/host-clock.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import type { MarkReached } from '../../cluster/sometimes.ts';
@@ -79,6 +74,9 @@ export abstract class ClientWorkload implements Workload {
   protected readonly topology: Topology;
   /** Set in a seed without faults. */
   protected readonly calm: Calm | undefined;
+  protected readonly callFaults: CallFaults;
+  /** False for a workload that checks the client's own retries, which call faults bypass. */
+  protected readonly hasCallFaults: boolean = true;
   readonly #name: string;
   readonly #loops: Loop[] = [];
   /** Share of the delays that are drawn around the product's timers. */
@@ -104,6 +102,13 @@ export abstract class ClientWorkload implements Workload {
     this.#disturbPercent = this.calm === undefined ? pick(this.random, [0, 5, 20]) : 0;
     this.#hasLongFault = this.calm === undefined && chance(this.random, 60);
     this.#hasLastCrash = chance(this.random, 60);
+    const random = context.cluster.fork(`call faults of ${name}`);
+    this.callFaults = new CallFaults({
+      random,
+      rates: drawCallFaultRates(random),
+      isActive: () => this.phase === 'faults' && this.calm === undefined,
+      log: (text) => context.trace.addFault(text),
+    });
     this.compactOften(10);
   }
 
@@ -143,6 +148,11 @@ export abstract class ClientWorkload implements Workload {
     return this.context.scheduler.nowMs;
   }
 
+  /** The time on the applications' wall clocks. */
+  protected get wallMs(): number {
+    return Math.floor(epochMs + this.nowMs);
+  }
+
   /** Whether no fault can explain an error now. */
   protected get isCalm(): boolean {
     return this.calm?.isInEffect === true;
@@ -159,7 +169,7 @@ export abstract class ClientWorkload implements Workload {
       this.topology.run({
         name: `${role}${i}`,
         isReliable,
-        main: async (handle) => void (await main({ ...handle, space: handle.db.namespace(this.history.prefix) })),
+        main: async (handle) => void (await main({ ...handle, space: this.#spaceOf(handle, isReliable) })),
       });
     }
   }
@@ -279,8 +289,16 @@ export abstract class ClientWorkload implements Workload {
     }
   }
 
+  /** Sleeps until the workload's processes have started `count` more calls, or for `maxMs`. */
+  protected async restForCalls({ clock }: Actor, count: number, maxMs: number): Promise<void> {
+    const timeout = sleep(clock, maxMs);
+    for (let i = 0; i < count; i++) await Promise.race([this.callFaults.nextCall(), timeout]);
+    // This process may be paused or dead, unlike the one that made the call.
+    await sleep(clock, 1);
+  }
+
   /** Draws a delay of up to `maxMs`, sometimes around one of the product's timers. */
-  protected drawMs({ timers }: Actor, maxMs: number): number {
+  protected drawMs({ timers }: Handle, maxMs: number): number {
     const alignedMs = chance(this.random, this.#alignedPercent) ? timers.drawMs(this.random, maxMs) : undefined;
     return alignedMs ?? logUniform(this.random, 1, maxMs);
   }
@@ -346,6 +364,13 @@ export abstract class ClientWorkload implements Workload {
 
   protected log({ id }: Actor, text: string): void {
     this.context.trace.add(`${id} ${text}`);
+  }
+
+  #spaceOf(handle: Handle, isReliable: boolean): Namespace {
+    const { db, id, clock } = handle;
+    if (isReliable || !this.hasCallFaults) return db.namespace(this.history.prefix);
+    const target = { id, clock, drawDelayMs: (maxMs: number) => this.drawMs(handle, maxMs) };
+    return new Namespace(this.callFaults.wrap(callerAccess.callerOf(db), target), this.history.prefix);
   }
 
   #unfinishedLoop(): string | undefined {

@@ -97,6 +97,7 @@ export abstract class Contenders extends ClientWorkload {
   ): Promise<boolean> {
     const limits = this.limits(actor);
     const startRevision = this.context.cluster.truth.lastRevision;
+    const failures = this.callFaults.failuresOf(actor.id);
     let gaveUp: { atMs: number; revision: number } | undefined;
     const giveUp = (): void => {
       gaveUp = { atMs: this.nowMs, revision: this.context.cluster.truth.lastRevision };
@@ -109,6 +110,7 @@ export abstract class Contenders extends ClientWorkload {
       this.tolerate(error);
       this.log(actor, `gives up: ${error}`);
       if (gaveUp === undefined || !session.isAlive || this.nowMs - gaveUp.atMs > withdrawMs) return false;
+      if (this.callFaults.failuresOf(actor.id) > failures) return false;
       const { revision } = gaveUp;
       const kept = this.history
         .under('queue/')

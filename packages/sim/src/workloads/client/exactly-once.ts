@@ -27,6 +27,7 @@ interface Operation {
 }
 
 class ExactlyOnce extends ClientWorkload {
+  protected override readonly hasCallFaults = false;
   /** Whether every write without a timeout must learn its outcome. */
   readonly #knowsOutcomes: boolean;
   /** Values whose caller was told that they were not written. */

@@ -9,6 +9,7 @@ const jobKey = /^queue\/q\/(?:(job|dead)\/|(ready|delayed)\/\d+-\d+-|(active)\/[
 export class QueueIndex {
   /** The counts after each revision, in the format of {@link describeCounts}. */
   readonly counts: string[] = [describeCounts(0, 0, 0)];
+  waitingCount = 0;
   readonly #history: KeyHistory;
   /** The kinds of keys that each job has. */
   readonly #kinds = new Map<string, string[]>();
@@ -19,10 +20,6 @@ export class QueueIndex {
 
   get isPaused(): boolean {
     return this.#history.live.has(`${queuePrefix}paused`);
-  }
-
-  isWaiting(id: string): boolean {
-    return this.#kinds.get(id)?.some((kind) => kind === 'ready' || kind === 'delayed') === true;
   }
 
   /** Takes the changes of one revision. Returns the invariant that they violate, if any. */
@@ -39,7 +36,8 @@ export class QueueIndex {
     }
     const all = [...this.#kinds.values()].flat();
     const count = (...kinds: string[]): number => all.filter((kind) => kinds.includes(kind)).length;
-    this.counts.push(describeCounts(count('ready', 'delayed'), count('active'), count('dead')));
+    this.waitingCount = count('ready', 'delayed');
+    this.counts.push(describeCounts(this.waitingCount, count('active'), count('dead')));
     const valid = ['', 'dead', 'job,ready', 'delayed,job', 'active,job'];
     const broken = [...changed].find((id) => !valid.includes(this.#kinds.get(id)!.join()));
     for (const id of changed) if (id !== broken && this.#kinds.get(id)!.length === 0) this.#kinds.delete(id);

@@ -3,12 +3,14 @@
  * attempt has one worker at a time, guarded effects happen exactly once, and attempts, delays and
  * backoff are kept.
  */
+import { sleep } from '@quorate/base';
 import { op } from '@quorate/client';
 import {
   DuplicateJobError,
   type Job,
   type JobCompletion,
   JobFailedError,
+  type JobFailure,
   NoResultError,
   Queue,
   UnrecoverableError,
@@ -18,6 +20,8 @@ import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { describeCounts, QueueIndex, queuePrefix } from './queue-index.ts';
+import { wrongQueueStep } from './queue-steps.ts';
+import { startStubWorker } from './stub-worker.ts';
 
 /** What is known about the job of one call. */
 interface Tracked {
@@ -27,7 +31,9 @@ interface Tracked {
   readonly dueMs: number;
   /** Whether handlers commit an effect together with the job's completion. */
   readonly isAtomic: boolean;
-  readonly hasTimeout: boolean;
+  readonly attemptTimeoutMs?: number | undefined;
+  /** Whether it starts as the claim of a stub worker, whose crash uses up an attempt. */
+  readonly isStub?: boolean;
   readonly runs: Run[];
   /** The revision at which it was stored, or last moved out of the dead-letter queue. */
   addedRevision?: number;
@@ -52,11 +58,24 @@ interface Run {
 /** A worker that claims jobs. */
 interface OpenWorker {
   readonly actor: Actor;
+  readonly concurrency: number;
+  readonly running: Set<Job<string>>;
+  /** When it has registered and read the queue at the latest, in a seed without faults. */
+  readonly readyMs: number;
   /** Since when it has had a free slot, if it has one. */
   freeSinceMs: number;
 }
 
 const recordPrefix = `${queuePrefix}job/`;
+const claimPrefix = `${queuePrefix}active/`;
+const waitingKey = /^queue\/q\/(?:ready\/\d+-|delayed\/)(\d+)-/;
+/** A worker starts with about ten round trips in a row, and may wait for a login. */
+const startupMs = 2 * promptMs;
+/** Recovery waits for up to a second, then reads twice and writes. A running scan goes first. */
+const recoveryMs = 1_000 + 2 * promptMs;
+/** Producers wait at this backlog, so that slow workers can drain it within the recovery limit. */
+const backlogMax = 15;
+const longKeepMs = 600_000;
 
 class Jobs extends ClientWorkload {
   readonly #jobs = new Map<string, Tracked>();
@@ -69,13 +88,24 @@ class Jobs extends ClientWorkload {
   readonly #recovered = this.sometimes('a job is recovered from a dead worker', 10);
   readonly #retried = this.sometimes('a dead job is retried', 3);
   readonly #reused = this.sometimes('an ID is used again', 5);
-  #pausedMs = Number.NEGATIVE_INFINITY;
+  readonly #expired = this.sometimes('a result expires', 3);
+  readonly #overlapped = this.sometimes('a worker dies before the jobs of another are recovered', 10);
+  /** Shares of the jobs that keep their result and that reuse an ID, and of the workers that close. */
+  readonly #percents = {
+    keep: pick(this.random, [20, 70]),
+    reuse: pick(this.random, [15, 50]),
+    close: pick(this.random, [15, 15, 50]),
+  };
+  /** When a job was last claimed, or the queue paused or resumed. */
+  #busyMs = Number.NEGATIVE_INFINITY;
+  /** Whether handlers keep their slots, until all workers are full. */
+  #isFilling = false;
   #isOver = false;
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
     this.history.onRevision((changes) => {
-      const violation = this.#index.apply(changes);
+      const violation = this.#index.apply(changes) ?? wrongQueueStep(this.history, changes, this.wallMs);
       this.expect(violation === undefined, () => violation!);
       for (const change of changes) this.#applied(change, changes);
     });
@@ -85,6 +115,7 @@ class Jobs extends ClientWorkload {
         actor,
         'adding jobs',
         async () => {
+          if (this.#index.waitingCount >= backlogMax) return false;
           const adds = Array.from({ length: pick(this.random, [1, 1, 3]) }, async () => {
             await this.rest(actor, 10);
             return this.#add(actor, queue).catch((error: unknown) => this.tolerate(error));
@@ -94,12 +125,21 @@ class Jobs extends ClientWorkload {
         2_500,
       );
     });
-    this.spawn('worker', 2, (actor) => this.#work(actor));
+    // A single worker has no other one to make up for its mistakes.
+    this.spawn('worker', pick(this.random, [1, 2, 2]), (actor) => this.#work(actor));
+    if (chance(this.random, 70))
+      this.spawn('stubs', 1, (actor) => this.repeat(actor, 'crashing workers', () => this.#crashStubs(actor)), true);
     if (chance(this.random, 50)) this.spawn('admin', 1, (actor) => this.#operate(actor));
   }
 
-  /** Closes the workers, which must leave nothing behind. */
+  /** Requires that each worker can still use all of its slots, and leaves nothing behind. */
   override async probe(): Promise<void> {
+    this.#isFilling = true;
+    await this.context.cluster.waitFor(() => {
+      const idle = this.#liveWorkers().find(({ running, concurrency }) => running.size < concurrency);
+      return idle && `the worker of ${idle.actor.id} to use all of its ${idle.concurrency} slots`;
+    });
+    this.#isFilling = false;
     this.#isOver = true;
     await this.context.cluster.waitFor(() => {
       const open = [...this.#working].find(({ process: simProcess }) => simProcess.alive);
@@ -120,17 +160,20 @@ class Jobs extends ClientWorkload {
     const name = this.newId(actor);
     const delayMs = chance(random, 25) ? random.below(1_500) : 0;
     const retries = { attempts: 1 + random.below(4), backoffMs: logUniform(random, 1, 300) };
-    const keepsResult = chance(random, 20);
-    const usedId = chance(random, 15) ? [...this.#jobs.values()].at(-1 - random.below(6))?.id : undefined;
+    const keepsResult = chance(random, this.#percents.keep);
+    const keepResultMs = chance(random, 50) ? longKeepMs : logUniform(random, 20, 2_000);
+    const usedId = chance(random, this.#percents.reuse)
+      ? [...this.#jobs.values()].at(-1 - random.below(6))?.id
+      : undefined;
     const options = {
       ...retries,
       delayMs,
       priority: random.below(3),
       ...(chance(random, 50) && { id: name }),
       ...(chance(random, 20) && { attemptTimeoutMs: logUniform(random, 20, 2_000) }),
-      ...(keepsResult && { keepResultMs: 600_000 }),
+      ...(keepsResult && { keepResultMs }),
     };
-    const traits = { isAtomic: chance(random, 50), hasTimeout: 'attemptTimeoutMs' in options };
+    const traits = { isAtomic: chance(random, 50), attemptTimeoutMs: options.attemptTimeoutMs };
     const job: Tracked = { name, ...retries, ...traits, dueMs: this.nowMs + delayMs, runs: [] };
     this.#jobs.set(name, job);
     if (usedId !== undefined) {
@@ -149,7 +192,7 @@ class Jobs extends ClientWorkload {
     else await queue.add(name, { ...options, ...this.limits(actor), ifExists: 'reject' });
     this.log(actor, `adds job ${name}`);
     this.expect(job.id !== undefined, () => `job ${name} was acknowledged, but not stored`);
-    if (keepsResult) this.runIn(actor, () => this.#checkResult(queue, job));
+    if (keepsResult && keepResultMs === longKeepMs) this.runIn(actor, () => this.#checkResult(queue, job));
     return true;
   }
 
@@ -169,6 +212,28 @@ class Jobs extends ClientWorkload {
       const isRight = error instanceof JobFailedError ? candidates().some(({ wasDead }) => wasDead) : isReplaced;
       this.expect(isRight, () => `job ${job.name} has a wrong result: ${error}`);
     }
+  }
+
+  /**
+   * Lets workers die close together, often during the recovery from the previous death. It then
+   * waits for the recovery, so that its own next round cannot make up for one that was missed.
+   */
+  async #crashStubs(actor: Actor): Promise<boolean> {
+    const { random } = this;
+    if (this.#index.waitingCount >= backlogMax) return false;
+    const jobs = Array.from({ length: pick(random, [1, 2, 2, 3]) }, (): Tracked => {
+      const traits = { attempts: 1 + random.below(2), backoffMs: logUniform(random, 1, 300), isAtomic: false };
+      return { name: this.newId(actor).replaceAll('/', '-'), ...traits, isStub: true, dueMs: this.nowMs, runs: [] };
+    });
+    for (const job of jobs) this.#jobs.set(job.name, job);
+    const leases = await Promise.all(jobs.map((job) => startStubWorker(actor.space, job)));
+    for (const lease of leases) {
+      this.runIn(actor, () => actor.space.lease.revoke(lease).catch((error: unknown) => this.tolerate(error)));
+      await (chance(random, 70) ? this.restForCalls(actor, 1 + random.below(3), 400) : this.rest(actor, 400));
+    }
+    const isClaimed = ({ name }: Tracked): boolean => this.history.live.has(`${claimPrefix}${name}/${name}`);
+    while (jobs.some(isClaimed) && !actor.isClosing()) await sleep(actor.clock, 100);
+    return true;
   }
 
   async #operate(actor: Actor): Promise<void> {
@@ -223,9 +288,9 @@ class Jobs extends ClientWorkload {
     const queue = new Queue<string>(actor.space, 'q');
     this.#working.add(actor);
     while (!this.#isOver && !actor.isClosing()) {
-      const open = { actor, freeSinceMs: this.nowMs };
       const concurrency = 1 + this.random.below(3);
       const running = new Set<Job<string>>();
+      const open = { actor, concurrency, running, readyMs: this.nowMs + startupMs, freeSinceMs: this.nowMs };
       let isClosed = false;
       const handler = async (job: Job<string>): Promise<string> => {
         running.add(job);
@@ -245,10 +310,14 @@ class Jobs extends ClientWorkload {
         const isRight = result === data && this.#jobs.get(data)!.end === 'completed';
         this.expect(isRight, () => `${actor.id} reports that job ${data} completed with ${result}`);
       };
-      const worker = queue.work(handler, { concurrency, ttl: 2, onCompleted, onFailed: () => {}, onProblem: () => {} });
+      const onFailed = ({ job: { data }, isDead }: JobFailure<string>): void =>
+        this.expect(!isDead || this.#jobs.get(data)!.wasDead === true, () => `job ${data} is reported as dead`);
+      const worker = queue.work(handler, { concurrency, ttl: 2, onCompleted, onFailed, onProblem: () => {} });
       this.#workers.add(open);
-      do await this.rest(actor, 8_000, () => this.#isOver);
-      while (!this.#isOver && (this.phase !== 'faults' || chance(this.random, 85)));
+      const isEnding = (): boolean => this.#isFilling || this.#isOver;
+      do await this.rest(actor, 8_000, isEnding);
+      while (!isEnding() && (this.phase !== 'faults' || !chance(this.random, this.#percents.close)));
+      await this.#fill(open, queue);
       this.#workers.delete(open);
       this.log(actor, 'closes its worker');
       let isInterrupted = false;
@@ -263,6 +332,16 @@ class Jobs extends ClientWorkload {
     this.#working.delete(actor);
   }
 
+  /** Supplies jobs until all workers are full. */
+  async #fill({ actor, concurrency, running }: OpenWorker, queue: Queue<string>): Promise<void> {
+    for (; this.#isFilling; await sleep(actor.clock, 50)) {
+      if (running.size === concurrency || this.#index.waitingCount >= concurrency) continue;
+      const job = { name: this.newId(actor), attempts: 1, backoffMs: 1, isAtomic: false, dueMs: this.nowMs };
+      this.#jobs.set(job.name, { ...job, runs: [] });
+      await queue.add(job.name, { attempts: job.attempts }).catch((error: unknown) => this.tolerate(error));
+    }
+  }
+
   async #handle(actor: Actor, job: Job<string>): Promise<string> {
     const tracked = this.#jobs.get(job.data)!;
     const run: Run = { actor, job, state: 'running' };
@@ -270,7 +349,12 @@ class Jobs extends ClientWorkload {
     this.#checkStart(tracked, run);
     tracked.runs.push(run);
     this.#recovered(tracked.runs.some((earlier) => !earlier.actor.process.alive && earlier.state === 'running'));
+    const timeoutAtMs = this.nowMs + (tracked.attemptTimeoutMs ?? Number.POSITIVE_INFINITY) + timerSlackMs;
+    const startedMs = this.nowMs;
     await this.stayInSection(actor, this.phase === 'faults' && chance(this.random, 20) ? 5_000 : 100);
+    while (this.#isFilling) await sleep(actor.clock, 50);
+    const isOverdue = this.nowMs > timeoutAtMs && this.hasAccurateClocks && this.hasRunSince(actor, startedMs);
+    this.expect(!isOverdue || job.signal.aborted, () => `job ${job.data} has outlasted its timeout`);
     const dice = this.random.below(10);
     if (dice < 2) {
       run.state = 'failed';
@@ -287,9 +371,11 @@ class Jobs extends ClientWorkload {
     return job.data;
   }
 
-  #checkStart({ name, attempts, backoffMs, dueMs, runs, hasTimeout, addedRevision }: Tracked, run: Run): void {
+  #checkStart(job: Tracked, run: Run): void {
+    const { name, attempts, backoffMs, dueMs, runs, addedRevision } = job;
     const { attempt, token } = run.job;
-    const failures = runs.filter(({ state }) => state === 'failed').length;
+    const hasTimeout = job.attemptTimeoutMs !== undefined;
+    const failures = runs.filter(({ state }) => state === 'failed').length + Number(job.isStub === true);
     const isWasted = attempt > failures + 1 && !hasTimeout && this.calm?.isUndisturbedSince(dueMs - 1_500) === true;
     this.expect(!isWasted, () => `job ${name} runs attempt ${attempt} after ${failures} failures`);
     this.expect(attempt <= attempts, () => `job ${name} has ${attempts} attempts, but runs attempt ${attempt}`);
@@ -310,18 +396,35 @@ class Jobs extends ClientWorkload {
     }
   }
 
-  /** A job that is due must not wait while a worker has a free slot. */
-  #expectClaim(job: Tracked): void {
-    const dueMs = Math.max(job.dueMs, this.nowMs);
-    const runCount = job.runs.length;
+  /**
+   * A job that is due must not wait while a worker has a free slot. Any claim excuses it, because
+   * the workers may be busy with a backlog.
+   */
+  #expectClaim(entry: KeyChange, atMicros: number): void {
+    const dueMs = this.nowMs + Math.max(0, atMicros / 1_000 - this.wallMs);
     const isStarved = (): boolean =>
-      job.runs.length === runCount &&
-      this.#index.isWaiting(job.id!) &&
-      job.end === undefined &&
+      this.history.live.get(entry.key) === entry &&
       !this.#index.isPaused &&
-      this.#pausedMs < dueMs &&
-      [...this.#workers].some(({ actor, freeSinceMs }) => actor.process.alive && freeSinceMs <= dueMs);
-    this.expectWithin(dueMs - this.nowMs + 1.5 * promptMs, () => !isStarved(), `starting job ${job.name}`);
+      this.#busyMs < dueMs &&
+      this.#liveWorkers().some(({ readyMs, freeSinceMs }) => Math.max(readyMs, freeSinceMs) <= dueMs);
+    this.expectWithin(dueMs - this.nowMs + 1.5 * promptMs, () => !isStarved(), `starting job ${entry.key}`);
+  }
+
+  /** The jobs of a worker that is gone must not stay active while another worker runs. */
+  #expectRecovery(worker: string): void {
+    const sinceMs = this.nowMs;
+    const claims = this.history.under(`${claimPrefix}${worker}/`);
+    const isOrphan = ({ key }: KeyChange): boolean =>
+      !this.history.live.has(`${queuePrefix}worker/${key.split('/')[3]}`);
+    this.#overlapped(claims.length > 0 && this.history.under(claimPrefix).filter(isOrphan).length > claims.length);
+    const isMissed = (): boolean =>
+      claims.some(({ key }) => this.history.live.has(key)) &&
+      this.#liveWorkers().some(({ readyMs }) => readyMs <= sinceMs + promptMs);
+    if (claims.length > 0) this.expectWithin(recoveryMs, () => !isMissed(), `recovering the jobs of ${worker}`);
+  }
+
+  #liveWorkers(): OpenWorker[] {
+    return [...this.#workers].filter(({ actor }) => actor.process.alive && !actor.isClosing());
   }
 
   #isOwner({ actor, job, state }: Run): boolean {
@@ -335,7 +438,12 @@ class Jobs extends ClientWorkload {
       this.expect(job.hasEffect !== true, () => `the effect of job ${job.name} was committed twice`);
       job.hasEffect = true;
     }
-    if (key === `${queuePrefix}paused`) this.#pausedMs = this.nowMs;
+    const [, , group, name] = key.split('/');
+    if (group === 'paused' || (group === 'active' && value !== undefined)) this.#busyMs = this.nowMs;
+    if (group === 'worker' && value === undefined) this.#expectRecovery(name!);
+    this.#expired(group === 'expiry' && value === undefined);
+    const [, atMicros] = waitingKey.exec(key) ?? [];
+    if (atMicros !== undefined && value !== undefined) this.#expectClaim(change, Number(atMicros));
     if (!key.startsWith(recordPrefix) || (value !== undefined && previous !== undefined)) return;
     const job = this.#jobs.get(nameOf(previous ?? change))!;
     if (value !== undefined) {
@@ -346,7 +454,6 @@ class Jobs extends ClientWorkload {
       job.id = key.slice(recordPrefix.length);
       job.addedRevision = change.revision;
       job.end = undefined;
-      this.#expectClaim(job);
       return;
     }
     const isUnindexed = (other: KeyChange): boolean =>

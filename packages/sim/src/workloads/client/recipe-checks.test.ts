@@ -13,6 +13,7 @@ import {
   NoResultError,
   Queue,
   UnrecoverableError,
+  type WorkOptions,
 } from '@quorate/recipes/queue';
 import { RateLimiter } from '@quorate/recipes/rate-limiter';
 import * as scheduler from '@quorate/recipes/scheduler';
@@ -41,6 +42,15 @@ function breakHandlers(wrap: Wrap<ActiveJob<unknown>>): Saboteur {
     const { work } = Queue.prototype;
     vi.spyOn(Queue.prototype, 'work').mockImplementation(function (this: Queue<unknown>, handler, options) {
       return work.call(this, (job) => wrap(async (given) => handler(given), job, cluster), options);
+    });
+  };
+}
+
+function breakWorkOptions(change: (options: WorkOptions<unknown>) => WorkOptions<unknown>): Saboteur {
+  return () => {
+    const { work } = Queue.prototype;
+    vi.spyOn(Queue.prototype, 'work').mockImplementation(function (this: Queue<unknown>, handler, options = {}) {
+      return work.call(this, handler, { ...options, ...change(options) });
     });
   };
 }
@@ -132,6 +142,15 @@ const saboteurs = {
       return forged(work.call(this, remember, options), { close });
     });
   },
+  'ignored timeouts': breakHandlers((handle, job) => handle(forged(job, { signal: new AbortController().signal }))),
+  'false dead letters': breakWorkOptions(({ onFailed }) => ({
+    onFailed: (failure) => onFailed?.({ ...failure, isDead: true }),
+  })),
+  'lost slots': breakWorkOptions(() => ({ concurrency: 1 })),
+  'unnoticed crashes': breakWatches((response, cluster) => {
+    const events = response.events.filter(({ kv }) => !String(kv?.key).includes('/worker/'));
+    return cluster.scheduler.nowMs < 3_000 ? response : { ...response, events };
+  }),
 
   'concurrent runs at wrong times': breakRuns((_, handle, run) =>
     Promise.all([run, forged(run, { dueAt: new Date(run.dueAt.getTime() + 1) })].map(handle)),
@@ -142,6 +161,12 @@ const saboteurs = {
     await db.json.put('queue/schedule:tick/last-outcome', outcome);
     await handle(run);
   }),
+  'wrong records': breakRuns(async (db, handle, run) => {
+    const key = 'queue/schedule:tick/last-run';
+    await db.json.put(key, { ...(await db.json.get<object>(key)), dueMs: 0, job: 'other' });
+    await handle(run);
+  }),
+  'extra runs': breakRuns((db) => new Queue(db, 'schedule:tick').add({ dueMs: 0 }, { delayMs: 60_000 })),
   'stuck runs': breakRuns((db, handle, run) => (db.clock.nowMs() < 3_000 ? handle(run) : never())),
 
   'decreasing tokens': breakLocks((body, lock) => body(forged(lock, { token: 1e9 - lock.token }))),
@@ -242,6 +267,11 @@ const cases: [workload: string, saboteur: keyof typeof saboteurs, ...violations:
   ['client-queue', 'early dead letters', 'is dead after 1 of'],
   ['client-queue', 'workers that outlive close', 'after its worker was closed', 'closed while job'],
   ['client-queue', 'stuck handlers', 'waiting for the worker of'],
+  ['client-queue', 'ignored timeouts', 'has outlasted its timeout'],
+  ['client-queue', 'false dead letters', 'is reported as dead'],
+  ['client-queue', 'lost slots', 'to use all of its'],
+  ['client-scheduler', 'wrong records', 'the schedule went back', 'precedes its expression', 'is not the time to run next'],
+  ['client-scheduler', 'extra runs', 'before the previous one had finished'],
   ['client-scheduler', 'concurrent runs at wrong times', 'which is not due', 'overlap'],
   ['client-scheduler', 'early runs', 'which is not due'],
   ['client-scheduler', 'false outcomes', 'is recorded as completed', 'replaced a later one'],
@@ -275,6 +305,7 @@ test.for(cases)('%s reports %s', async ([name, saboteur, ...expected]) => {
 });
 
 test.for<(typeof cases)[number]>([
+  ['client-queue', 'unnoticed crashes', 'recovering the jobs of'],
   ['client-scheduler', 'stuck runs', 'the next run took more than'],
   ['client-restores', 'a stuck recorder', 'the newest series does not restore'],
   ['client-restores', 'no events', 'a watch to follow the replaced cluster'],

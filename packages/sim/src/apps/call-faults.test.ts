@@ -1,0 +1,54 @@
+import { SeededRandom, sleep } from '@quorate/base';
+import { type CallOptions, RpcError, StatusCode } from '@quorate/client';
+import type { Caller } from '@quorate/client/internal';
+import { services } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { clockOf } from '../cluster/host-clock.ts';
+import { Scheduler } from '../scheduler.ts';
+import { CallFaults } from './call-faults.ts';
+
+interface Outcome {
+  appliedCount: number;
+  result?: 'succeeded' | 'unsent' | 'unknown';
+}
+
+/** Makes writes with faults, over a client that fails to send `unsentPercent` of its calls. */
+async function outcomesOf(options: CallOptions, unsentPercent = 0, isActive = true): Promise<string[]> {
+  const [scheduler, random] = [new Scheduler(), new SeededRandom(1)];
+  const clock = clockOf(scheduler, (run) => run);
+  const outcomes = Array.from({ length: 1_000 }, (): Outcome => ({ appliedCount: 0 }));
+  const unary = async (_method: unknown, { key }: { key: Buffer }): Promise<void> => {
+    await sleep(clock, 1);
+    if (random.below(100) < unsentPercent)
+      throw new RpcError({ status: StatusCode.UNAVAILABLE, details: 'no endpoint', endpoint: '', sent: false });
+    outcomes[Number(String(key))]!.appliedCount++;
+  };
+  const rates = { percent: 30, rarePercent: 0 };
+  const faults = new CallFaults({ random, rates, isActive: () => isActive, log: () => {} });
+  const caller = faults.wrap({ clock, unary } as unknown as Caller, { id: 'app', clock, drawDelayMs: () => 50 });
+  for (const [i, outcome] of outcomes.entries()) {
+    caller.unary(services.kv.methods.put, { key: Buffer.from(String(i)) }, options).then(
+      () => (outcome.result = 'succeeded'),
+      (error: RpcError) => (outcome.result = error.sent ? 'unknown' : 'unsent'),
+    );
+  }
+  await scheduler.run(1_000);
+  return [...new Set(outcomes.map(({ result, appliedCount }) => `${result} ${appliedCount}`))].sort();
+}
+
+test('applies a write at most once, and reports what the client could', async () => {
+  expect(await outcomesOf({})).toEqual(['succeeded 1', 'unknown 0', 'unknown 1', 'unsent 0']);
+});
+
+test('repeats a write that allows it, and then never reports it as unsent', async () => {
+  const outcomes = await outcomesOf({ retry: 'always' }, 30);
+  expect(outcomes).toEqual(['succeeded 1', 'succeeded 2', 'unknown 0', 'unknown 1', 'unsent 0']);
+});
+
+test('only delays a write without a timeout', async () => {
+  expect(await outcomesOf({ timeoutMs: Number.POSITIVE_INFINITY })).toEqual(['succeeded 1']);
+});
+
+test('injects nothing after the faults have ended', async () => {
+  expect(await outcomesOf({ retry: 'always' }, 0, false)).toEqual(['succeeded 1']);
+});
