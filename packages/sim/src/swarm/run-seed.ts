@@ -170,6 +170,7 @@ class SeedRun {
     const drills = new RecoveryDrills(cluster, cluster.fork('drills'));
     await (testsClient ? drills.restart() : drills.changeAndRestart());
     for (const workload of this.#workloads) assertNoViolations((await workload.check?.()) ?? []);
+    for (const workload of this.#workloads) await workload.drill?.();
     await this.#checkMembers();
     assertNoViolations(cluster.checkAll());
     if (!testsClient) await drills.corruptLog();

@@ -77,4 +77,6 @@ export interface Workload {
    * requests, because virtual time still runs.
    */
   check?(): readonly string[] | Promise<readonly string[]>;
+  /** Injects faults of its own, and rejects on a violation. Called after the checks of all workloads. */
+  drill?(): Promise<void>;
 }

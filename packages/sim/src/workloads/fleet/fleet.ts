@@ -14,12 +14,12 @@ import { calmOf } from '../topology/calm.ts';
 import { handleFaults, interruptWrites } from '../topology/handle-faults.ts';
 import { embeddedTraits } from '../topology/static-topologies.ts';
 import type { WorkloadType } from '../workload.ts';
+import { FleetDrills } from './fleet-drills.ts';
 import type { ReplicaHost } from './replica-host.ts';
+import { checkSpares, expectStatus, unsettled } from './settled-fleet.ts';
 import { SimFleet } from './sim-fleet.ts';
 
 const sparesMax = 3;
-/** The leader keeps counting a spare that has disappeared for some seconds. */
-const statusAttemptsMax = 30;
 const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
 const crashFault = processFaults.find(({ name }) => name === 'crash')!;
 const fleets = new WeakMap<SimCluster, SimFleet>();
@@ -63,6 +63,7 @@ export const fleetTopology: WorkloadType = {
     if (chance(random, 40)) interruptWrites(context);
     calmOf(cluster)?.planHandovers(() => (fleet.isIdle ? startLeaving(fleet, random) : undefined));
     const { site } = fleet;
+    const drills = new FleetDrills(context, fleet);
     return {
       healed: () => site.healed(),
       waitingFor: () => unsettled(fleet) ?? (hasLastLoss ? 'the loss of a host' : site.waitingFor()),
@@ -73,37 +74,12 @@ export const fleetTopology: WorkloadType = {
       },
       async check() {
         await cluster.waitFor(() => unsettled(fleet));
-        const violations = await site.check();
-        for (const host of fleet.hosts.filter((one) => !fleet.voterHosts.includes(one))) {
-          if (await host.hasData()) violations.push(`${host.sim.name} has data but no seat`);
-        }
-        return violations;
+        return [...(await site.check()), ...(await checkSpares(fleet))];
       },
+      drill: () => drills.run(),
     };
   },
 };
-
-function unsettled(fleet: SimFleet): string | undefined {
-  if (!fleet.isIdle) return `exactly ${fleet.settings.voters} voters and no learner`;
-  const { hosts, voterHosts } = fleet;
-  const isBusy = (host: ReplicaHost): boolean =>
-    host.isLeaving || !host.isOpen || (host.sim.running !== undefined && !voterHosts.includes(host));
-  const busy = hosts.find(isBusy);
-  return busy && `${busy.sim.name} to ${busy.isLeaving ? 'leave' : 'become a voter or a client'}`;
-}
-
-/** Requires that a replica reports the settled fleet as it is. */
-export async function expectStatus({ cluster, hosts, settings, site }: SimFleet, random: Random): Promise<void> {
-  const { db, id } = pick(random, site.apps).handle!;
-  const expected = [settings.voters, settings.voters, hosts.length - settings.voters, false, true].join();
-  for (let attempt = 1; ; attempt++) {
-    const status = await db.cluster.fleetStatus().catch(() => undefined);
-    const found = [status?.seats, status?.voters, status?.spares, status?.handover, status?.canLoseVoter].join();
-    if (found === expected) return;
-    if (attempt === statusAttemptsMax) throw new Error(`${id} reports the fleet's status ${found}, not ${expected}`);
-    await cluster.scheduler.sleep(1_000);
-  }
-}
 
 function fleetFault(
   name: string,

@@ -4,8 +4,8 @@ import { expect, test, vi } from 'vitest';
 import { SimCluster } from '../../cluster/sim-cluster.ts';
 import { FaultInjector } from '../../faults/injector.ts';
 import { Calm } from '../topology/calm.ts';
-import { expectStatus } from './fleet.ts';
 import { checkReadiness } from './readiness-check.ts';
+import { expectStatus } from './settled-fleet.ts';
 import { SimFleet } from './sim-fleet.ts';
 
 /** A fleet whose only host runs no process, and claims to have applied the given member lists. */

@@ -9,7 +9,7 @@
  * - A replica discards its data only after its removal is committed.
  */
 import { formatId, type MemberId, type Random } from '@quorate/base';
-import { type MemberRecord, MessageType } from '@quorate/proto';
+import { type MemberRecord, type Message, MessageType } from '@quorate/proto';
 import type { FleetSettings, Member } from '@quorate/server';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -25,6 +25,14 @@ import { type HostFleet, ReplicaHost } from './replica-host.ts';
 const pollMs = 50;
 /** Time after which the leader must know of a spare. */
 const knownSpareMs = 1_000;
+/** The messages that confirm a leader to a follower, or a follower to a leader. */
+const quorumMessages: ReadonlySet<number> = new Set([
+  MessageType.MSG_APP_RESP,
+  MessageType.MSG_HEARTBEAT_RESP,
+  MessageType.MSG_READ_INDEX_RESP,
+  MessageType.MSG_READ_LEASE,
+  MessageType.MSG_READ_LEASE_RESP,
+]);
 
 export class SimFleet implements HostFleet {
   readonly cluster: SimCluster;
@@ -39,6 +47,8 @@ export class SimFleet implements HostFleet {
   afterHandover: (() => void) | undefined;
   /** Called when a member starts and when the member list changes. */
   onStep: (() => void) | undefined;
+  /** If set, the only hosts that `join` resolves to. */
+  listed: readonly ReplicaHost[] | undefined;
   /** Whether `join` names only a few hosts, instead of resolving to all. */
   readonly #hasSeeds: boolean;
   /** Share of the hosts on which two processes share the directory. */
@@ -49,8 +59,8 @@ export class SimFleet implements HostFleet {
   readonly #replaced: MarkReached;
   readonly #handedOver: MarkReached;
   #hostCount = 0;
-  /** When a follower last responded to a leader. A quorum needs at least one such response. */
-  #followedAtMs = -1;
+  /** When one of `quorumMessages` was last sent or delivered. A quorum needs at least one. */
+  #followedAtMs = Number.NEGATIVE_INFINITY;
   #clusterId: bigint | undefined;
   readonly #incarnations = new Map<MemberId, bigint>();
   /** The most recent member list that any member has applied. */
@@ -75,10 +85,11 @@ export class SimFleet implements HostFleet {
     this.tally = tally;
     this.#hasSeeds = chance(random, 30);
     cluster.members.length = 0;
-    cluster.network.onSent(({ type }) => {
-      const isResponse = type === MessageType.MSG_APP_RESP || type === MessageType.MSG_HEARTBEAT_RESP;
-      if (isResponse) this.#followedAtMs = cluster.scheduler.nowMs;
-    });
+    const observe = ({ type }: Message): void => {
+      if (quorumMessages.has(type)) this.#followedAtMs = cluster.scheduler.nowMs;
+    };
+    cluster.network.onSent(observe);
+    cluster.network.onDelivered(observe);
     this.#poll();
   }
 
@@ -108,10 +119,21 @@ export class SimFleet implements HostFleet {
     return this.#latest.members.length === this.settings.voters && this.isIntact;
   }
 
+  /** Whether the most recent member list has the address of `host`. */
+  isMember({ sim }: ReplicaHost): boolean {
+    return this.#latest.members.some(({ peerUrls }) => peerUrls.includes(sim.url));
+  }
+
+  /** Call only while the fleet is idle. From then on, earlier absences justify no handover. */
+  forgetAbsences(): void {
+    this.#absentMs.clear();
+    this.#replaceable.clear();
+  }
+
   /** Starts a host with an empty disk. Names sort in no relation to their age. */
-  addHost(): ReplicaHost {
+  addHost(processCount: number = chance(this.#random, this.#sharedPercent) ? 2 : 1): ReplicaHost {
     const name = `${'mzafrc'[this.#hostCount % 6]}${++this.#hostCount}`;
-    const host = new ReplicaHost(name, this, chance(this.#random, this.#sharedPercent) ? 2 : 1);
+    const host = new ReplicaHost(name, this, processCount);
     this.hosts.push(host);
     this.#selectMembers();
     this.site.add(host);
@@ -141,7 +163,7 @@ export class SimFleet implements HostFleet {
     const listed = this.#hasSeeds
       ? [...hosts.slice(0, 2), ...hosts.filter((host) => host.hasJoined).slice(0, 1)]
       : hosts;
-    return listed.map(({ sim }) => sim.name);
+    return (this.listed ?? listed).map(({ sim }) => sim.name);
   }
 
   opened({ sim, hasJoined, diskCreatedMs }: ReplicaHost, sinceMs: number): void {
@@ -149,7 +171,9 @@ export class SimFleet implements HostFleet {
     const voters = votersIn(this.#latest.members);
     const violation = checkReadiness(sim.name, diskCreatedMs, voters, (id) => this.#lostMs.get(id));
     if (violation !== undefined && !hasJoined) this.#fail(violation);
-    if (this.#followedAtMs < sinceMs) this.#fail(`${sim.name} opened although the cluster had no quorum`);
+    // A read lease, which ends within an election timeout, confirms a read without a message.
+    const { localReads, electionMs } = this.cluster.config;
+    if (this.#followedAtMs < sinceMs - (localReads ? electionMs : 0)) this.#fail(`${sim.name} opened although the cluster had no quorum`);
   }
 
   started({ sim }: ReplicaHost, { identity }: Member): void {
@@ -266,8 +290,7 @@ export class SimFleet implements HostFleet {
 
   #selectMembers(): void {
     const { members } = this.cluster;
-    const hasSeat = ({ sim }: ReplicaHost): boolean =>
-      this.#latest.members.some(({ peerUrls }) => peerUrls.includes(sim.url));
+    const hasSeat = (host: ReplicaHost): boolean => this.isMember(host);
     const hosts = this.isDisturbed || !this.hosts.some(hasSeat) ? this.hosts : this.hosts.filter(hasSeat);
     members.splice(0, members.length, ...hosts.map(({ sim }) => sim));
   }

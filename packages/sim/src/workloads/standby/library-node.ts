@@ -30,13 +30,18 @@ export class LibraryNode extends MemberNode {
     const stop = new AbortController();
     self.handlers.set('SIGTERM', () => stop.abort());
     this.#crash = undefined;
+    let token = 0;
     const group = new StandbyGroup(db, this.group.stored.name, {
       ...this.options,
       reportsReady: true,
       ...(chance(random, 30) && { stopMs: pick(random, [500, 5_000]) }),
-      onRole: ({ role, reason }) => this.site.log(`${this.name} is ${role}: ${reason}`),
+      onRole: (change) => {
+        token = change.token ?? token;
+        this.site.log(`${this.name} is ${change.role}: ${change.reason}`);
+      },
       onDeadline: (deadlineMs) => {
         this.#deadlineMs = deadlineMs;
+        this.group.deadlines.promised(token, this.site.nowMs, (deadlineMs - clock.nowMs()) / this.host.rate);
       },
       onProblem: () => {},
     });

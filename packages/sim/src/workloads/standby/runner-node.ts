@@ -102,6 +102,9 @@ export class RunnerNode extends MemberNode {
         site.reached(cause === 'guard died' ? 'a guard dies while active' : 'a guard outlives its runner while active');
       program?.checks.aborted(cause);
     };
+    let token = 0;
+    const promised = ({ endsAtMs }: { readonly endsAtMs: number }): void =>
+      group.deadlines.promised(token, site.nowMs, (endsAtMs - this.host.clock.nowMs) / this.host.rate);
     return {
       spawned: (child, isGuard) => {
         if (!isGuard) return;
@@ -111,9 +114,11 @@ export class RunnerNode extends MemberNode {
       },
       sentToGuard: (guard, message: ToGuard) => {
         if (message.kind === 'kill') programs.get(guard)?.checks.aborted('kill requested');
+        if (message.kind === 'renewed') promised(message.limits);
         if (message.kind !== 'run') return;
         const { STANDBY_TOKEN, STANDBY_SLOT, STANDBY_KEY: key = '' } = message.environment ?? {};
-        const token = Number(STANDBY_TOKEN);
+        token = Number(STANDBY_TOKEN);
+        promised(message.limits);
         const isShared = this.#programs.some(({ isRunning }) => isRunning);
         const program = new Program({
           site,

@@ -4,6 +4,7 @@ import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import type { StandbyMemberOptions } from '@quorate/standby';
 import type { WorkloadContext } from '../workload.ts';
+import { DeadlineChecks } from './checks/deadline-checks.ts';
 import type { PolicyChecks } from './checks/policy-checks.ts';
 import { SafetyChecks } from './checks/safety-checks.ts';
 import { StoredGroup } from './checks/stored-group.ts';
@@ -12,6 +13,7 @@ import { StoredGroup } from './checks/stored-group.ts';
 export interface Group {
   readonly stored: StoredGroup;
   readonly safety: SafetyChecks;
+  readonly deadlines: DeadlineChecks;
   /** Set while the cluster is known to be healthy. */
   policy?: PolicyChecks | undefined;
   readonly fail: (violation: string) => void;
@@ -40,6 +42,9 @@ const rarePaths = {
   'a live lease is revoked': 10,
   'a member leaves gracefully while active': 10,
   'a host is drained from all groups': 5,
+  'a role moves to another lease': 10,
+  'a transaction arrives late': 10,
+  'a heartbeat is revoked': 10,
 };
 
 export type RarePath = keyof typeof rarePaths;
@@ -56,6 +61,8 @@ export class Site {
   phase: 'faults' | 'recovery' | 'calm' | 'idle' | 'over' = 'faults';
   /** Called at each step of a role change on a host, which is a good moment for a fault. */
   onTransition: ((group: string, host: string) => void) | undefined;
+  /** Called when the key of one of a group's roles has been written or deleted. */
+  onRoleChange: ((group: string) => void) | undefined;
   /** Called with the previous settings when those of a group have been written. */
   onSettings: ((group: Group, before: StoredGroup['settings']) => void) | undefined;
   readonly #paths = new Map<string, () => void>();
@@ -81,7 +88,8 @@ export class Site {
     const stored = new StoredGroup(name, members);
     const fail = (violation: string): void =>
       this.context.scheduler.fail(new Error(`standby: in ${name}, ${violation}`));
-    const group = { stored, safety: new SafetyChecks(stored, fail), fail };
+    const safety = new SafetyChecks(stored, fail);
+    const group = { stored, safety, deadlines: new DeadlineChecks(stored, safety, fail), fail };
     this.groups.set(name, group);
     this.stored.set(name, stored);
     return group;
@@ -96,10 +104,20 @@ export class Site {
   }
 
   check(): void {
-    for (const { safety, policy } of this.groups.values()) {
+    for (const { safety, deadlines, policy } of this.groups.values()) {
       safety.check();
+      deadlines.check(this.nowMs, (lease) => this.#leaseLeftMs(lease));
       policy?.check(this.nowMs);
     }
+  }
+
+  #leaseLeftMs(lease: bigint): number | undefined {
+    const { cluster } = this.context;
+    const leases = cluster.leader()?.serving?.state.leases;
+    if (leases?.has(lease) !== true) return undefined;
+    // A deposed leader does not see renewals, and the remaining time is rounded down.
+    const isCurrent = cluster.members.length === 1 || this.phase === 'calm';
+    return 1_000 * Math.min(leases.ttlOf(lease), isCurrent ? leases.remainingOf(lease) + 1 : Number.POSITIVE_INFINITY);
   }
 
   #recorded(changes: readonly Change[]): void {
@@ -112,11 +130,18 @@ export class Site {
       const { settings } = group.stored;
       const slot = rest[0] === 'active' ? group.stored.slots[Number(rest[1])] : undefined;
       const previous = slot?.latest;
+      const previousLease = previous?.lease;
       group.safety.changing(change);
       group.stored.apply(change, this.nowMs);
       isRelevant = true;
       if (rest[0] !== 'known') this.log(`${name}/${change.key} ${describe(change.record)}`);
       if (change.key === 'settings') this.onSettings?.(group, settings);
+      if (slot !== undefined) this.onRoleChange?.(name);
+      const hasMoved = previous?.lease !== previousLease;
+      if (hasMoved) this.reached('a role moves to another lease');
+      // The holders are about to react, or are in the middle of it.
+      if (hasMoved || (type === 'put' && ['settings', 'orders'].includes(rest[0]!)))
+        for (const holder of group.stored.holders) this.onTransition?.(name, holder.name);
       if (slot?.holder === undefined || slot.holder === previous) continue;
       this.context.tally('standby roles acquired');
       if (previous !== undefined && previous.releasedMs === undefined)

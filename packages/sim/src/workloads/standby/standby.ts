@@ -14,6 +14,7 @@ import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { checkIdle } from './checks/admin-checks.ts';
 import { PolicyChecks, type Reason } from './checks/policy-checks.ts';
 import { HostFaults } from './host-faults.ts';
+import { LateWrites } from './late-writes.ts';
 import { drawMember, drawPlan } from './layout.ts';
 import { LibraryNode } from './library-node.ts';
 import type { MemberNode } from './member-node.ts';
@@ -141,7 +142,7 @@ class StandbyWorkload implements Workload {
     }
     await scheduler.sleep(calmMs);
     for (const group of site.groups.values()) group.policy = undefined;
-    if (cluster.members.length === 1 && chance(site.random, 30)) await this.#idle();
+    if (cluster.members.length === 1 && chance(site.random, 60)) await this.#idle();
     site.phase = 'over';
     for (const host of this.#hosts) this.#faults!.reset(host);
     this.#operatorApp.crash();
@@ -164,12 +165,27 @@ class StandbyWorkload implements Workload {
     const startMs = site.nowMs;
     site.phase = 'idle';
     await Promise.all([...site.groups.values()].map((group) => this.#operator!.relax(group)));
+    if (chance(site.random, 60)) this.#revokeHeartbeats();
     await site.context.scheduler.sleep(idleMs);
     // An earlier fault can still end a process, whose long lease then blocks its name.
     if (this.#nodes.some(({ diedMs }) => diedMs > startMs)) return;
     for (const { stored, fail } of site.groups.values()) {
       const violation = checkIdle(stored, startMs + 30_000);
       if (violation !== undefined) fail(violation);
+    }
+  }
+
+  /** An etcd leader can revoke any lease early. The next heartbeat must restore the key. */
+  #revokeHeartbeats(): void {
+    const site = this.#site;
+    const { cluster, trace } = site.context;
+    const { truth, requests, members } = cluster;
+    for (const { group, host, name } of this.#nodes) {
+      const record = truth.recordAt(`standby/${group.stored.name}/can-write/${host.name}`, truth.lastRevision);
+      if (record === undefined || chance(site.random, 50)) continue;
+      trace.addFault(`the heartbeat of ${name} is revoked`);
+      site.reached('a heartbeat is revoked');
+      void requests.send(members[0]!, services.lease.methods.leaseRevoke, { id: record.lease });
     }
   }
 
@@ -191,6 +207,8 @@ class StandbyWorkload implements Workload {
     const faults = new HostFaults(site, this.#nodes);
     this.#faults = faults;
     for (const host of this.#hosts) host.watchdog.onReset = () => this.#resetByWatchdog(host);
+    const lateWrites = new LateWrites(site, this.#nodes);
+    site.onRoleChange = (group) => lateWrites.changed(group);
     const strikePercent = pick(random, [3, 8, 15]);
     site.onTransition = (group, host) => {
       if (!chance(random, site.phase === 'faults' ? strikePercent : strikePercent / 3)) return;

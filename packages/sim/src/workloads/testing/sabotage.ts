@@ -90,6 +90,7 @@ async function violationsOf(
     for (const workload of workloads) violations.push(workload.waitingFor?.() ?? '');
     for (const workload of workloads) violations.push(...((await workload.check?.()) ?? []));
     for (const workload of workloads) await workload.probe?.();
+    for (const workload of workloads) await workload.drill?.();
   };
   cluster.start();
   void finish()

@@ -37,6 +37,12 @@ export function calmOf(cluster: SimCluster): Calm | undefined {
   return calms.get(cluster);
 }
 
+/** Whether exactly-once writes are on, without limits that could make a retry fail. */
+export function retriesEveryWrite({ exactlyOnce, sessionTtlMs, sessionBytesMax }: SimCluster['config']): boolean {
+  const hasLimits = sessionTtlMs < memberDefaults.sessionTtlMs || sessionBytesMax < memberDefaults.sessionBytesMax;
+  return exactlyOnce !== 'off' && !hasLimits;
+}
+
 export class Calm implements Workload {
   readonly #context: WorkloadContext;
   #sinceMs = Number.POSITIVE_INFINITY;
@@ -64,9 +70,7 @@ export class Calm implements Workload {
   /** In most seeds with exactly-once writes, calls `handOver` every few seconds. */
   planHandovers(handOver: () => string | undefined): void {
     const { cluster, scheduler, random, trace } = this.#context;
-    const { exactlyOnce, sessionTtlMs, sessionBytesMax } = cluster.config;
-    const hasLimits = sessionTtlMs < memberDefaults.sessionTtlMs || sessionBytesMax < memberDefaults.sessionBytesMax;
-    if (exactlyOnce === 'off' || hasLimits || chance(random, 25)) return;
+    if (!retriesEveryWrite(cluster.config) || chance(random, 25)) return;
     const next = (): void => {
       const text = this.isInEffect ? handOver() : undefined;
       if (text !== undefined) {

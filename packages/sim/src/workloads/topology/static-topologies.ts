@@ -9,6 +9,7 @@ import { AppHost } from './app-host.ts';
 import { calmOf } from './calm.ts';
 import { EmbeddedTopology } from './embedded-topology.ts';
 import { handleFaults, interruptWrites, stopOwner } from './handle-faults.ts';
+import { TakeoverDrills } from './takeover-drills.ts';
 
 /** The properties of all embedded topologies. */
 export const embeddedTraits: Omit<WorkloadType, 'name' | 'start'> = {
@@ -55,5 +56,6 @@ function start(context: WorkloadContext, name: string, shared: boolean): Workloa
   interruptWrites(context);
   // With more members, a takeover could also need an election.
   if (shared && size === 1) calmOf(cluster)?.planHandovers(() => stopOwner(cluster, random));
-  return topology;
+  const drills = shared ? new TakeoverDrills(context, topology) : undefined;
+  return Object.assign(topology, { drill: async () => await drills?.run() });
 }

@@ -64,6 +64,7 @@ export class SafetyChecks {
     const text = record?.value.toString();
     if (slot === undefined) return;
     if (kind === 'state') this.#checkSave(slot.holder, slot.state, text);
+    if (kind === 'last' && text !== undefined) this.#checkRelease(slot.latest, JSON.parse(text).token);
     if (kind !== 'active' || text === undefined) return;
     const { name, phase, ordered } = JSON.parse(text);
     if (group.members.get(name)?.lease === undefined) this.#fail(`${name} holds a role without being a member`);
@@ -88,10 +89,12 @@ export class SafetyChecks {
     for (const [term, instance] of this.#live) {
       const { name, token, slot, endedMs, releasedMs, lease } = term;
       const { latest } = this.#group.slots[slot]!;
+      if (endedMs === undefined && instance.isRunning && this.#group.members.get(name)?.lease !== lease)
+        this.#fail(`the role of ${name} is not attached to the lease of its member key`);
       if (releasedMs !== undefined && !instance.isCleanedUp)
         this.#fail(`${name} releases token ${token} before its cleanup`);
       if (instance.isStopping && instance.isCleanedUp && releasedMs !== undefined) this.#live.delete(term);
-      if (this.#isUnprotected(term, latest!)) this.#live.delete(term);
+      if (this.isUnprotected(term, latest!)) this.#live.delete(term);
       if (!this.#live.has(term) || endedMs === undefined || !instance.isRunning || instance.isUnstoppable) continue;
       if (latest !== term)
         this.#fail(`two are active: ${name} still runs with token ${token}, and ${latest!.name} has ${latest!.token}`);
@@ -103,9 +106,14 @@ export class SafetyChecks {
    * A member that did not see a lease being revoked early waits only for the current failover
    * delay, and not at all for a previous process with its own name.
    */
-  #isUnprotected(term: Term, successor: Term): boolean {
+  isUnprotected(term: Term, successor: Term): boolean {
     if (successor === term || term.releasedMs !== undefined || !this.revoked.has(term.lease)) return false;
     return successor.name === term.name || this.#group.delayShortenedMs > term.endedMs! - 2_000 * failoverDelayMax;
+  }
+
+  #checkRelease(latest: Term | undefined, token: number | undefined): void {
+    if (token !== undefined && token !== latest?.token)
+      this.#fail(`the release of token ${token} is recorded after token ${latest?.token} was acquired`);
   }
 
   /** States are `TOKEN.SEQUENCE`. The first one may be a file that an earlier term left behind. */

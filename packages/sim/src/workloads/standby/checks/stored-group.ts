@@ -90,6 +90,8 @@ export class StoredGroup {
   readonly options: ReadonlyMap<string, StandbyMemberOptions>;
   settings: StoredSettings = defaults;
   settingsChangedMs = 0;
+  /** The longest failover delay that has been stored, in seconds. */
+  longestDelay = 0;
   delayShortenedMs: number = Number.NEGATIVE_INFINITY;
   readonly members: Map<string, StoredMember> = new Map();
   /** Whether each member that ever joined has left gracefully. */
@@ -123,6 +125,7 @@ export class StoredGroup {
       this.settings = { ...defaults, ...fields };
       if (this.settingsChangedMs > 0 && this.settings.failoverDelay < failoverDelay) this.delayShortenedMs = nowMs;
       this.settingsChangedMs = nowMs;
+      this.longestDelay = Math.max(this.longestDelay, this.settings.failoverDelay);
     } else if (kind === 'members' && record !== undefined) {
       const before = this.members.get(name);
       const { failing, failures } = fields;

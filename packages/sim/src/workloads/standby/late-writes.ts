@@ -1,0 +1,46 @@
+/**
+ * Applies transactions of the members a second time, at a later step of their group. A member retries
+ * after a timeout, so to the cluster this looks like a first attempt that was delayed.
+ */
+import { services, type TxnRequest } from '@quorate/proto';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
+import type { MemberNode } from './member-node.ts';
+import type { Site } from './site.ts';
+
+const { txn } = services.kv.methods;
+/** Number of recent transactions that are kept for each group. */
+const keptMax = 12;
+
+export class LateWrites {
+  readonly #site: Site;
+  readonly #percent: number;
+  readonly #recent = new Map<string, { readonly name: string; readonly request: TxnRequest }[]>();
+
+  constructor(site: Site, nodes: readonly MemberNode[]) {
+    this.#site = site;
+    this.#percent = pick(site.random, [0, 10, 30]);
+    for (const { app, group, name } of nodes) {
+      const recent = this.#recent.get(group.stored.name) ?? [];
+      this.#recent.set(group.stored.name, recent);
+      app.onRequest = (path, request) => {
+        if (path === txn.path && recent.push({ name, request: request as TxnRequest }) > keptMax) recent.shift();
+      };
+    }
+  }
+
+  /** Call when a role of `group` changes. The policy checks allow no delays, so this ends with the faults. */
+  changed(group: string): void {
+    const site = this.#site;
+    const { cluster, scheduler, trace } = site.context;
+    for (const { name, request } of this.#recent.get(group)!) {
+      if (site.phase !== 'faults' || !chance(site.random, this.#percent)) continue;
+      scheduler.after(logUniform(site.random, 1, 300) - 1, () => {
+        const leader = cluster.leader();
+        if (leader === undefined || site.phase !== 'faults') return;
+        trace.add(`an earlier transaction of ${name} arrives late`);
+        site.reached('a transaction arrives late');
+        void cluster.requests.send(leader, txn, request);
+      });
+    }
+  }
+}
