@@ -30,7 +30,13 @@ const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: 
     suite: 'quick',
     except: ['packages/*/src/**/*fuzz.test.ts', 'packages/backup/src/continuous/continuity.test.ts'],
   },
-  'unit-alone': { suite: 'quick', except: ['test/{legacy-history,mutants,suites,summary-reporter}.test.ts'] },
+  'unit-alone': {
+    suite: 'quick',
+    except: [
+      'test/{legacy-history,mutants,suites,summary-reporter}.test.ts',
+      'packages/sim/src/workloads/topology/drill-checks.test.ts',
+    ],
+  },
   'sim-sample': { suite: 'quick', except: [] },
   sim: { suite: 'full', except: ['test/sim/{crash-replay,swarm}.test.ts'] },
   crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },

@@ -229,7 +229,7 @@ export class FleetDrills {
   #takeAway(host: ReplicaHost): void {
     const { cluster, injector, random, trace } = this.#context;
     const { hosts, voterHosts } = this.#fleet;
-    if (chance(random, 30)) return this.#keepDown(host);
+    if (chance(random, 30)) return void this.#keepDown(host);
     // Without pre-vote, a voter that still reaches a learner can depose each leader.
     const isPartial = voterHosts.includes(host) && cluster.config.preVote && chance(random, 65);
     trace.addFault(`${host.sim.name} is partitioned from ${isPartial ? 'the voters' : 'all hosts'}`);

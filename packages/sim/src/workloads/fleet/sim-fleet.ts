@@ -173,7 +173,8 @@ export class SimFleet implements HostFleet {
     if (violation !== undefined && !hasJoined) this.#fail(violation);
     // A read lease, which ends within an election timeout, confirms a read without a message.
     const { localReads, electionMs } = this.cluster.config;
-    if (this.#followedAtMs < sinceMs - (localReads ? electionMs : 0)) this.#fail(`${sim.name} opened although the cluster had no quorum`);
+    if (this.#followedAtMs < sinceMs - (localReads ? electionMs : 0))
+      this.#fail(`${sim.name} opened although the cluster had no quorum`);
   }
 
   started({ sim }: ReplicaHost, { identity }: Member): void {

@@ -32,8 +32,12 @@ export class LateWrites {
   changed(group: string): void {
     const site = this.#site;
     const { cluster, scheduler, trace } = site.context;
-    for (const { name, request } of this.#recent.get(group)!) {
+    const recent = this.#recent.get(group)!;
+    for (const sent of [...recent]) {
       if (site.phase !== 'faults' || !chance(site.random, this.#percent)) continue;
+      const { name, request } = sent;
+      // A late write can change a role, so repeating it would start a chain reaction.
+      recent.splice(recent.indexOf(sent), 1);
       scheduler.after(logUniform(site.random, 1, 300) - 1, () => {
         const leader = cluster.leader();
         if (leader === undefined || site.phase !== 'faults') return;

@@ -45,7 +45,7 @@ export class TakeoverDrills {
   async #takeOver({ apps }: AppHost, exit: (typeof exits)[number]): Promise<void> {
     const { cluster, scheduler, random, trace } = this.#context;
     const owner = apps.find(({ holdsLock }) => holdsLock)!;
-    const { process } = owner.handle!;
+    const { process: exiting } = owner.handle!;
     const pending = new Set(apps.flatMap(({ handle }) => handle ?? []));
     const state = { isOver: false };
     for (const handle of pending) {
@@ -57,9 +57,9 @@ export class TakeoverDrills {
     if (exit === 'closes' || exit === 'is killed while it closes') owner.close();
     if (exit === 'freezes and is killed') owner.pause(freezeMsMax);
     if (exit !== 'is killed') await scheduler.sleep(logUniform(random, 1, owner.isPaused ? freezeMsMax : 200));
-    if (exit !== 'closes' && process.alive) owner.crash();
+    if (exit !== 'closes' && exiting.alive) owner.crash();
     state.isOver = true;
-    await cluster.waitFor(() => (process.alive ? `${owner.name} to exit` : undefined), serviceMsMax);
+    await cluster.waitFor(() => (exiting.alive ? `${owner.name} to exit` : undefined), serviceMsMax);
     if (chance(random, 40)) await this.#killSuccessor(apps);
     await cluster.waitFor(() => {
       const waiting = [...pending].find((handle) => !handle.isClosing());

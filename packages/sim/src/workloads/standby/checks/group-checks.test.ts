@@ -1,6 +1,7 @@
 import type { StandbyStatus } from '@quorate/standby';
 import { expect, test } from 'vitest';
 import { checkIdle, checkSettings, checkStatus, checkSummary, stayedActive, wasActive } from './admin-checks.ts';
+import { DeadlineChecks } from './deadline-checks.ts';
 import { PolicyChecks } from './policy-checks.ts';
 import { type Instance, SafetyChecks } from './safety-checks.ts';
 import { StoredGroup, type StoredSettings } from './stored-group.ts';
@@ -16,10 +17,14 @@ class Fixture {
   );
   readonly other = new StoredGroup('h', [{ name: 'a' }]);
   readonly safety = new SafetyChecks(this.group, (violation) => void this.violations.push(violation));
+  readonly deadlines = new DeadlineChecks(this.group, this.safety, (violation) => void this.violations.push(violation));
   readonly down = new Set<string>();
   readonly policy: PolicyChecks;
   nowMs = 1;
   revision = 0;
+  /** The lease to which the next writes attach their keys. */
+  lease = 1n;
+  leaseLeftMs: number | undefined;
   token = 0;
   holder = '';
   instance!: FakeInstance;
@@ -46,7 +51,7 @@ class Fixture {
     for (const [key, value] of Object.entries(values)) {
       const text = typeof value === 'string' ? value : JSON.stringify(value);
       const record =
-        value === null ? undefined : { value: Buffer.from(text), lease: 1n, createRevision: this.revision };
+        value === null ? undefined : { value: Buffer.from(text), lease: this.lease, createRevision: this.revision };
       this.safety.changing({ key, record });
       this.group.apply({ key, record }, this.nowMs);
     }
@@ -106,9 +111,28 @@ class Fixture {
     return this.wait(200);
   }
 
+  /** Ends the role of h. */
+  unfollow(): this {
+    this.other.apply({ key: 'active/0', record: undefined }, this.nowMs);
+    return this.wait(0);
+  }
+
+  promise(leftMs: number, leaseLeftMs?: number): this {
+    this.leaseLeftMs = leaseLeftMs;
+    this.deadlines.promised(this.token, this.nowMs, leftMs);
+    return this.wait(0);
+  }
+
+  /** Revokes the lease of the holder, whose program then stops. */
+  revoke(): this {
+    this.safety.revoked.add(this.lease);
+    return this.stop().crash();
+  }
+
   wait(durationMs: number): this {
     for (const endMs = this.nowMs + durationMs; ; this.nowMs += 100) {
       this.safety.check();
+      this.deadlines.check(this.nowMs, () => this.leaseLeftMs);
       this.policy.check(this.nowMs);
       if (this.nowMs >= endMs) return this;
     }
@@ -130,10 +154,29 @@ test('accepts a drain, a failure, and a failover after a crash', () => {
   expect(fixture.violations).toEqual([]);
 });
 
+test('accepts a takeover after the deadline, or after a release', () => {
+  const fixture = new Fixture().run('a').promise(2_000, 2_000).revoke().wait(2_000);
+  fixture.run('b').promise(2_000).fail().run('c');
+  expect(fixture.violations).toEqual([]);
+});
+
+test.each([
+  [100, []],
+  [200, ['a releases token 5 without a reason']],
+])('judges a move for a constraint that is set %i ms after its conflict has ended', (afterMs, violations) => {
+  const fixture = new Fixture().run('a').follow().unfollow().wait(afterMs);
+  fixture.set({ apart: ['h'] }).stop();
+  expect(fixture.release().violations).toEqual(violations);
+});
+
 test.each<[string, (fixture: Fixture) => unknown]>([
   ['two are active', (f) => f.run('a').crash().run('b')],
   ['after its lease has ended', (f) => f.run('a').crash()],
   ['before its cleanup', (f) => f.run('a').change({ isRunning: false }).release()],
+  ['not attached to the lease', (f) => Object.assign(f.run('a'), { lease: 2n }).write({ 'members/a': {} })],
+  ['is recorded after token', (f) => f.run('a').write({ 'last/0': { name: 'b', token: f.token - 1 } })],
+  ['b takes over before the deadline of a', (f) => f.run('a').promise(2_000).revoke().wait(1_800).run('b')],
+  ['its lease can expire sooner', (f) => f.run('a').promise(2_000, 1_900)],
   ['which it did not acquire', (f) => f.acquire('a').start('b')],
   ['twice', (f) => f.run('a').start()],
   ['without being a member', (f) => f.write({ 'members/a': null }).acquire('a')],

@@ -6,6 +6,7 @@
 import { Conditions, type Fail } from './conditions.ts';
 import { candidatesOf, type Groups, isAvailable, isPlaceable, preferenceOf, rankOf, servesRealm } from './rules.ts';
 import { type Instance, includesState, type SafetyChecks } from './safety-checks.ts';
+import { SkewedViews } from './skewed-views.ts';
 import { failoverDelayMax, type StoredGroup, type StoredMember, type Term } from './stored-group.ts';
 
 /** What the checks know about the process of a member. */
@@ -49,6 +50,7 @@ export class PolicyChecks {
   readonly #options: PolicyOptions;
   readonly #group: StoredGroup;
   readonly #conditions = new Conditions();
+  readonly #skewedViews = new SkewedViews(lagMs);
   readonly #tenures = new Map<Term, Tenure>();
   /** When each member was last a candidate. */
   readonly #candidateMs = new Map<string, number>();
@@ -80,6 +82,16 @@ export class PolicyChecks {
     for (const name of group.options.keys()) this.#checkMember(name);
     for (const [term, tenure] of this.#tenures) this.#checkHolder(term, tenure, candidates);
     for (let slot = 0; slot < group.settings.actives; slot++) this.#checkVacancy(slot, candidates);
+    for (const view of this.#skewedViews.observe(this.#options.groups, nowMs)) this.#allowFor(view);
+  }
+
+  /** Allows the moves that are right in a view that a member may have. None of them is required. */
+  #allowFor(view: Groups): void {
+    const group = view.get(this.#group.name)!;
+    const candidates = candidatesOf(view, group);
+    for (const name of candidates) this.#candidateMs.set(name, this.#nowMs);
+    for (const [term, tenure] of this.#tenures)
+      if (group.termOf(term.name)?.token === term.token) this.#observeReasons(term, tenure, candidates, view);
   }
 
   #track(term: Term): void {
@@ -184,7 +196,7 @@ export class PolicyChecks {
     const instance = this.#instanceOf(term);
     tenure.failures = group.members.get(name)?.failures ?? 0;
     tenure.isDisturbed ||= !this.#isHealthy(name);
-    const due = this.#observeReasons(term, tenure, candidates);
+    const due = this.#observeReasons(term, tenure, candidates, groups);
     if (!this.#isHealthy(name)) return;
     const who = `${name} with token ${token}`;
     if (instance === undefined) return void this.#limit(`${who} has not started its program`, actionMs);
@@ -231,8 +243,8 @@ export class PolicyChecks {
   }
 
   /** Records the reasons that allow the holder to leave, and returns one that requires it to. */
-  #observeReasons(term: Term, tenure: Tenure, candidates: readonly string[]): Reason | undefined {
-    const reasons = this.#reasons(term, candidates);
+  #observeReasons(term: Term, tenure: Tenure, candidates: readonly string[], groups: Groups): Reason | undefined {
+    const reasons = this.#reasons(term, candidates, groups);
     let due: Reason | undefined;
     for (const [reason, isDue] of reasons) {
       tenure.reasons.add(reason);
@@ -243,13 +255,13 @@ export class PolicyChecks {
   }
 
   #mayLeave(term: Term, candidates: readonly string[]): boolean {
-    return this.#reasons(term, candidates).length > 0;
+    return this.#reasons(term, candidates, this.#options.groups).length > 0;
   }
 
   /** Lists the reasons that allow the holder to leave now, and whether each requires it. */
-  #reasons({ name, slot, token, isOrdered }: Term, candidates: readonly string[]): [Reason, isDue: boolean][] {
-    const { groups } = this.#options;
-    const group = this.#group;
+  #reasons(term: Term, candidates: readonly string[], groups: Groups): [Reason, isDue: boolean][] {
+    const { name, slot, token, isOrdered } = term;
+    const group = groups.get(this.#group.name)!;
     const { settings, holders, members } = group;
     const { order } = group.slots[slot]!;
     const reasons: [Reason, boolean][] = [];

@@ -101,6 +101,7 @@ export class StoredGroup {
   readonly slots: StoredSlot[] = [{}, {}];
   /** All terms by token. */
   readonly terms: Map<number, Term> = new Map();
+  #snapshot: StoredGroup | undefined;
 
   constructor(name: string, options: readonly StandbyMemberOptions[]) {
     this.name = name;
@@ -109,6 +110,17 @@ export class StoredGroup {
 
   get holders(): Term[] {
     return this.slots.flatMap(({ holder }) => holder ?? []);
+  }
+
+  /** A copy of the state that decisions depend on. It is the same object until that state changes. */
+  get snapshot(): StoredGroup {
+    this.#snapshot ??= Object.assign(new StoredGroup(this.name, [...this.options.values()]), {
+      settings: this.settings,
+      members: new Map(this.members),
+      writers: new Set(this.writers),
+      slots: this.slots.map((slot) => ({ ...slot, holder: slot.holder && { ...slot.holder } })),
+    });
+    return this.#snapshot;
   }
 
   termOf(name: string): Term | undefined {
@@ -120,6 +132,7 @@ export class StoredGroup {
     const text = record?.value.toString();
     const fields = text?.startsWith('{') ? JSON.parse(text) : undefined;
     const slot = this.slots[Number(name)]!;
+    if (kind !== 'state' && kind !== 'known') this.#snapshot = undefined;
     if (kind === 'settings') {
       const { failoverDelay } = this.settings;
       this.settings = { ...defaults, ...fields };
