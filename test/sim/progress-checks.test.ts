@@ -1,18 +1,34 @@
-/** Stalls each step that the simulator waits for, and requires the run to name that step. */
-import { Election, Namespace, Values, type Watcher } from '@quorate/client';
-import { type RangeResponse, services } from '@quorate/proto';
+/**
+ * Stalls each step that the simulator waits for, and requires the run to name that step. Also feeds
+ * wrong results to the checks of local reads and of client calls.
+ */
+import {
+  CompactedError,
+  Election,
+  Kv,
+  KvError,
+  Lease,
+  LiveMap,
+  type MapChange,
+  Namespace,
+  StoreReplacedError,
+  Values,
+  type Watcher,
+  type WatchUpdate,
+} from '@quorate/client';
+import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
 import { Member } from '@quorate/server';
 import { appsOf, deployerOperations, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import type { Quorate } from 'quorate/internal';
-import { afterEach, describe, expect, test, vi } from 'vitest';
-import { at, type Case, errors, members, override, responses, type Tamper, unsent, violationOf } from './tampering.ts';
+import { afterEach, describe, expect, type MockInstance, test, vi } from 'vitest';
+import { at, type Case, errors, override, responses, type Tamper, unsent, violationOf } from './tampering.ts';
 
 type OperationContext = Parameters<(typeof deployerOperations)[number]['run']>[0];
 
-const { range, txn } = services.kv.methods;
-const { leaseGrant, leaseKeepAlive, leaseTimeToLive } = services.lease.methods;
+const { put, range, txn } = services.kv.methods;
+const { leaseGrant, leaseKeepAlive, leaseLeases, leaseTimeToLive } = services.lease.methods;
 const { memberAdd, memberList, memberPromote, memberRemove } = services.cluster.methods;
 const { alarm, defragment, moveLeader } = services.maintenance.methods;
 const healed = /^all faults end/;
@@ -25,7 +41,7 @@ const clusterCases: Case[] = [
   [/waiting for m\d to step down/, responses(range, (_, __, cluster) => claimLeadership(cluster)), 3],
   [/waiting for all members to converge/, at(restarted, stallStartups)],
   [/waiting for convergence/, crashAfterConvergence],
-  [/waiting for m1 to commit its store/, members(({ state }) => override(state.backend, 'stagedCount', 1))],
+  [/waiting for m1 to commit its store/, whilePolling(reportStagedWrites)],
   [/a defragmentation kept failing/, errors(defragment, 'timeout')],
   [/a leadership transfer kept failing/, errors(moveLeader, 'timeout')],
   [/waiting for m1 to refuse to start/, at(/is corrupt$/, stallStartups)],
@@ -34,7 +50,7 @@ const clusterCases: Case[] = [
 const workloadCases: Record<string, Case[]> = {
   auth: [[/waiting for users to be served/, errors(services.auth.methods.authEnable, 'timeout')]],
   discovery: [
-    [/waiting for all hosts to be voters/, at(healed, members(listLearnersOnly)), 3],
+    [/waiting for all hosts to be voters/, whilePolling(listLearnersOnly), 3],
     [/waiting for the old disk to be rejected/, at(/^the old disk/, stallStartups), 3],
     [/waiting for an empty cluster to bootstrap/, at(/without their volumes/, stallStartups), 3],
   ],
@@ -74,19 +90,58 @@ const workloadCases: Record<string, Case[]> = {
     [/a write to replaceable failed/, errors(txn, 'timeout')],
     [/waiting for client-restores: its clients to catch up/, unanswered(txn.path)],
   ],
+  'client-calls': [
+    [/ttl\/\S+ has no lease/, ignoreTtls],
+    [
+      /ends before its TTL/,
+      () => vi.spyOn(Lease.prototype, 'timeToLive').mockResolvedValue({ grantedTTL: 1 } as never),
+    ],
+  ],
+  'exactly-once': [
+    [
+      /a retry for lease \d+ failed/,
+      () => vi.spyOn(Lease.prototype, 'grant').mockRejectedValue(new KvError('leaseExist')),
+    ],
+  ],
+  'client-queue': [[/waiting for \S*worker\/leaked/, leakWorkerKey]],
   'client-elections': [
+    [/stopped observing/, () => vi.spyOn(Election.prototype, 'observe').mockImplementation(async function* () {})],
+    [/without being the leader/, () => vi.spyOn(Election.prototype, 'proclaim').mockResolvedValue()],
+    [
+      /leads, while \S+ does/,
+      () => vi.spyOn(Election.prototype, 'leader').mockResolvedValue(KeyValue.create({ createRevision: 1e9 })),
+    ],
     [
       /observer\S+ to observe a new leader/,
       () => vi.spyOn(Election.prototype, 'observe').mockImplementation(silentStream),
     ],
   ],
   'client-values': [
+    [/although its condition held/, () => vi.spyOn(Values.prototype, 'create').mockResolvedValue(false)],
+    [/the conditional delete of \S+ returned true/, () => vi.spyOn(Values.prototype, 'delete').mockResolvedValue(true)],
+    [
+      /a stream returned/,
+      () =>
+        vi.spyOn(Kv.prototype, 'getStream').mockImplementation(async function* () {
+          yield RangeResponse.create({ kvs: [KeyValue.create()] }) as never;
+        }),
+    ],
     [
       /the watch of \S+ to deliver revision/,
       () => vi.spyOn(Values.prototype, 'watch').mockImplementation(silentStream),
     ],
   ],
   'client-watches': [
+    [/the map of \S+ to update/, whilePolling(() => vi.spyOn(LiveMap.prototype, 'get').mockReturnValue('stale'))],
+    [/ended without an error/, watchUpdates(async function* () {})],
+    [/was told that StoreReplacedError/, failWatches(new StoreReplacedError(ResponseHeader.create(), 1))],
+    [/failed for a compaction before revision/, failWatches(new CompactedError(0))],
+    [/got a wrong previous value/, watchUpdates(withWrongPreviousValues)],
+    [/missed a change of/, mapChanges((change) => [{ ...change, previous: 'wrong' }])],
+    [
+      /went backward in the map/,
+      mapChanges((change) => [change, { ...change, value: change.previous, previous: change.value } as never]),
+    ],
     [/a watch of \S+ to be created/, watchers((watcher) => override(watcher, 'created', never()))],
     [/a watch of \S+ to deliver revision/, watchers((watcher) => Object.assign(watcher, silentStream()))],
   ],
@@ -151,6 +206,7 @@ const workloadCases: Record<string, Case[]> = {
     ],
   ],
   standby: [
+    [/the list of leases kept failing/, failLeaseLists],
     [
       /waiting for standby: the groups to be configured/,
       () => vi.spyOn(StandbyAdmin.prototype, 'set').mockImplementation(never),
@@ -221,9 +277,10 @@ function crashAfterConvergence(cluster: SimCluster): void {
   };
 }
 
-function listLearnersOnly({ state }: Member): void {
-  const learners = state.members.list().map((member) => ({ ...member, isLearner: true }));
-  override(state.members, 'list', () => learners);
+function listLearnersOnly({ members: [host] }: SimCluster): MockInstance | undefined {
+  const known = host!.serving?.state.members;
+  const learners = known?.list().map((member) => ({ ...member, isLearner: true })) ?? [];
+  return known && vi.spyOn(known, 'list').mockReturnValue(learners);
 }
 
 /** Never responds to the requests of one method. */
@@ -265,6 +322,75 @@ function watchers(change: (watcher: Watcher) => unknown): Tamper {
       return watcher;
     });
   };
+}
+
+/** Replaces the updates of each watcher that a workload creates. */
+function watchUpdates(change: (updates: AsyncIterable<WatchUpdate>) => AsyncIterator<WatchUpdate>): Tamper {
+  return watchers((watcher) => {
+    const updates = { [Symbol.asyncIterator]: watcher[Symbol.asyncIterator].bind(watcher) };
+    Object.assign(watcher, { [Symbol.asyncIterator]: () => change(updates) });
+  });
+}
+
+function failWatches(error: Error): Tamper {
+  return watchUpdates(() => ({ next: () => Promise.reject(error) }));
+}
+
+async function* withWrongPreviousValues(updates: AsyncIterable<WatchUpdate>): AsyncGenerator<WatchUpdate> {
+  for await (const update of updates) {
+    if (update.kind === 'events') for (const event of update.events) override(event, 'prevKv', event.kv);
+    yield update;
+  }
+}
+
+/** Replaces each change that a live map reports with those that `replace` returns. */
+function mapChanges(replace: (change: MapChange<unknown>) => MapChange<unknown>[]): Tamper {
+  return () => {
+    const { follow } = Values.prototype;
+    vi.spyOn(Values.prototype, 'follow').mockImplementation(function (this: Values<unknown>, prefix, options) {
+      const onChange = (change: MapChange<unknown>): void => {
+        for (const one of replace(change)) options?.onChange?.(one);
+      };
+      return follow.call(this, prefix, { ...options, onChange });
+    });
+  };
+}
+
+/** Applies a mock only while a wait polls, so that the product and other checks do not see it. */
+function whilePolling(mock: (cluster: SimCluster) => MockInstance | undefined): Tamper {
+  return (cluster) => {
+    const waitFor = cluster.waitFor.bind(cluster);
+    cluster.waitFor = (missing) =>
+      waitFor(() => {
+        const spy = mock(cluster);
+        const what = missing();
+        spy?.mockRestore();
+        return what;
+      });
+  };
+}
+
+function reportStagedWrites({ members: [host] }: SimCluster): MockInstance | undefined {
+  return host!.running && vi.spyOn(host!.running.state.backend, 'stagedCount', 'get').mockReturnValue(1);
+}
+
+function ignoreTtls(): void {
+  const { save } = Values.prototype;
+  vi.spyOn(Values.prototype, 'save').mockImplementation(function (this: Values<unknown>, key, value) {
+    return save.call(this, key, value);
+  });
+}
+
+/** Also skips the long phases of the standby workload that precede the request. */
+function failLeaseLists(cluster: SimCluster): void {
+  const sleep = cluster.scheduler.sleep.bind(cluster.scheduler);
+  cluster.scheduler.sleep = (delayMs) => sleep(delayMs >= 30_000 ? 0 : delayMs);
+  errors(leaseLeases, 'timeout')(cluster);
+}
+
+function leakWorkerKey(cluster: SimCluster): void {
+  const key = Buffer.from('app/client-queue/queue/q/worker/leaked');
+  at(healed, () => void cluster.requests.send(cluster.members[0]!, put, { key }))(cluster);
 }
 
 /** Calls `change` for each host that is created from now on. */

@@ -3,7 +3,7 @@
  * product in one general way, and requires the listed checks to report it.
  */
 import { sleep } from '@quorate/base';
-import { KvError, op, RpcError, StatusCode } from '@quorate/client';
+import { KvError, LiveMap, op, RpcError, StatusCode } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
 import { type RequestOp, services, type TxnRequest } from '@quorate/proto';
 import { SharedReplica } from '@quorate/server';
@@ -79,6 +79,10 @@ const saboteurs = {
     await sleep(clock, 3_200);
     return send(request);
   }),
+  'stuck syncs': () => void vi.spyOn(LiveMap.prototype, 'sync').mockReturnValue(new Promise(() => {})),
+  'unconfirmed watches': breakWatches((response) =>
+    response.created ? { ...response, created: false, watchId: 999n } : response,
+  ),
   'lost events': breakWatches((response, { random }) =>
     random.below(2) === 0 ? response : { ...response, events: [] },
   ),
@@ -110,6 +114,7 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-updates', 'lost writes', 'was never stored', 'did not commit'],
   ['client-updates', 'false conflicts', 'was applied twice'],
   ['client-updates', 'false rejections', 'was applied despite'],
+  ['client-updates', 'slow calls', 'an update took more than'],
   ['client-values', 'ignored conditions', 'although its condition failed'],
   ['client-values', 'false conflicts', 'the conditional write of'],
   ['client-values', 'lost writes', 'putAll resolved without', 'had no effect'],
@@ -118,6 +123,8 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-watches', 'stale reads', 'returned no state'],
   ['client-watches', 'lost events', 'instead of [', 'is older than revision'],
   ['client-watches', 'no events', 'delivering revision'],
+  ['client-watches', 'unconfirmed watches', 'creating a watch took more than'],
+  ['client-watches', 'stuck syncs', 'syncing a map took more than'],
   ['client-sessions', 'early expiry', 'claims to be alive', 'was not aborted', 'on a healthy cluster'],
   ['client-sessions', 'ignored revocations', 'outlived its closed session'],
   ['client-locks', 'early expiry', 'was not told', 'is not its owner', 'lost queue/a'],
