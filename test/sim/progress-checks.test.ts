@@ -120,10 +120,14 @@ const workloadCases: Record<string, Case[]> = {
     [/although its condition held/, () => vi.spyOn(Values.prototype, 'create').mockResolvedValue(false)],
     [/the conditional delete of \S+ returned true/, () => vi.spyOn(Values.prototype, 'delete').mockResolvedValue(true)],
     [
+      /a stream ended without a header/,
+      () => vi.spyOn(Kv.prototype, 'getStream').mockImplementation(async function* () {}),
+    ],
+    [
       /a stream returned/,
       () =>
         vi.spyOn(Kv.prototype, 'getStream').mockImplementation(async function* () {
-          yield RangeResponse.create({ kvs: [KeyValue.create()] }) as never;
+          yield RangeResponse.create({ header: { revision: 1 } as never, kvs: [KeyValue.create()] }) as never;
         }),
     ],
     [

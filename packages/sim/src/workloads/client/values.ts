@@ -110,6 +110,7 @@ class Values extends ClientWorkload {
       found.push(...kvs.map(({ key, value }) => `${key},${value}`));
       revision ||= header?.revision ?? 0;
     }
+    this.expect(revision > 0, () => 'a stream ended without a header');
     const expected = truth.under(prefix, revision);
     this.expect(found.join() === expected.join(), () => `a stream returned [${found}] at revision ${revision}`);
   }
