@@ -164,6 +164,26 @@ describe('a cache', () => {
     expect(await here.get('1', () => 'other')).toBe('Ada again');
   });
 
+  test('does not replace a value from an outage with one that it has deleted', async () => {
+    const { cluster, clock, here, value } = await setUp();
+    const delayed: (() => void)[] = [];
+    for (const stream of cluster.watches.streams) {
+      const send = stream.send.bind(stream);
+      stream.send = (message) => void delayed.push(() => send(message));
+    }
+    await value(here.set('1', 'deleted'));
+    await value(here.delete('1'));
+    cluster.beforeCall = () => {
+      throw new RpcError({ status: StatusCode.DEADLINE_EXCEEDED, details: 'timeout', endpoint: '', sent: true });
+    };
+    expect(await value(here.get('1', () => 'offline'))).toBe('offline');
+    cluster.beforeCall = () => {};
+    // Both caches get the event of the `set`.
+    for (const deliver of delayed.slice(0, 2)) deliver();
+    await clock.run(10);
+    expect(await value(here.get('1'))).toBeUndefined();
+  });
+
   test('does not keep a local copy of a value that was invalidated during its load', async () => {
     const { clock, here, there, value } = await setUp();
     const old = new Deferred<string>();

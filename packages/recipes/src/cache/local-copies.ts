@@ -2,7 +2,7 @@
  * The LRU cache of one process. Watch events arrive in order, but an entry that is read at the same
  * time may be older or newer than they are, so revisions decide which one is kept.
  */
-import type { Found } from './entry.ts';
+import { type Found, offlineRevision } from './entry.ts';
 
 /** Approximate memory of a copy in addition to its text. */
 const overheadBytes = 200;
@@ -81,7 +81,8 @@ export class LocalCopies<Value> {
     if (finds !== undefined) finds.changedAt = Math.max(finds.changedAt, revision);
     const copy = this.#copies.get(key);
     if (copy === undefined || copy.revision >= revision) return;
-    const found = read();
+    // An offline copy has no revision, so the event may precede this process's own invalidation.
+    const found = copy.revision === offlineRevision ? undefined : read();
     if (found === undefined) this.#delete(key);
     else this.#keep(key, found);
   }
