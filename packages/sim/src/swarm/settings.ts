@@ -31,6 +31,8 @@ export interface SeedSettings {
  */
 const seedKinds = { core: 36, remote: 20, embedded: 4, 'shared-directory': 14, fleet: 10, deployer: 5, standby: 11 };
 const clientKinds: readonly string[] = ['remote', 'embedded', 'shared-directory', 'fleet'];
+/** In bytes, ascending. A member's other memory limits scale with its log window. */
+const logWindowSizes = [500, 4_000, 2 ** 26];
 
 /** `required` names a workload that must run. `localReads` forces that setting and its workload. */
 export function drawSettings(seed: number, required?: string, localReads = false): SeedSettings {
@@ -73,7 +75,11 @@ export function drawSettings(seed: number, required?: string, localReads = false
   if (reacts) plan.push(...planReactions(random, { types, durationMs: faultsMs }, plan.length));
   if (testsClient) plan = addClientTriggers(random, plan, { types: connectionFaults, durationMs: faultsMs });
   if (workloads.includes(calmWorkload)) plan = [];
-  return { size, config, isLowLatency: chance(random, 20), variesDisks: chance(random, 60), workloads, faultsMs, plan };
+  const isLowLatency = chance(random, 20);
+  // A slow store with the smallest write buffers applies less than the client workloads write. Its
+  // member would lag more and more, and an application that embeds it could never complete a call.
+  const variesDisks = chance(random, 60) && !(testsClient && config.logWindowBytesMax === logWindowSizes[0]);
+  return { size, config, isLowLatency, variesDisks, workloads, faultsMs, plan };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */
@@ -161,7 +167,7 @@ function drawConfig(random: Random): SimConfig {
     snapshotCatchUpEntries: between(1, 40),
     snapshotBytesPerSecond: chance(random, 60) ? 0 : between(10_000, 100_000),
     keptLogBytes: pick(random, [0, 0, 0, -1, 2_000, 2 ** 30]),
-    logWindowBytesMax: pick(random, [500, 4_000, 2 ** 26]),
+    logWindowBytesMax: pick(random, logWindowSizes),
     walSegmentBytes: 4_096 * between(1, 8),
     backendBatchIntervalMs: between(5, 2_000),
     backendBatchLimit: between(1, 1_000),
