@@ -30,6 +30,8 @@ export class ReplicaHost extends AppHost {
   hasJoined = false;
   /** When a replica last opened. */
   openedMs: number = Number.POSITIVE_INFINITY;
+  /** When a running replica last stopped its member in order to discard the data. */
+  retiredMs: number = Number.NEGATIVE_INFINITY;
   /** When the current disk was created. */
   diskCreatedMs: number = this.cluster.scheduler.nowMs;
   readonly #fleet: HostFleet;
@@ -90,7 +92,9 @@ export class ReplicaHost extends AppHost {
     const stop = member.stop.bind(member);
     member.stop = async (...options) => {
       await stop(...options);
-      if (!isClosing()) this.#fleet.retiring(this, member);
+      if (isClosing()) return;
+      this.retiredMs = this.cluster.scheduler.nowMs;
+      this.#fleet.retiring(this, member);
     };
   }
 

@@ -6,6 +6,9 @@ import type { SimFleet } from './sim-fleet.ts';
 
 /** The leader keeps counting a spare that has disappeared for some seconds. */
 const statusAttemptsMax = 30;
+/** Time that a replica needs to clear its directory after its member has stopped, on the slowest disk. */
+const retirementMsMax = 3_000;
+const pollMs = 100;
 
 /** Names what is missing for a settled fleet, or returns undefined. */
 export function unsettled(fleet: SimFleet): string | undefined {
@@ -32,9 +35,10 @@ export async function expectStatus(fleet: SimFleet, random: Random, leftCount = 
 }
 
 /** Lists the replicas of a settled fleet that have data but no seat. */
-export async function checkSpares({ hosts, voterHosts }: SimFleet): Promise<string[]> {
+export async function checkSpares({ cluster: { scheduler }, hosts, voterHosts }: SimFleet): Promise<string[]> {
   const violations: string[] = [];
   for (const host of hosts.filter((one) => !voterHosts.includes(one))) {
+    while (scheduler.nowMs < host.retiredMs + retirementMsMax && (await host.hasData())) await scheduler.sleep(pollMs);
     if (await host.hasData()) violations.push(`${host.sim.name} has data but no seat`);
   }
   return violations;
