@@ -1,155 +1,157 @@
-/** Planted bugs above the core, chosen from the product's source without knowledge of the simulator. */
+/** Bugs in the client, recipes, fleets, shared directories and standby groups, planted without knowledge of the simulator. */
 import type { PlantedBug } from '../planted-bug.ts';
 
 const origin = 'a reading of the source';
+
 export const bugs: readonly PlantedBug[] = [
   {
-    id: 'write-retry-new-id-on-other-endpoint',
+    id: 'lease-validity-counts-from-response',
     kind: 'safety',
     origin,
     fault:
-      'A write with an unknown outcome keeps its request ID only on the same endpoint, so a retry on another endpoint applies it twice.',
-    file: 'packages/client/src/calls/retriable-write.ts',
-    from: '    if (this.unknownOutcome !== undefined) {\n      this.id = {',
-    to: '    if (this.unknownOutcome !== undefined && session === this.session) {\n      this.id = {',
+      'A renewal extends the lease from the arrival of its response instead of from its send time, so after a delayed response a holder outlives its lease.',
+    file: 'packages/client/src/leases/keep-alive.ts',
+    from: 'this.#extendTo(sentMs + ttlMs);',
+    to: 'this.#extendTo(this.clock.nowMs() + ttlMs);',
   },
   {
-    id: 'watch-resume-skips-backlog',
+    id: 'reload-keeps-deleted-keys',
     kind: 'safety',
     origin,
     fault:
-      'Every create response advances the resume revision to its header, so a watch that is interrupted while it catches up loses its backlog.',
-    file: 'packages/client/src/watches/watch-state.ts',
-    from: '    if (this.#nextRevision === 0) this.#nextRevision = known.revision + 1;',
-    to: '    this.#moveTo(known.revision + 1);',
-  },
-  {
-    id: 'lock-orphan-key-reused',
-    kind: 'safety',
-    origin,
-    fault:
-      'A lease is not retired after a write with an unknown outcome, so a later lock reuses the orphaned key and the sweep deletes it while the lock is held.',
-    file: 'packages/client/src/locks/lock-lease.ts',
-    from: '    this.retire();\n    if (this.#orphans.push(key) === 1)',
-    to: '    if (this.#orphans.push(key) === 1)',
-  },
-  {
-    id: 'queue-departure-during-recovery-lost',
-    kind: 'liveness',
-    origin,
-    fault:
-      'The departure flag is cleared after the recovery scan instead of before it, so the jobs of a worker that expires during a scan stay active.',
-    file: 'packages/recipes/src/queue/recovery.ts',
-    from: '      this.#hasDepartures = false;\n      await this.#whenSpaceAllows(() => this.#recoverActive(signal), signal);',
-    to: '      await this.#whenSpaceAllows(() => this.#recoverActive(signal), signal);\n      this.#hasDepartures = false;',
-  },
-  {
-    id: 'scheduler-registration-forgets-run',
-    kind: 'safety',
-    origin,
-    fault: 'Registering a changed expression drops the ID of the unfinished run, so the next run overlaps it.',
-    file: 'packages/recipes/src/scheduler/planner.ts',
-    from: 'record: { ...this.#record(doneMs), job: last.job } };',
-    to: 'record: this.#record(doneMs) };',
-  },
-  {
-    id: 'cache-change-during-lookup-ignored',
-    kind: 'safety',
-    origin,
-    fault:
-      'A change to a key without a local copy is not recorded for lookups in flight, so a delayed read caches a value that was already replaced.',
-    file: 'packages/recipes/src/cache/local-copies.ts',
-    from: '    const finds = this.#finds.get(key);\n    if (finds !== undefined) finds.changedAt = Math.max(finds.changedAt, revision);\n    const copy = this.#copies.get(key);\n    if (copy === undefined || copy.revision >= revision) return;\n',
-    to: '    const copy = this.#copies.get(key);\n    if (copy === undefined || copy.revision >= revision) return;\n    const finds = this.#finds.get(key);\n    if (finds !== undefined) finds.changedAt = Math.max(finds.changedAt, revision);\n',
-  },
-  {
-    id: 'fleet-bootstrap-ignores-spares',
-    kind: 'safety',
-    origin,
-    fault:
-      'An empty replica checks only its own cluster ID before it bootstraps, so new replicas that reach only a spare start a second, empty cluster.',
-    file: 'packages/server/src/discovery/discover.ts',
-    from: '    const client = [own, ...others].find(({ clusterId }) => clusterId !== 0n);',
-    to: '    const client = own.clusterId === 0n ? undefined : own;',
-  },
-  {
-    id: 'fleet-lineage-lost-after-full-replacement',
-    kind: 'liveness',
-    origin,
-    fault:
-      'A cluster recognizes a replica only if one of its known members remains, so a spare that missed the replacement of all voters is rejected as foreign forever.',
-    file: 'packages/server/src/discovery/lineage.ts',
-    from: '  return known.some(remains) || known.every(({ id }) => wasRemoved(id));',
-    to: '  return known.length === 0 || known.some(remains);',
-  },
-  {
-    id: 'fleet-streams-stay-on-dropped-voter',
-    kind: 'liveness',
-    origin,
-    fault:
-      'Calls in flight are left to drain when their voter stops serving, so the watches of a spare stall on a voter that is partitioned from the cluster.',
-    file: 'packages/server/src/fleet/voter-channel.ts',
-    from: "      const error = unavailable('the voter no longer serves calls', connection.target.url, true);\n      for (const call of [...connection.calls]) call.abort(error);\n",
+      'A reload applies the keys that it reads but does not remove the missing ones, so a followed map keeps keys that were deleted during an outage.',
+    file: 'packages/client/src/space/live-range.ts',
+    from: '    for (const key of gone) this.#delete(key, first!.revision);\n',
     to: '',
   },
   {
-    id: 'shared-lock-released-while-closing',
+    id: 'atomically-ignores-absent-reads',
     kind: 'safety',
     origin,
     fault:
-      'The owner releases the directory lock concurrently with closing its replica, so the next owner starts a member while the old one still uses the files and ports.',
-    file: 'packages/server/src/replica/directory-owner.ts',
-    from: '    await this.#replica?.close();\n    if (!broken.aborted) await this.#lock.release();',
-    to: '    await Promise.all([this.#replica?.close(), broken.aborted ? undefined : this.#lock.release()]);',
+      'A commit validates only the reads that found a key, so two transactions that both see a key as absent both commit and one update is lost.',
+    file: 'packages/client/src/values/atomically.ts',
+    from: "[...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));",
+    to: "[...this.#reads].flatMap(([key, kv]) =>\n      kv === undefined ? [] : [compare.modRevision(keyToBytes(key), '=', kv.modRevision)],\n    );",
   },
   {
-    id: 'shared-leave-overwritten-by-new-owner',
+    id: 'fence-marked-closed-after-put',
     kind: 'safety',
     origin,
     fault:
-      'An attached process overwrites its leaving flag with that of the owner, so a host forgets leave() when a newly started process wins a takeover.',
+      'A fence counts as closed only once its put is acknowledged, so a concurrent add that the fence rejected is mistaken for a duplicate and its job is lost.',
+    file: 'packages/recipes/src/queue/producer.ts',
+    from: "    this.isClosed = true;\n    const startRevision = (await this.opened) + 1;\n    await this.#db.kv.put(this.key, '', {}, { timeoutMs: fenceWriteTimeoutMs });",
+    to: "    const startRevision = (await this.opened) + 1;\n    await this.#db.kv.put(this.key, '', {}, { timeoutMs: fenceWriteTimeoutMs });\n    this.isClosed = true;",
+  },
+  {
+    id: 'blocked-job-is-dropped-from-window',
+    kind: 'liveness',
+    origin,
+    fault:
+      'A job whose claim was blocked by a pause is not put back into the window, so the worker never claims it after the queue resumes.',
+    file: 'packages/recipes/src/queue/dispatcher.ts',
+    from: '    for (const job of blocked) this.#windowOf(job).insert(job.key);\n',
+    to: '',
+  },
+  {
+    id: 'schedule-registration-is-unconditional',
+    kind: 'safety',
+    origin,
+    fault:
+      'A process registers its expression without a compare-and-swap, so a delayed registration rewinds the last-run record and a scheduled time runs twice.',
+    file: 'packages/recipes/src/scheduler.ts',
+    from: 'if (await json.put(key, plan.record, { ifRevision: revision, signal })) this.#planner.registered();',
+    to: 'await json.put(key, plan.record, { signal });\n      this.#planner.registered();',
+  },
+  {
+    id: 'leave-gives-up-during-handover',
+    kind: 'safety',
+    origin,
+    fault:
+      'A leaving voter counts only spares as successors, so leave() without waitForSpare resolves as soon as the last spare becomes a learner, before the seat has moved.',
+    file: 'packages/server/src/fleet/departure.ts',
+    from: 'status === undefined || status.spares > 0 || status.handover;',
+    to: 'status === undefined || status.spares > 0;',
+  },
+  {
+    id: 'opening-gate-counts-timeout-as-running',
+    kind: 'safety',
+    origin,
+    fault:
+      'A new replica takes every error except UNAVAILABLE, including a timeout, as proof that a voter runs, so it opens while the cluster cannot survive the loss of another voter.',
+    file: 'packages/server/src/fleet/opening-gate.ts',
+    from: 'error.status === Status.UNIMPLEMENTED',
+    to: 'error.status !== Status.UNAVAILABLE',
+  },
+  {
+    id: 'dead-learner-blocks-handovers',
+    kind: 'liveness',
+    origin,
+    fault:
+      'A learner is looked up in the list of expired members, which holds only voters, so a learner that dies during a handover is never replaced and the seat is never filled.',
+    file: 'packages/server/src/discovery/seat-rules.ts',
+    from: 'if (isAbsentFor(learner, learnerGraceMs)) return',
+    to: 'if (expired.includes(learner)) return',
+  },
+  {
+    id: 'starting-owner-crash-is-fatal',
+    kind: 'liveness',
+    origin,
+    fault:
+      'An attach stream that fails before the first status is taken for an incompatible owner, so the surviving processes fail instead of taking over when an owner is killed during startup.',
     file: 'packages/server/src/replica/shared-replica.ts',
-    from: '        this.#isLeaving ||= isLeaving;',
-    to: '        this.#isLeaving = isLeaving;',
+    from: 'if (error.status === Status.UNIMPLEMENTED) throw new StartError(incompatibleOwner);',
+    to: 'if (!wasServing) throw new StartError(incompatibleOwner);',
   },
   {
-    id: 'shared-closing-owner-fails-streams',
+    id: 'failed-takeover-keeps-lock',
     kind: 'liveness',
     origin,
     fault:
-      'The forwarder reports local failures as UNKNOWN instead of UNAVAILABLE, so the watches of attached processes fail permanently when the owner closes gracefully.',
+      'A process whose takeover fails keeps the lock and the socket, so its retry attaches to itself and no process ever runs the member again.',
+    file: 'packages/server/src/replica/shared-replica.ts',
+    from: '        await this.#resign();\n        if (failures.push(error)',
+    to: '        if (failures.push(error)',
+  },
+  {
+    id: 'forwarded-stream-never-resumes',
+    kind: 'liveness',
+    origin,
+    fault:
+      'The forwarder pauses a stream under backpressure but does not listen for the drain event, so the watches of a process that fell behind once never get another event.',
     file: 'packages/server/src/replica/forwarder.ts',
-    from: '  return new StatusError(Status.UNAVAILABLE, error instanceof Error ? error.message : String(error));',
-    to: '  return new StatusError(Status.UNKNOWN, error instanceof Error ? error.message : String(error));',
+    from: '    stream.onDrain(() => writable.notify());\n',
+    to: '',
   },
   {
-    id: 'standby-late-release-ends-successor',
+    id: 'save-ignores-conflict',
     kind: 'safety',
     origin,
     fault:
-      'The release of a role accepts any revision from its token on, so a late release deletes the role of the successor and lets a standby start without a grace period.',
+      'A save is not repeated after it conflicts with an earlier save of the same role, so saveState resolves without storing the state and the successor gets an older one.',
+    file: 'packages/standby/src/state-writer.ts',
+    from: '    // A conflict means that another attempt of this role was applied, and each applies only once.\n    while (this.#savedSequence < sequence) {\n      const timeoutMs = limits.timeoutMs && Math.max(startedMs + limits.timeoutMs - clock.nowMs(), 1);\n      await this.#writeLatest({ ...limits, timeoutMs });\n    }\n',
+    to: '',
+  },
+  {
+    id: 'retried-takeover-loses-state',
+    kind: 'safety',
+    origin,
+    fault:
+      'The failure branch of an acquisition does not read the saved state, so a member whose first response was lost becomes active without the state of its predecessor.',
     file: 'packages/standby/src/transactions.ts',
-    from: "    compare: [compare.modRevision(keys.last(slot), '=', last.token)],",
-    to: "    compare: [compare.modRevision(keys.last(slot), '>', last.token - 1)],",
+    from: 'failure: [op.get(keys.active(slot)), op.get(keys.state(slot))],',
+    to: 'failure: [op.get(keys.active(slot))],',
   },
   {
-    id: 'standby-deadline-ignores-next-lease',
-    kind: 'safety',
-    origin,
-    fault:
-      'During a change of the failover delay, the deadline ignores the new lease, so a partitioned holder is still running when its shorter lease expires.',
-    file: 'packages/standby/src/registration.ts',
-    from: '    return Math.min(this.#lease.deadlineMs, this.#nextLease?.deadlineMs ?? Number.POSITIVE_INFINITY);',
-    to: '    return this.#lease.deadlineMs;',
-  },
-  {
-    id: 'standby-heartbeat-never-recreated',
+    id: 'unacknowledged-role-is-never-adopted',
     kind: 'liveness',
     origin,
     fault:
-      'The heartbeat ignores a failed comparison and only renews its lease, so a member whose heartbeat key is missing stays ineligible forever.',
-    file: 'packages/standby/src/heartbeat.ts',
-    from: '      const { succeeded } = await kv.txn({ compare: [isThere], success: [known] }, call);\n      if (succeeded) {\n        await lease.keepAliveOnce(this.#lease, call);\n        return;\n      }\n',
-    to: '      await kv.txn({ compare: [isThere], success: [known] }, call);\n      await lease.keepAliveOnce(this.#lease, call);\n      return;\n',
+      'A member takes every role under its own name for that of a dead predecessor, so after an acquisition with an unknown outcome it keeps the role alive and never runs the program.',
+    file: 'packages/standby/src/decide.ts',
+    from: "  if (own !== undefined) {\n    // Either the response to our request was lost, or a dead process with our name holds the role.\n    const isOurs = view.slot(own).holder?.lease === view.members.get(name)?.lease;\n    return isOurs ? { do: 'take', slot: own } : nothing;\n  }\n",
+    to: '  // A dead process with our name holds the role until its lease expires.\n  if (own !== undefined) return nothing;\n',
   },
 ];
