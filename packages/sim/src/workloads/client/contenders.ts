@@ -109,6 +109,8 @@ export abstract class Contenders extends ClientWorkload {
     } catch (error) {
       this.tolerate(error);
       this.log(actor, `gives up: ${error}`);
+      // A process that hits a crash point unwinds its stack, but can no longer leave the queue.
+      if (!actor.process.alive) return false;
       if (gaveUp === undefined || !session.isAlive || this.nowMs - gaveUp.atMs > withdrawMs) return false;
       if (this.callFaults.failuresOf(actor.id) > failures) return false;
       const { revision } = gaveUp;

@@ -189,6 +189,8 @@ export class FleetDrills {
     await this.#settle('before a drill');
     await expectStatus(fleet, this.#context.random);
     await this.#waitFor(() => unsettled(fleet));
+    // Members sample their connections once per tick, so they can miss a shorter return of a voter.
+    await this.#context.scheduler.sleep(2 * fleet.cluster.config.heartbeatMs);
     fleet.forgetAbsences();
   }
 
