@@ -83,8 +83,11 @@ export abstract class Contenders extends ClientWorkload {
     try {
       return await use(session);
     } finally {
+      const { lastRevision } = this.context.cluster.truth;
       await session.close();
-      const kept = this.history.under('queue/').find(({ lease }) => lease === session.lease);
+      // Delayed requests can recreate the lease and a key after the revocation. Those expire.
+      const keys = this.history.under('queue/').filter(({ createRevision }) => createRevision <= lastRevision);
+      const kept = keys.find(({ lease }) => lease === session.lease);
       this.expect(kept === undefined, () => `${kept?.key} outlived its closed session`);
     }
   }

@@ -65,8 +65,14 @@ class Sessions extends ClientWorkload {
     } finally {
       if (this.phase === 'faults' && chance(this.random, 30)) session.orphan();
       else {
+        const { lastRevision } = this.context.cluster.truth;
         await session.close();
-        this.expect(!this.history.live.has(key), () => `${key} outlived its closed session`);
+        // Delayed requests can recreate the lease and the key after the revocation. Those expire.
+        const kept = this.history.live.get(key);
+        this.expect(
+          kept === undefined || kept.createRevision > lastRevision,
+          () => `${key} outlived its closed session`,
+        );
       }
     }
   }
