@@ -4,12 +4,12 @@
  * majority of both the old and the new voters (thesis 4.3). Inputs are never mutated: a change
  * returns a new membership and progress map, or a rejection reason.
  */
-import type { MemberId } from '@quorate/base';
+import { invariant, type MemberId } from '@quorate/base';
 import type { ConfChange, ConfChangeSingle, ConfChangeV2, ConfState } from '@quorate/proto';
 import { Inflights } from './inflights.ts';
 import { Progress } from './progress.ts';
 import { sortedIds } from './quorum.ts';
-import { checkMembership, type InflightLimits, type Membership, type ProgressMap } from './tracker.ts';
+import { checkMembership, confStateOf, type InflightLimits, type Membership, type ProgressMap } from './tracker.ts';
 import { ConfChangeTransition, ConfChangeType, emptyBytes } from './types.ts';
 
 /** The state that a configuration change is applied to. */
@@ -112,6 +112,18 @@ export function restoreMembership(state: ConfState, base: Omit<ChangeBase, 'memb
   for (const id of [...draft.incoming, ...draft.outgoing]) draft.track(id, false);
   for (const id of draft.learners) draft.track(id, true);
   return draft.finish(state.autoLeave);
+}
+
+/** Returns the configuration that follows `state` after a committed change, without a Raft node. */
+export function nextConfState(state: ConfState, change: ConfChangeV2): ConfState {
+  // These affect only the progress map, which is discarded.
+  const base = { lastIndex: 0, inflightLimits: { countMax: 1, bytesMax: 1 } };
+  const before = restoreMembership(state, base);
+  const after = before.ok ? applyChange({ ...base, ...before }, change) : before;
+  invariant(after.ok, 'a committed change does not fit the stored configuration', {
+    reason: after.ok ? '' : after.reason,
+  });
+  return confStateOf(after.membership);
 }
 
 /** A mutable copy of a membership, used while a change is applied. */

@@ -1,4 +1,4 @@
-export { asV2, leaveJointChange } from './confchange.ts';
+export { asV2, leaveJointChange, nextConfState } from './confchange.ts';
 export type { RaftConfig } from './config.ts';
 export { ProgressState, type ProgressView } from './progress.ts';
 export type { StepResult } from './raft-state.ts';

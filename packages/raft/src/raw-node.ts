@@ -136,7 +136,7 @@ export class RawNode {
    * Applies the committed configuration change at `index`. Call it in log order. To cancel a
    * committed change, apply one with member id 0 instead. Returns the new configuration, which must
    * be stored with the applied state. Returns undefined and does nothing if an accepted snapshot
-   * already covers the entry.
+   * already covers the entry; `nextConfState` then computes the configuration to store.
    */
   applyConfChange(change: ConfChange | ConfChangeV2, index: number): ConfState | undefined {
     if (index <= this.core.log.supersededTo()) return undefined;

@@ -138,15 +138,18 @@ export class ProgressTracker implements AckIndexer {
   }
 
   confState(): ConfState {
-    const { voters, learners, learnersNext, autoLeave } = this.#membership;
-    return {
-      voters: [...voters.incoming],
-      learners: [...learners],
-      votersOutgoing: [...voters.outgoing],
-      learnersNext: [...learnersNext],
-      autoLeave,
-    };
+    return confStateOf(this.#membership);
   }
+}
+
+export function confStateOf({ voters, learners, learnersNext, autoLeave }: Membership): ConfState {
+  return {
+    voters: [...voters.incoming],
+    learners: [...learners],
+    votersOutgoing: [...voters.outgoing],
+    learnersNext: [...learnersNext],
+    autoLeave,
+  };
 }
 
 /** Asserts that `membership` is internally consistent and matches `progress`. */

@@ -1,6 +1,6 @@
 /** A member that misses writes and catches up through a snapshot, in virtual time. */
 import { services } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import type { SimMember } from './cluster/sim-member.ts';
 
@@ -73,4 +73,28 @@ test('does not propose a write again that a snapshot from the next leader contai
     await cluster.converge();
     expect(cluster.hits.get('snapshotAfterSwap')).toBe(1);
     expect(cluster.truth.recordAt('key', cluster.truth.lastRevision)?.version).toBe(1);
+  }));
+
+test('stores the new configuration when it applies a membership change that a pending snapshot covers', () =>
+  withLaggingMember(async (scene) => {
+    const { cluster, leader, other, lagging } = scene;
+    const member = lagging.running!;
+    const { applyLoop, commits } = member.state;
+    // The member applies nothing until Raft has accepted a snapshot.
+    let snapshotIndexMin = Number.POSITIVE_INFINITY;
+    vi.spyOn(commits, 'isBehind', 'get').mockImplementation(() => member.raftStatus.committed < snapshotIndexMin);
+    cluster.network.heal();
+    // A membership change needs members that have been connected for five seconds.
+    await cluster.scheduler.sleep(6_000);
+    const request = { peerURLs: ['http://n1:2380'], isLearner: true };
+    const { response } = await cluster.requests.send(leader, services.cluster.methods.memberAdd, request);
+    await cluster.scheduler.sleep(500);
+    for (const { id } of [leader, other]) cluster.network.cut(id!, lagging.id!);
+    await outrun(scene);
+    snapshotIndexMin = member.raftStatus.committed + 1;
+
+    cluster.network.heal();
+    await cluster.waitFor(() => (cluster.hits.has('snapshotAfterSwap') ? undefined : 'a snapshot'));
+
+    expect(applyLoop.confState.learners).toEqual([response!.member!.id]);
   }));

@@ -7,6 +7,7 @@ import type { Backend } from '@quorate/backend';
 import { invariant, type Key, type MemberId } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, type Message, readKeyValueLease } from '@quorate/proto';
+import { nextConfState } from '@quorate/raft';
 import type { ByteBudget } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { SliceQueue } from '../common/slice-queue.ts';
@@ -157,8 +158,13 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
         responseBytesMax: (requestId) =>
           proposals.isPending(requestId) ? (budget?.immediateResponseBytes ?? Number.POSITIVE_INFINITY) : 0,
         headerPrefix: () => headers.prefix(),
-        applyConfChange: (entry) =>
-          rawNode.applyConfChange(confChangeOf(entry), entry.index) ?? this.#assertOpen().applyLoop.confState,
+        applyConfChange: (entry) => {
+          const change = confChangeOf(entry);
+          const { confState } = this.#assertOpen().applyLoop;
+          // Raft skips a change that a pending snapshot covers. The store must not, because it
+          // remains the member's state if the process crashes before that snapshot is installed.
+          return rawNode.applyConfChange(change, entry.index) ?? nextConfState(confState, change);
+        },
         membersChanged,
       },
     });
