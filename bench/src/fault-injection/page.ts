@@ -36,7 +36,7 @@ const caveats = `## What these tests do not show
 
 Randomized tests can find bugs, but cannot prove their absence. Earlier versions passed them and still had serious bugs,
 including store corruption. Long simulator runs [still find new failures](internals/testing.md#simulation). The simulator
-misses some planted bugs, and [at first missed most](internals/testing.md#planted-bugs) of a set that was new to its authors.
+misses some planted bugs, and [missed nearly half](internals/testing.md#planted-bugs) of a set that was new to its authors.
 All members run on one host, so the tests do not cover real network hardware.`;
 
 export function pageText(rows: Rows): string {
