@@ -182,6 +182,17 @@ describe('StandbyMember', () => {
     expect(machines[0]!.role!.signal.aborted).toBe(false);
   });
 
+  test('joins again if its key is gone when it moves to a new lease', async () => {
+    const { world, clock, admin, active } = await setup(1);
+    const { kv } = world.line().client;
+    const key = 'standby/g/members/a';
+    await world.during(kv.delete(key));
+    await world.during(admin.set({ failoverDelay: 20 }));
+    await clock.run(30_000);
+    expect((await world.during(kv.get(key))).count).toBe(1);
+    expect(active()).toBe('a');
+  });
+
   test('is not affected by any of its writes being applied again later', async () => {
     const { world, clock, machines, admin } = await setup(1, [{ reportsReady: true }]);
     const [a] = machines as [Machine];

@@ -215,6 +215,9 @@ export class Registration {
     if (isChanged) {
       this.#lease = next;
       this.#revision = found?.modRevision ?? header.revision;
+    } else if (found?.lease !== before.id) {
+      // An earlier attempt may have moved the keys to a lease that was then revoked. No retry can succeed.
+      this.#lost.abort(new Error('its key was deleted'));
     }
     void (isChanged ? before : next).end();
     return isChanged;
