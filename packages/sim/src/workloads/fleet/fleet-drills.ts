@@ -224,7 +224,12 @@ export class FleetDrills {
   }
 
   #waitFor(missing: () => string | undefined): Promise<void> {
-    return this.#context.cluster.waitFor(missing, this.#handoverMsMax);
+    const { cluster } = this.#context;
+    // A new voter first needs a snapshot, which some seeds send very slowly.
+    const { snapshotBytesPerSecond } = cluster.config;
+    const sizeBytes = cluster.leader()?.serving?.state.backend.sizeInUseBytes() ?? 0;
+    const snapshotMs = snapshotBytesPerSecond > 0 ? Math.ceil((1_000 * sizeBytes) / snapshotBytesPerSecond) : 0;
+    return cluster.waitFor(missing, this.#handoverMsMax + snapshotMs);
   }
 
   /** Stops a host, or partitions it from all others or only from the present voters. */
