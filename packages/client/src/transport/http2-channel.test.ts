@@ -3,11 +3,12 @@ import { createServer, type ServerHttp2Session } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
+import { Status } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc/client';
 import { expect, test, vi } from 'vitest';
 import { systemClock } from '../common/system.ts';
 import { parseEndpoint } from './endpoint.ts';
-import { Http2Channel } from './http2-channel.ts';
+import { Http2Channel, type Http2ChannelOptions } from './http2-channel.ts';
 
 test('doubles the ping interval after the server reports too many pings', async () => {
   const clock = new ManualClock();
@@ -54,4 +55,24 @@ test('doubles the ping interval after the server reports too many pings', async 
   await pingedLater;
   channel.close();
   server.close();
+});
+
+test.for([0, 1, 2, 3, 4])('reports an unsent call if a new connection is lost after %i microtasks', async (count) => {
+  const connect = vi.fn<Http2ChannelOptions['connect']>().mockReturnValue({ openWithRequest: vi.fn() } as never);
+  const keepalive = { intervalMs: 1_000, timeoutMs: 1_000 };
+  const options = { clock: new ManualClock(), keepalive, connect, explain: String };
+  const channel = new Http2Channel(parseEndpoint('127.0.0.1:2379'), options);
+  const errors: unknown[] = [];
+  channel.unary('/path', Buffer.alloc(0), {} as never).catch((error: unknown) => errors.push(error));
+  const [events] = connect.mock.lastCall!;
+  const { openWithRequest } = connect.mock.results[0]!.value;
+
+  events.onReady();
+  for (let i = 0; i < count; i++) await Promise.resolve();
+  const wasSent = openWithRequest.mock.calls.length > 0;
+  events.onClosed('reset', undefined);
+  await new Promise(setImmediate);
+
+  // The connection itself fails the calls that it has received.
+  expect(errors).toEqual(wasSent ? [] : [expect.objectContaining({ status: Status.UNAVAILABLE, sent: false })]);
 });

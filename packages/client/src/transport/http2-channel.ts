@@ -181,6 +181,8 @@ export class Http2Channel implements Channel {
   #sendWhenConnected(unary: UnaryCall): void {
     this.#connectFor(unary.attempt)
       .then((rest) => {
+        // The connection can be lost between two microtasks.
+        if (!this.#isReady) throw this.#unreachable();
         unary.attempt = rest;
         this.#send(unary);
       })
