@@ -184,6 +184,10 @@ const workloadCases: Record<string, Case[]> = {
     [/waiting for \S+ to close/, at(healed, handles(stallClose))],
     [/waiting for calls through \S+ to succeed/, handles((db) => override(db.kv, 'put', never))],
     [/waiting for db.leader of \S+ to be/, handles((db) => override(db, 'leader', 0n))],
+    [/waiting for db.memberId of \S+ to be/, handles((db) => override(db, 'memberId', 0n))],
+    [/waiting for db.clusterId of \S+ to be/, handles((db) => override(db, 'clusterId', 0n))],
+    [/waiting for db.isLeader of \S+ to be/, handles((db) => override(db, 'isLeader', false))],
+    [/waiting for db.isOwner of \S+ to be/, handles((db) => override(db, 'isOwner', false))],
   ],
   fleet: [
     [

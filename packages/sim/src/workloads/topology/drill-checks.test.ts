@@ -40,15 +40,37 @@ function breakWatches(next: () => Promise<unknown>): (db: Quorate) => void {
   return ({ text }) => vi.spyOn(text, 'watch').mockReturnValue({ [Symbol.asyncIterator]: () => ({ next }) } as never);
 }
 
+function ignoreExits(_: Quorate, app: HostedApp): void {
+  vi.spyOn(app, 'close').mockReturnValue();
+  vi.spyOn(app, 'crash').mockReturnValue();
+}
+
+/** Hides every owner of the directory from the drill after the first has exited. */
+function hideSuccessors(_: Quorate, app: HostedApp): void {
+  const owner = app.holdsLock ? app.handle!.process : undefined;
+  vi.spyOn(app, 'holdsLock', 'get').mockImplementation(() => owner?.alive === true);
+}
+
 /** Makes the replicas that are added from now on count as open. */
 function openEarly(fleet: SimFleet): void {
   const addHost = fleet.addHost.bind(fleet);
   vi.spyOn(fleet, 'addHost').mockImplementation(() => Object.assign(addHost(), { hasJoined: true }));
 }
 
-function openEarlyWithoutSpares(fleet: SimFleet): void {
-  for (const spare of fleet.hosts.filter((host) => !fleet.isMember(host))) fleet.removeHost(spare);
-  openEarly(fleet);
+/** Makes the replicas that are added from now on never count as open. */
+function neverOpen(fleet: SimFleet): void {
+  const addHost = fleet.addHost.bind(fleet);
+  const unopened = { get: () => false, set() {} };
+  vi.spyOn(fleet, 'addHost').mockImplementation(() =>
+    Object.defineProperties(addHost(), { hasJoined: unopened, isOpen: unopened }),
+  );
+}
+
+function withoutSpares(sabotage: (fleet: SimFleet) => void): (fleet: SimFleet) => void {
+  return (fleet) => {
+    for (const spare of fleet.hosts.filter((host) => !fleet.isMember(host))) fleet.removeHost(spare);
+    sabotage(fleet);
+  };
 }
 
 function freezeStatus({ site, voterHosts }: SimFleet): void {
@@ -69,19 +91,21 @@ function keepSeats(): void {
 
 afterEach(() => vi.restoreAllMocks());
 
-test.for<[string, (db: Quorate) => unknown]>([
+test.for<[string, (db: Quorate, app: HostedApp) => unknown]>([
   ['waiting for a write through', ({ kv }) => vi.spyOn(kv, 'put').mockImplementation(never)],
   ['to end after an owner', breakWrites(never)],
   ['was not applied exactly once', breakWrites((send) => send().then(send))],
   ['lost in a takeover', breakWrites(() => Promise.reject(unavailable))],
   ['to deliver revision', breakWatches(never)],
   ['has ended', breakWatches(() => Promise.resolve({ done: true }))],
+  ['to exit', ignoreExits],
+  ['waiting for a new owner', hideSuccessors],
 ])('a takeover drill reports "%s"', async ([violation, sabotage]) => {
   const saboteur = (cluster: SimCluster): void => {
     const { run } = TakeoverDrills.prototype;
     vi.spyOn(TakeoverDrills.prototype, 'run').mockImplementation(function (this: TakeoverDrills) {
       shortenWaits(cluster, 4_000);
-      for (const app of appsOf(cluster).all) if (app instanceof HostedApp) sabotage(app.handle!.db);
+      for (const app of appsOf(cluster).all) if (app instanceof HostedApp) sabotage(app.handle!.db, app);
       return run.call(this);
     });
   };
@@ -90,12 +114,14 @@ test.for<[string, (db: Quorate) => unknown]>([
 
 test.for<[string, FleetDrill, (fleet: SimFleet) => unknown]>([
   ['reports that a voter may be stopped', 'a voter is away until it is replaced', freezeStatus],
-  ['opened with an empty disk while the voter', 'a voter is away until it is replaced', openEarlyWithoutSpares],
+  ['opened with an empty disk while the voter', 'a voter is away until it is replaced', withoutSpares(openEarly)],
+  ['to open', 'a voter is away until it is replaced', withoutSpares(neverOpen)],
+  ['to open', 'a replica misses the replacement of all voters', neverOpen],
   ['a spare to replace', 'a voter is away until it is replaced', (f) => vi.spyOn(f, 'isMember').mockReturnValue(true)],
   ['to leave', 'a replica misses the replacement of all voters', keepSeats],
   ['opened while the quorum was down', 'new replicas start while the quorum is down', openEarly],
   ['leave() to resolve on the spare', 'the processes of a host restart after leave()', hangInLeave],
-])('a fleet drill reports "%s"', async ([violation, drill, sabotage]) => {
+])('a fleet drill reports "%s" when %s', async ([violation, drill, sabotage]) => {
   const saboteur = (cluster: SimCluster): void => {
     const { run } = FleetDrills.prototype;
     vi.spyOn(FleetDrills.prototype, 'run').mockImplementation(function (this: FleetDrills) {
