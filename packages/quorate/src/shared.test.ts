@@ -7,6 +7,7 @@ import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
 import { Share } from '@quorate/rpc';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
+import { Member } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
 import { open } from './open.ts';
@@ -92,6 +93,17 @@ describe('a shared directory', () => {
     expect(last.isOwner).toBe(true);
     await last.close();
     expect(readdirSync(dataDir).filter((name) => /^(lock|socket)/.test(name))).toEqual([]);
+  });
+
+  test('retries a takeover whose member fails to start', async () => {
+    const { owner, other } = await pair();
+    await other.text.put('k', 'v');
+    const start = vi.spyOn(Member, 'start').mockRejectedValueOnce(new Error('the port is still in use'));
+    onTestFinished(() => start.mockRestore());
+
+    await owner.close();
+
+    expect([await other.text.get('k'), other.isOwner, start.mock.calls.length]).toEqual(['v', true, 2]);
   });
 
   test('gives every handle full access, and network clients none, with authentication enabled', async () => {

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { compare, KvError, op, StatusCode, type Transaction } from '@quorate/client';
 import type { Fault } from '@quorate/client/testing';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { captureWarnings, collect, QueueCluster } from './queue/testing/queue-cluster.ts';
 import {
   DuplicateJobError,
@@ -66,6 +66,20 @@ describe('add', () => {
     cluster.work(record);
     await clock.run(10_000);
     expect(done).toEqual(['a']);
+  });
+
+  test('stores a job that is added while the outcome of another is determined', async () => {
+    const { cluster, db, queue, ids, failNextWrite } = setUp();
+    const put = db.kv.put.bind(db.kv);
+    // The response to the write of the fence key arrives after the second call.
+    vi.spyOn(db.kv, 'put').mockImplementationOnce(async (...args) => {
+      const response = await put(...args);
+      await queue.add('b', { id: 'b' });
+      return response;
+    });
+    failNextWrite('before');
+    await cluster.settle(queue.add('a', { id: 'a' }));
+    expect(await ids('ready')).toEqual(['a', 'b']);
   });
 
   test('rejects instead of resending if the history is compacted', async () => {
@@ -650,6 +664,19 @@ describe('administration', () => {
     await queue.resume();
     await clock.run(200);
     expect([done, await queue.isPaused()]).toEqual([['a'], false]);
+  });
+
+  test('runs a job whose claim a pause has rejected, after it resumes', async () => {
+    const { cluster, clock, queue, done, record } = setUp();
+    await queue.add('a', { delayMs: 1_000 });
+    cluster.work(record);
+    await clock.run(900);
+    vi.spyOn(cluster, 'beforeCall').mockImplementationOnce(() => cluster.put('queue/tasks/paused', ''));
+    await clock.run(1_000);
+    expect([done, await queue.isPaused()]).toEqual([[], true]);
+    await queue.resume();
+    await clock.run(1_000);
+    expect(done).toEqual(['a']);
   });
 });
 
