@@ -28,7 +28,7 @@ export class GroupWatch {
       put: (kv) => view.put(kv, clock.nowMs()),
       delete: (key, revision) => view.delete(key, revision, clock.nowMs()),
       complete: () => {
-        view.begin(clock.nowMs());
+        view.loaded(clock.nowMs());
         onChange();
       },
     };

@@ -182,12 +182,20 @@ describe('StandbyMember', () => {
     expect(machines[0]!.role!.signal.aborted).toBe(false);
   });
 
+  test('takes over although another client has deleted its key', async () => {
+    const { world, clock, machines, active } = await setup(2);
+    await world.during(world.line().client.kv.delete('standby/g/members/b'));
+    await clock.run(1_000);
+    machines[0]!.stop.abort();
+    await clock.run(1_000);
+    expect(active()).toBe('b');
+  });
+
   test('joins again if its key is gone when it moves to a new lease', async () => {
-    const { world, clock, admin, active } = await setup(1);
+    const { world, clock, active } = await setup(1);
     const { kv } = world.line().client;
     const key = 'standby/g/members/a';
-    await world.during(kv.delete(key));
-    await world.during(admin.set({ failoverDelay: 20 }));
+    await world.during(kv.txn({ success: [op.delete(key), op.put('standby/g/settings', '{"failoverDelay":20}')] }));
     await clock.run(30_000);
     expect((await world.during(kv.get(key))).count).toBe(1);
     expect(active()).toBe('a');

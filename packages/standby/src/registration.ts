@@ -4,7 +4,7 @@
  */
 import type { CallOptions, ResponseWithHeader, Space } from '@quorate/client';
 import { isTimeout } from '@quorate/client/internal';
-import type { TxnRequest, TxnResponse } from '@quorate/proto';
+import { KvError, type TxnRequest, type TxnResponse } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
 import { type ActiveRecord, type KnownRecord, readMember } from './records.ts';
@@ -120,7 +120,11 @@ export class Registration {
   /** Writes the member's records. Rejects with NameTakenError. */
   async write(records: OwnRecords): Promise<void> {
     for (;;) {
-      const { succeeded, header, responses } = await this.#txn(writeOwnRecords(this.#author, this.#revision, records));
+      const request = writeOwnRecords(this.#author, this.#revision, records);
+      const { succeeded, header, responses } = await this.#txn(request).catch((error: unknown) => {
+        if (error instanceof KvError && error.code === 'leaseNotFound') this.#lost.abort(error);
+        throw error;
+      });
       if (succeeded) {
         this.#revision = header.revision;
         return;
@@ -134,12 +138,13 @@ export class Registration {
   }
 
   /**
-   * Checks whether stale records overwrote the latest ones. That happens if an attempt that timed
-   * out is applied after its retry.
+   * Checks whether the latest records were deleted, or overwritten by stale ones. The latter happens
+   * if an attempt that timed out is applied after its retry.
    */
   isOutdated(view: GroupView): boolean {
     const own = view.members.get(this.#name);
-    return own?.lease === this.#lease.id && own.modRevision > this.#revision;
+    if (own === undefined) return view.memberDeletedAt > this.#revision;
+    return own.lease === this.#lease.id && own.modRevision > this.#revision;
   }
 
   /** Acquires a role. Returns undefined if `view` is out of date. */

@@ -42,3 +42,23 @@ test.each([
 
   expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
 });
+
+test.each([
+  ['follow it in the first load', false, 5, 61_000],
+  ['follow it in the first load, and are newer', false, 20, 61_000],
+  ['follow it in a reload', true, 5, 61_000],
+  ['changed after it acquired the role', true, 20, 11_000],
+])('waits for the TTL of a revoked holder if the settings %s', (_, isLoaded, settingsRevision, freeFromMs) => {
+  const view = new GroupView(keys);
+  const put = (key: string, record: object, revision: number): void =>
+    view.put({ key, value: JSON.stringify(record), lease: 1n, createRevision: revision, modRevision: revision }, 0);
+  if (isLoaded) view.loaded(0);
+  put(keys.active(0), { name: 'b' }, 10);
+  put(keys.last(0), { name: 'b' }, 10);
+  put(keys.settings, { failoverDelay: 60 }, settingsRevision);
+  view.loaded(0);
+
+  view.delete(keys.active(0), 21, 1_000);
+
+  expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
+});

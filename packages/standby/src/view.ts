@@ -69,6 +69,8 @@ export class GroupView {
   settingsRevision = 0;
   settingsSinceMs = 0;
   readonly members: Map<string, PresentMember> = new Map();
+  /** The revision that last deleted the key of any member. */
+  memberDeletedAt = 0;
   /** Current and former members, by name. */
   readonly known: Map<string, KnownRecord> = new Map();
   /** Names of members that can write. */
@@ -81,6 +83,7 @@ export class GroupView {
   readonly #keys: GroupKeys;
   readonly #slots = new Map<number, SlotView>();
   #begunMs: number | undefined;
+  #isLoaded = false;
 
   constructor(keys: GroupKeys) {
     this.#keys = keys;
@@ -132,12 +135,18 @@ export class GroupView {
     this.#readSettings(undefined, 0, nowMs);
   }
 
+  /** Marks the end of the first load, after which changes arrive in the order of their revisions. */
+  loaded(nowMs: number): void {
+    this.begin(nowMs);
+    this.#isLoaded = true;
+  }
+
   put(kv: StoredKey, nowMs: number): void {
     this.begin(nowMs);
     const key = kv.key.toString();
     const { kind, name } = this.#partsOf(key);
     const slot = slotNumber(name);
-    if (kind === 'settings') this.#readSettings(kv.value, kv.modRevision, nowMs);
+    if (kind === 'settings') this.#putSettings(kv, nowMs);
     else if (kind === 'members') this.#putMember(name, kv, nowMs);
     else if (kind === 'known') this.known.set(name, readKnown(kv.value));
     else if (kind === 'can-write') this.writers.add(name);
@@ -152,7 +161,7 @@ export class GroupView {
     const { kind, name } = this.#partsOf(key);
     const slot = slotNumber(name);
     if (kind === 'settings') this.#readSettings(undefined, 0, nowMs);
-    else if (kind === 'members') this.members.delete(name);
+    else if (kind === 'members') this.#deleteMember(name, revision);
     else if (kind === 'known') this.known.delete(name);
     else if (kind === 'can-write') this.writers.delete(name);
     else if (kind === 'followers') this.followers.delete(name);
@@ -162,6 +171,13 @@ export class GroupView {
     else if (kind === 'orders') this.#change(slot, { order: undefined });
   }
 
+  #putSettings({ value, modRevision }: StoredKey, nowMs: number): void {
+    this.#readSettings(value, modRevision, nowMs);
+    // A load puts the keys in sorted order, so the TTL of a holder was assumed from other settings.
+    for (const { holder } of this.#slots.values())
+      if (holder !== undefined && (!this.#isLoaded || modRevision < holder.token)) holder.seen.ttlMs = this.#delayMs;
+  }
+
   #putMember(name: string, { value, lease, createRevision, modRevision }: StoredKey, nowMs: number): void {
     const record = readMember(value);
     const before = this.members.get(name);
@@ -169,6 +185,11 @@ export class GroupView {
     const hasRecovered = before?.failing !== undefined && record.failing === undefined;
     const sinceMs = isAnother || hasRecovered ? nowMs : before.sinceMs;
     this.members.set(name, { ...record, name, lease, createRevision, modRevision, sinceMs });
+  }
+
+  #deleteMember(name: string, revision: number): void {
+    this.members.delete(name);
+    this.memberDeletedAt = revision;
   }
 
   #hold(slot: number, { value, lease, createRevision, modRevision }: StoredKey): void {

@@ -115,7 +115,7 @@ export class ModelMember {
 
   #look(nowMs: number): void {
     const { events } = this.#store;
-    this.#view.begin(nowMs);
+    this.#view.loaded(nowMs);
     for (; this.#seen < events.length; this.#seen += 1) {
       const { isDelete, kv } = events[this.#seen]!;
       if (isDelete) this.#view.delete(kv.key.toString(), kv.modRevision, nowMs);
