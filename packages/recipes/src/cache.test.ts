@@ -164,6 +164,20 @@ describe('a cache', () => {
     expect(await here.get('1', () => 'other')).toBe('Ada again');
   });
 
+  test('drops a value from an outage when the cluster responds again', async () => {
+    const { cluster, clock, here, there, value } = await setUp();
+    cluster.beforeCall = () => {
+      throw new RpcError({ status: StatusCode.DEADLINE_EXCEEDED, details: 'timeout', endpoint: '', sent: true });
+    };
+    await value(here.get('1', () => 'offline'));
+    await clock.run(20_000);
+    expect(await here.get('1')).toBe('offline');
+    cluster.beforeCall = () => {};
+    await value(there.delete('1'));
+    await clock.run(1_000);
+    expect(await value(here.get('1', () => 'new'))).toBe('new');
+  });
+
   test('does not replace a value from an outage with one that it has deleted', async () => {
     const { cluster, clock, here, value } = await setUp();
     const delayed: (() => void)[] = [];

@@ -13,8 +13,10 @@ import {
   checkOnly,
   checkTtl,
   errorText,
+  isTransient,
   limitNames,
   type OptionTable,
+  pause,
   warn,
   warnOfMilliseconds,
   within,
@@ -74,6 +76,7 @@ const setNames: OptionTable<CacheSetOptions> = { ...limitNames, ttl: 'number' };
 const loadNames: OptionTable<CacheLoadOptions> = { ...setNames, loaderTimeoutMs: 'number' };
 const localBytesDefault = 16 * 1024 * 1024;
 const warningIntervalMs = 60_000;
+const outagePollMs = 500;
 
 /**
  * Caches values that one process loads and all processes use until they expire.
@@ -102,6 +105,7 @@ export class Cache<Value = unknown> {
   readonly #loads = new Map<string, Promise<Found<Value>>>();
   readonly #closed = new AbortController();
   #warnedAtMs = Number.NEGATIVE_INFINITY;
+  #isPollingOutage = false;
 
   /** Caches with the same name share their entries. */
   constructor(db: ValueSpace, name: string, options: CacheOptions) {
@@ -212,9 +216,24 @@ export class Cache<Value = unknown> {
     this.#loads.set(key, loading);
     const finish = (): void => {
       if (this.#loads.get(key) === loading) this.#loads.delete(key);
+      if (this.#copies.hasOfflineCopies && !this.#isPollingOutage) void this.#pollOutage(key);
     };
     loading.then(finish, finish);
     return loading;
+  }
+
+  /**
+   * Drops the values that were loaded during an outage once the cluster responds again. They are not
+   * stored, so a `delete` in another process would cause no event.
+   */
+  async #pollOutage(key: string): Promise<void> {
+    const { signal } = this.#closed;
+    const isUnreachable = (): Promise<boolean> => this.#stored.read(key, { signal }).then(() => false, isTransient);
+    this.#isPollingOutage = true;
+    do await pause(this.#db.clock, outagePollMs, signal);
+    while (!signal.aborted && this.#copies.hasOfflineCopies && (await isUnreachable()));
+    this.#isPollingOutage = false;
+    this.#copies.dropOfflineCopies();
   }
 
   /** Ensures that later calls return nothing older than `revision`. */

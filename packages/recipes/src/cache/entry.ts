@@ -16,7 +16,7 @@ export interface Found<Value> {
   readonly length: number;
 }
 
-/** Marks a value that was loaded during an outage. It is kept in memory until it expires. */
+/** Marks a value that was loaded during an outage. It is kept in memory until the outage ends. */
 export const offlineRevision = 0;
 /**
  * Marks a value that the cluster did not store. No event would invalidate it, so it is not kept.

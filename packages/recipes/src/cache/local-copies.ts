@@ -19,12 +19,18 @@ export class LocalCopies<Value> {
   /** Ordered from least to most recently used. */
   readonly #copies = new Map<string, Found<Value>>();
   readonly #finds = new Map<string, Finds>();
+  /** The keys of the copies that were loaded during an outage. */
+  readonly #offline = new Set<string>();
   #bytes = 0;
   /** True while the watch delivers every change. */
   #isCurrent = false;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
+  }
+
+  get hasOfflineCopies(): boolean {
+    return this.#offline.size > 0;
   }
 
   /** Returns a copy and marks it as recently used. Evicts an expired one. */
@@ -72,7 +78,12 @@ export class LocalCopies<Value> {
   clear(): void {
     for (const finds of this.#finds.values()) finds.changedAt = Number.POSITIVE_INFINITY;
     this.#copies.clear();
+    this.#offline.clear();
     this.#bytes = 0;
+  }
+
+  dropOfflineCopies(): void {
+    for (const key of this.#offline) this.#delete(key);
   }
 
   /** Applies a change. `read` returns the new entry, or undefined after a delete. */
@@ -93,6 +104,7 @@ export class LocalCopies<Value> {
     // It would evict everything else.
     if (size > this.#bytesMax) return;
     this.#copies.set(key, copy);
+    if (copy.revision === offlineRevision) this.#offline.add(key);
     this.#bytes += size;
     for (const oldest of this.#copies.keys()) {
       if (this.#bytes <= this.#bytesMax) break;
@@ -104,6 +116,7 @@ export class LocalCopies<Value> {
     const copy = this.#copies.get(key);
     if (copy === undefined) return;
     this.#copies.delete(key);
+    this.#offline.delete(key);
     this.#bytes -= sizeOf(key, copy);
   }
 }

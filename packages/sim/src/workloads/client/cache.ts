@@ -102,7 +102,7 @@ class Caches extends ClientWorkload {
       ? cache.get(entry.key, () => this.#load(actor, entry), this.limits(actor))
       : cache.get(entry.key, this.limits(actor)));
     if (value === undefined) return false;
-    this.#overtaken(this.nowMs > startedMs && this.#isReplaced(entry, value));
+    this.#overtaken(this.nowMs > startedMs && this.#stored.has(value.id) && !this.#isCurrent(entry, value));
     const isExpired = this.#expiresMs.get(value.id)! + promptMs < startedMs;
     const isUndisturbed = this.calm?.isUndisturbedSince(startedMs - 2 * promptMs) === true;
     this.expect(!isExpired || !isUndisturbed, () => `${actor.id} got ${value.id} after it had expired`);
@@ -150,23 +150,22 @@ class Caches extends ClientWorkload {
     return true;
   }
 
-  /** A value that was loaded during an outage is exempt: it stays in memory until it expires. */
   async #checkFinalValues(actor: Actor, cache: Cache<Cached>): Promise<void> {
     this.#unchecked.add(actor);
     while (this.phase !== 'stopped') await sleep(actor.clock, 250);
     const check = async (entry: Entry): Promise<void> => {
       for (; ; await sleep(actor.clock, 250)) {
         const value = await cache.get(entry.key).catch((error: unknown) => this.tolerate(error));
-        if (value === undefined || !this.#isReplaced(entry, value)) return;
+        if (value === undefined || this.#isCurrent(entry, value)) return;
       }
     };
     await Promise.all(this.#entries.map(check));
     this.#unchecked.delete(actor);
   }
 
-  /** Whether a value was stored, but no longer is. */
-  #isReplaced({ key }: Entry, { id }: Cached): boolean {
-    return this.#stored.has(id) && this.history.live.get(valuePrefix + key)?.revision !== this.#stored.get(id);
+  /** Whether a value is the stored one. One that was loaded during an outage never is. */
+  #isCurrent({ key }: Entry, { id }: Cached): boolean {
+    return this.#stored.has(id) && this.history.live.get(valuePrefix + key)?.revision === this.#stored.get(id);
   }
 
   #isStale({ id, version = Number.POSITIVE_INFINITY }: Cached, invalidations: readonly Invalidation[]): boolean {
