@@ -1,23 +1,38 @@
 /**
  * Stops a process that loops without letting virtual time pass. Such a loop never returns to the
- * scheduler, so it is detected from inside: by the promises that it creates and by its clock reads.
+ * scheduler, so it is detected from inside, by its steps: promises, ticks and clock reads.
  */
 import { writeSync } from 'node:fs';
-import { promiseHooks } from 'node:v8';
+import { syncBuiltinESMExports } from 'node:module';
+import nodeProcess from 'node:process';
+import { getHeapStatistics, promiseHooks } from 'node:v8';
 import type { Clock } from '@quorate/base';
 import type { Scheduler } from '../scheduler.ts';
 import { withCallerStack } from './escapes.ts';
-import { currentProcess } from './process-context.ts';
+import { Patches } from './patches.ts';
+import { type CurrentProcess, currentProcess } from './process-context.ts';
 
-/** Number of promises and clock reads in one event that counts as a livelock. */
-export const livelockSteps = 2_000_000;
+/**
+ * One event is a livelock if it takes more than `steps` steps, and after them uses `cpuMs` of CPU
+ * time or half of the free heap. Steps alone cannot tell a long loop from an endless one, because
+ * their cost varies widely.
+ */
+export interface LivelockLimit {
+  readonly steps: number;
+  readonly cpuMs: number;
+}
+
+export const livelockLimit: LivelockLimit = { steps: 2_000_000, cpuMs: 30_000 };
+/** Number of steps between two measurements of CPU time and memory. */
+const sampleSteps = 10_000;
 /** Number of further promises after which a loop has evidently not been stopped. */
 const unstoppedSteps = 100_000;
 
 export class LivelockError extends Error {
   constructor(name: string) {
     super(
-      `livelock: ${name} keeps running, but no time passes. A loop in it probably retries or polls without a delay.`,
+      `livelock: ${name} keeps running, but no time passes. A loop in it probably retries or polls without a delay. ` +
+        'If the loop is finite, let it await a timer now and then.',
     );
     this.name = 'LivelockError';
   }
@@ -28,26 +43,47 @@ export class LivelockDetector {
   busiestSteps = 0;
   readonly #scheduler: Scheduler;
   readonly #seed: number;
-  readonly #stepsMax: number;
+  readonly #limit: LivelockLimit;
   #event = 0;
   #steps = 0;
+  /** The resources at the moment when the current event reached the limit of steps. */
+  #usageAtLimit: Usage | undefined;
+  #stepsSinceError = 0;
   #error: LivelockError | undefined;
 
-  constructor(scheduler: Scheduler, seed: number, stepsMax: number) {
+  constructor(scheduler: Scheduler, seed: number, limit: LivelockLimit) {
     this.#scheduler = scheduler;
     this.#seed = seed;
-    this.#stepsMax = stepsMax;
+    this.#limit = limit;
   }
 
-  /** Counts the promises of the processes of `owner` until the returned function is called. */
+  /** Counts the steps of the processes of `owner` until the returned function is called. */
   start(owner: object): () => void {
-    return promiseHooks.onInit((promise) => {
+    const patches = new Patches();
+    for (const [target, name] of [
+      [nodeProcess, 'nextTick'],
+      [globalThis, 'queueMicrotask'],
+    ] as const) {
+      const enqueue = Reflect.get(target, name) as (...args: unknown[]) => void;
+      patches.replace(target, {
+        [name]: (current: CurrentProcess, ...args: unknown[]) => {
+          if (current.owner !== owner || this.#step(current.name) === undefined) enqueue(...args);
+        },
+      });
+    }
+    syncBuiltinESMExports();
+    const stopHook = promiseHooks.onInit((promise) => {
       const current = currentProcess.getStore();
       if (current?.owner !== owner || this.#step(current.name) === undefined) return;
       stall(promise);
       // A loop that awaits no new promise, such as `await null`, cannot be stalled.
-      if (this.#steps === this.#stepsMax + unstoppedSteps) writeSync(2, `seed ${this.#seed}: ${this.#error!.stack}\n`);
-    }) as () => void;
+      if (++this.#stepsSinceError === unstoppedSteps) writeSync(2, `seed ${this.#seed}: ${this.#error!.stack}\n`);
+    });
+    return () => {
+      stopHook();
+      patches.restore();
+      syncBuiltinESMExports();
+    };
   }
 
   /** Returns a clock that throws when the process `name` busy-waits on it. */
@@ -65,13 +101,32 @@ export class LivelockDetector {
       this.busiestSteps = Math.max(this.busiestSteps, this.#steps);
       this.#event = this.#scheduler.eventCount;
       this.#steps = 0;
+      this.#usageAtLimit = undefined;
     }
-    if (++this.#steps > this.#stepsMax && this.#error === undefined) {
+    if (++this.#steps > this.#limit.steps && this.#error === undefined && this.#isExhausted()) {
       this.#error = withCallerStack(() => new LivelockError(name));
       this.#scheduler.fail(this.#error);
     }
     return this.#error;
   }
+
+  #isExhausted(): boolean {
+    if (this.#usageAtLimit !== undefined && this.#steps % sampleSteps !== 0) return false;
+    const now = measureUsage();
+    this.#usageAtLimit ??= now;
+    // A recursive retry builds a chain of promises, which could fill the heap first.
+    const { cpuMs, freeBytes } = this.#usageAtLimit;
+    return now.cpuMs - cpuMs >= this.#limit.cpuMs || now.freeBytes < freeBytes / 2;
+  }
+}
+
+interface Usage {
+  readonly cpuMs: number;
+  readonly freeBytes: number;
+}
+
+function measureUsage(): Usage {
+  return { cpuMs: nodeProcess.cpuUsage().user / 1_000, freeBytes: getHeapStatistics().total_available_size };
 }
 
 /**

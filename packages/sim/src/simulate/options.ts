@@ -27,7 +27,8 @@ export interface ProcessContext {
 /**
  * Injects faults at moments that you choose. `name` is a spawned process, a member (`m1`, `m2`, …),
  * or `leader` for the current leader. Faults that are still active end when `run` returns, except
- * that a paused process stays paused for the whole duration.
+ * that a paused process stays paused for the whole duration. A process that crashes or pauses
+ * itself continues until it awaits a timer or a call.
  */
 export interface Faults {
   /** Kills a process or a member, and restarts it after `durationMs`. */
@@ -42,13 +43,15 @@ export interface Faults {
   skewClock(name: string, offsetMs: number): void;
 }
 
-/** The methods of a service as its callers see them: all of them are asynchronous. */
+/** The methods of a service and of its nested objects as callers see them: all are asynchronous. */
 export type Service<Methods> = {
-  readonly [Name in keyof Methods as Methods[Name] extends (...args: never[]) => unknown
-    ? Name
-    : never]: Methods[Name] extends (...args: infer Args) => infer Result
+  readonly [Name in keyof Methods as Methods[Name] extends readonly unknown[] | Date | { [Symbol.toStringTag]: string }
+    ? never
+    : Methods[Name] extends object
+      ? Name
+      : never]: Methods[Name] extends (...args: infer Args) => infer Result
     ? (...args: Args) => Promise<Awaited<Result>>
-    : never;
+    : Service<Methods[Name]>;
 };
 
 /** The argument of `setup`, `run` and `check`, whose own process has no faults. */

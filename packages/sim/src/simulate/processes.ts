@@ -21,15 +21,15 @@ export interface ProcessesOptions {
   readonly aimed: AimedFaults;
   readonly authors: WriteAuthors;
   readonly livelocks: LivelockDetector;
-  /** Keeps the global timers of a crashed process running, for a fake that depends on them. */
+  /** Keeps the global timers of a dead process running, for a fake that depends on them. */
   readonly timersSurvive: boolean;
 }
 
 export class Processes {
   /** The name of the process that ran last. */
   lastName = 'test';
-  /** Whether any process has restarted after a crash. */
-  hasRestarted = false;
+  /** Whether any spawned process has crashed or exited. */
+  hasLostProcess = false;
   readonly #options: ProcessesOptions;
   readonly #network: ServiceNetwork;
   readonly #spawned: SimApp[] = [];
@@ -62,6 +62,7 @@ export class Processes {
     return new Promise((resolve) => {
       const app = this.#start(name, false, async (context) => {
         const current = currentProcess.getStore()!;
+        current.process.onDeath(() => (this.hasLostProcess = true));
         const result = await main(context);
         if (!current.process.alive) return;
         current.hasExited = true;
@@ -99,10 +100,7 @@ export class Processes {
         this.#enter(current, run);
       },
       main: async ({ db, id }) => {
-        if (!id.endsWith('#1')) {
-          this.hasRestarted = true;
-          trace.add(`${name} restarts`);
-        }
+        if (!id.endsWith('#1')) trace.add(`${name} restarts`);
         this.#observe(db, current!);
         await main({ db, log: (text) => trace.add(`${name}: ${printable(String(text))}`) });
       },
@@ -124,13 +122,13 @@ export class Processes {
     return current;
   }
 
-  /** Returns a clock whose timers wait during a pause, but also fire after a crash. */
+  /** Returns a clock whose timers wait during a pause, but also fire after a crash or an exit. */
   #survivingClock(app: SimApp, current: () => CurrentProcess): Clock {
     const { scheduler } = this.#options.cluster;
     const guard = (run: () => void): (() => void) => {
       const guarded = (): void => {
         if (app.pausedUntilMs > scheduler.nowMs) scheduler.after(app.pausedUntilMs - scheduler.nowMs, guarded);
-        else if (!current().hasExited) this.#enter(current(), run);
+        else this.#enter(current(), run);
       };
       return guarded;
     };

@@ -1,7 +1,4 @@
 /** Runs the user's functions once, on a new cluster with a given seed and fault plan. */
-import nodeProcess from 'node:process';
-import { setImmediate } from 'node:timers/promises';
-import { SimulatedCrash } from '@quorate/base';
 import { replaceSystem } from '@quorate/client/internal';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
@@ -10,42 +7,44 @@ import { EventLivelock } from '../scheduler.ts';
 import { AimedFaults, type ScenarioFault } from './aimed-faults.ts';
 import { detectEscapes, type EscapeError } from './escapes.ts';
 import type { Baseline } from './fault-kinds.ts';
-import { LivelockDetector, LivelockError, livelockSteps } from './livelocks.ts';
+import { LivelockDetector, LivelockError, type LivelockLimit, livelockLimit } from './livelocks.ts';
 import type { ProcessContext, RunContext, Settings } from './options.ts';
 import { currentProcess, outsideProcesses } from './process-context.ts';
 import { Processes } from './processes.ts';
-import { scriptedFaults } from './scripted-faults.ts';
+import { ScriptedFaults } from './scripted-faults.ts';
 import { SharedPromises } from './shared-promises.ts';
 import { Timeline } from './timeline.ts';
+import { catchUncaught } from './uncaught.ts';
 import { virtualizeGlobals } from './virtual-globals.ts';
 
 export interface RunOptions {
   readonly seed: number;
   readonly plan: readonly ScenarioFault[];
   /** A lower threshold for livelocks, which makes a known one faster to reproduce. */
-  readonly stepsMax?: number | undefined;
-  /** What a crash spares: promises that other processes settle, or those and its own timers. */
+  readonly limit?: LivelockLimit | undefined;
+  /** What a dead process keeps: promises that other processes settle, or those and its timers. */
   readonly survives?: 'promises' | 'timers' | undefined;
 }
 
 export interface RunResult extends Baseline {
   /** Present if the run failed. Anything can be thrown, even undefined. */
   readonly failure?: { readonly error: unknown };
-  /** Present if the run is stuck, possibly because a fake lost its work when `name` crashed. */
-  readonly brokenFake?: { readonly name: string; readonly needs: NonNullable<RunOptions['survives']> } | undefined;
-  /** A process whose code ran after its crash. */
-  readonly resumedName: string | undefined;
+  /** Whether the run reached its time limit after a process had crashed or exited. */
+  readonly isStuckAfterLoss: boolean;
+  /** The processes that a promise tied to another process. */
+  readonly shared: Pick<SharedPromises, 'awaitedName' | 'interruptedName' | 'outlivedName' | 'resumedName'>;
+  /** Describes the first scripted fault that could not be injected. */
+  readonly skippedFault: string | undefined;
   readonly timeline: Timeline;
   /** Equal for runs with the same events. */
   readonly digest: string;
   readonly faultCount: number;
   readonly spawnCount: number;
+  /** Whether `run` spawned processes, and returned before any of them did. */
+  readonly hasLeftAllRunning: boolean;
   readonly busiestSteps: number;
   readonly totalMs: number;
 }
-
-/** Captured before the timers are replaced. */
-const nextTurn = setImmediate;
 
 export class ScenarioRun {
   readonly #settings: Settings;
@@ -53,26 +52,29 @@ export class ScenarioRun {
   readonly #cluster: SimCluster;
   readonly #injector: FaultInjector;
   readonly #aimed: AimedFaults;
+  readonly #scripted: ScriptedFaults;
   readonly #timeline: Timeline;
   readonly #livelocks: LivelockDetector;
   readonly #processes: Processes;
   readonly #promises = new SharedPromises();
   /** Work that never completes if it is asynchronous. */
   readonly #suspects: EscapeError[] = [];
-  #brokenFake: RunResult['brokenFake'];
+  #isStuck = false;
+  #hasLeftAllRunning = false;
   #stage = 'setup';
   #runMs = 0;
 
   constructor(settings: Settings, options: RunOptions) {
-    const { seed, stepsMax = livelockSteps, survives } = options;
+    const { seed, limit = livelockLimit, survives } = options;
     const cluster = new SimCluster({ seed, size: settings.members, config: {} });
     this.#settings = settings;
     this.#options = options;
     this.#cluster = cluster;
     this.#injector = new FaultInjector(cluster);
     this.#aimed = new AimedFaults(cluster, this.#injector, settings);
+    this.#scripted = new ScriptedFaults(cluster, this.#injector);
     this.#timeline = new Timeline(cluster);
-    this.#livelocks = new LivelockDetector(cluster.scheduler, seed, stepsMax);
+    this.#livelocks = new LivelockDetector(cluster.scheduler, seed, limit);
     this.#processes = new Processes({
       cluster,
       aimed: this.#aimed,
@@ -86,31 +88,27 @@ export class ScenarioRun {
 
   async execute(): Promise<RunResult> {
     let failure: RunResult['failure'];
-    // Node.js reports unhandled rejections only after the run, which blocks the event loop.
-    const listeners = nodeProcess.listeners('unhandledRejection');
-    const onRejection = (error: unknown): void => {
-      if (!(error instanceof SimulatedCrash)) failure ??= { error };
-    };
-    const stopListening = (): void => {
-      nodeProcess.off('unhandledRejection', onRejection);
-      for (const listener of listeners) nodeProcess.on('unhandledRejection', listener);
-    };
-    nodeProcess.removeAllListeners('unhandledRejection').on('unhandledRejection', onRejection);
+    const stopCatching = catchUncaught({
+      onException: (error) => this.#cluster.scheduler.fail(error),
+      onRejection: (error) => (failure ??= { error }),
+    });
     try {
       await this.#simulate();
     } catch (error) {
       failure = { error: error instanceof EventLivelock ? new LivelockError(this.#processes.lastName) : error };
     }
-    await nextTurn();
-    stopListening();
+    await stopCatching();
+    const { awaitedName, interruptedName, outlivedName, resumedName } = this.#promises;
     return {
       ...(failure && { failure }),
-      brokenFake: this.#brokenFake,
-      resumedName: this.#promises.resumedName,
+      isStuckAfterLoss: this.#isStuck && this.#processes.hasLostProcess,
+      shared: { awaitedName, interruptedName, outlivedName, resumedName },
+      skippedFault: this.#scripted.firstSkipped,
       timeline: this.#timeline,
       digest: this.#cluster.trace.digest,
       faultCount: [...this.#injector.counts.values()].reduce((sum, count) => sum + count, 0),
       spawnCount: this.#processes.spawnCount,
+      hasLeftAllRunning: this.#hasLeftAllRunning,
       busiestSteps: this.#livelocks.busiestSteps,
       moments: this.#aimed.moments,
       hasWatchers: this.#aimed.watchers.size > 0,
@@ -134,6 +132,7 @@ export class ScenarioRun {
     scheduler.whileRunning(() => this.#livelocks.start(this.#processes));
     scheduler.whileRunning(() => this.#promises.track());
     if (this.#options.survives === undefined) scheduler.whileRunning(() => this.#promises.guard());
+    if (this.#options.survives === 'timers') scheduler.whileRunning(() => this.#promises.trackSettlements());
   }
 
   async #simulate(): Promise<void> {
@@ -142,9 +141,7 @@ export class ScenarioRun {
     const test = this.#processes.startTest((context) => this.#runStages(context));
     await scheduler.run(this.#settings.timeLimitMs, () => test.isDone);
     if (test.isDone) return;
-    const { awaitedName, interruptedName } = this.#promises;
-    const name = awaitedName ?? interruptedName;
-    if (name !== undefined) this.#brokenFake = { name, needs: awaitedName === undefined ? 'promises' : 'timers' };
+    this.#isStuck = true;
     throw this.#stuckError();
   }
 
@@ -156,8 +153,8 @@ export class ScenarioRun {
       'It is stuck, needs a higher timeLimitMs, or awaits real I/O, which never completes in a simulation.',
       ...this.#suspects.map(({ summary }) => `Note that ${summary}, which is real I/O if it is asynchronous.`),
     ];
-    if (this.#processes.hasRestarted) {
-      sentences.push('A fake that runs in its caller also dies with that caller; use service() for it.');
+    if (this.#processes.hasLostProcess) {
+      sentences.push('A fake that runs in its caller stops when that caller crashes or exits; use service() for it.');
     }
     const cause = this.#suspects.at(-1);
     return new Error(sentences.join(' '), cause && { cause });
@@ -171,15 +168,19 @@ export class ScenarioRun {
       seed: this.#options.seed,
       spawn: (name, main) => this.#processes.spawn(name, main),
       service: (name, methods) => this.#processes.service(name, methods),
-      faults: scriptedFaults(cluster, this.#injector, () => this.#stage),
+      faults: this.#scripted.faults,
     };
     await this.#recovered();
     await setup(context);
+    this.#scripted.endStage('setup');
     this.#stage = 'run';
     const startedMs = cluster.scheduler.nowMs;
     this.#aimed.start(this.#options.plan);
     const result = await run(context);
     this.#runMs = cluster.scheduler.nowMs - startedMs;
+    const { spawnCount, runningNames } = this.#processes;
+    this.#hasLeftAllRunning = spawnCount > 0 && runningNames.length === spawnCount;
+    this.#scripted.endStage('run');
     this.#stage = 'check';
     await this.#aimed.stop();
     cluster.trace.add('run has returned, and all faults end');
@@ -190,6 +191,7 @@ export class ScenarioRun {
     for (const endpoint of own.db.endpoints)
       await own.db.maintenance.status(endpoint, { timeoutMs: Number.POSITIVE_INFINITY });
     await check(context, result);
+    this.#scripted.endStage('check');
   }
 
   #recovered(): Promise<void> {

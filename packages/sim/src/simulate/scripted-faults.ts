@@ -12,43 +12,90 @@ const leaderPollMs = 10;
 
 /**
  * A name that has no target throws, so that a test never passes without its fault. Random faults
- * can cause an election at any time, so a fault of `leader` waits for its end, within one `stage`.
+ * can crash a process or cause an election at any time, so a fault that this prevents is only
+ * reported as skipped.
  */
-export function scriptedFaults(cluster: SimCluster, injector: FaultInjector, stage: () => string): Faults {
-  const running = (): SimApp[] => appsOf(cluster).all.filter((app) => app.isTarget);
-  const processNamed = (name: string, others: readonly string[] = []): SimApp => {
-    const app = running().find((one) => one.name === name);
-    if (app !== undefined) return app;
-    const names = [...running().map((one) => one.name), ...others].join(', ') || 'none';
-    throw new TypeError(`cannot inject a fault into ${inspect(name)}; the possible targets are now: ${names}`);
-  };
-  const inject = (fault: () => string): void => {
-    cluster.trace.addFault(outsideProcesses(fault));
-    injector.counts.set('scripted', (injector.counts.get('scripted') ?? 0) + 1);
-  };
-  const disturbLeader = (fault: TimedFault, durationMs: number, sinceStage: string): void => {
-    if (stage() !== sinceStage) return;
-    const leader = cluster.leader();
-    if (leader === undefined) cluster.scheduler.after(leaderPollMs, () => disturbLeader(fault, durationMs, sinceStage));
-    else inject(() => disturbMember(cluster, injector, fault, leader, durationMs));
-  };
-  const timed = (fault: TimedFault) => (name: string, durationMs: number) => {
-    checkInteger('durationMs', durationMs, 0, 1e12);
-    const members = new Map(cluster.members.map((member) => [member.name, member]));
-    const others = [...members.keys(), 'leader'];
-    if (running().some((app) => app.name === name) || !others.includes(name))
-      inject(() => disturbProcess(injector, fault, processNamed(name, others), durationMs));
-    else if (name === 'leader') disturbLeader(fault, durationMs, stage());
-    else inject(() => disturbMember(cluster, injector, fault, members.get(name)!, durationMs));
-  };
-  return {
-    crash: timed('crash'),
-    pause: timed('pause'),
-    partition: timed('partition'),
-    resetConnections: (name) => inject(() => resetConnections(processNamed(name))),
+export class ScriptedFaults {
+  /** Describes the first fault that was skipped, and why. */
+  firstSkipped: string | undefined;
+  readonly faults: Faults = {
+    crash: (name, durationMs) => this.#disturb('crash', name, durationMs),
+    pause: (name, durationMs) => this.#disturb('pause', name, durationMs),
+    partition: (name, durationMs) => this.#disturb('partition', name, durationMs),
+    resetConnections: (name) => {
+      const app = this.#processNamed(name);
+      if (app.alive) this.#inject(() => resetConnections(app));
+      else this.#skip('resetConnections', name, `${name} was down`);
+    },
     skewClock: (name, offsetMs) => {
       checkInteger('offsetMs', offsetMs, -1e12, 1e12);
-      inject(() => skewClock(processNamed(name), offsetMs));
+      this.#inject(() => skewClock(this.#processNamed(name), offsetMs));
     },
   };
+  readonly #cluster: SimCluster;
+  readonly #injector: FaultInjector;
+  /** The faults of `leader` that wait for an election to end. */
+  readonly #waiting = new Set<{ readonly fault: TimedFault }>();
+
+  constructor(cluster: SimCluster, injector: FaultInjector) {
+    this.#cluster = cluster;
+    this.#injector = injector;
+  }
+
+  /** Skips the faults that are still waiting, so that they do not strike in the next stage. */
+  endStage(stage: string): void {
+    for (const { fault } of this.#waiting) this.#skip(fault, 'leader', `${stage} returned during an election`);
+    this.#waiting.clear();
+  }
+
+  #disturb(fault: TimedFault, name: string, durationMs: number): void {
+    checkInteger('durationMs', durationMs, 0, 1e12);
+    const members = new Map(this.#cluster.members.map((member) => [member.name, member]));
+    const others = [...members.keys(), 'leader'];
+    if (this.#running().some((app) => app.name === name) || !others.includes(name)) {
+      const app = this.#processNamed(name, others);
+      if (fault === 'pause' && !app.alive) this.#skip(fault, name, `${name} was down`);
+      else this.#inject(() => disturbProcess(this.#injector, fault, app, durationMs));
+    } else if (name === 'leader') this.#disturbLeader(fault, durationMs);
+    else this.#inject(() => disturbMember(this.#cluster, this.#injector, fault, members.get(name)!, durationMs));
+  }
+
+  #disturbLeader(fault: TimedFault, durationMs: number): void {
+    const waiting = { fault };
+    const attempt = (): void => {
+      if (!this.#waiting.has(waiting)) return;
+      const leader = this.#cluster.leader();
+      if (leader === undefined) {
+        this.#cluster.scheduler.after(leaderPollMs, attempt);
+        return;
+      }
+      this.#waiting.delete(waiting);
+      this.#inject(() => disturbMember(this.#cluster, this.#injector, fault, leader, durationMs));
+    };
+    this.#waiting.add(waiting);
+    attempt();
+  }
+
+  #running(): SimApp[] {
+    return appsOf(this.#cluster).all.filter((app) => app.isTarget);
+  }
+
+  #processNamed(name: string, others: readonly string[] = []): SimApp {
+    const app = this.#running().find((one) => one.name === name);
+    if (app !== undefined) return app;
+    const names = [...this.#running().map((one) => one.name), ...others].join(', ') || 'none';
+    throw new TypeError(`cannot inject a fault into ${inspect(name)}; the possible targets are now: ${names}`);
+  }
+
+  #inject(fault: () => string): void {
+    const { counts } = this.#injector;
+    this.#cluster.trace.addFault(outsideProcesses(fault));
+    counts.set('scripted', (counts.get('scripted') ?? 0) + 1);
+  }
+
+  #skip(method: keyof Faults, name: string, reason: string): void {
+    const text = `faults.${method}(${inspect(name)}) was skipped, because ${reason}`;
+    this.#cluster.trace.add(text);
+    this.firstSkipped ??= `${text}.`;
+  }
 }

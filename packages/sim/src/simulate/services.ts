@@ -20,13 +20,16 @@ type Callback = (...args: unknown[]) => unknown;
 const latencyMsMax = 10;
 const shownLengthMax = 80;
 
+/** The caller's object behind each copy that a service has received. */
+const originals = new WeakMap<object, object>();
+
 export class ServiceNetwork {
   readonly #cluster: SimCluster;
   readonly #random: Random;
   readonly #afterWrite: (caller: CurrentProcess) => void;
   readonly #open = new Set<OpenCall>();
-  /** Keeps the identity of each callback, which a method such as `unsubscribe` needs. */
-  readonly #callbacks = new WeakMap<CurrentProcess, Map<Callback, Callback>>();
+  /** Keeps the identity of each bound argument, which a method such as `unsubscribe` needs. */
+  readonly #bound = new WeakMap<CurrentProcess, WeakMap<object, object>>();
 
   /** Any call may have an effect, so `afterWrite` is called for each request and each response. */
   constructor(cluster: SimCluster, afterWrite: (caller: CurrentProcess) => void) {
@@ -35,15 +38,28 @@ export class ServiceNetwork {
     this.#afterWrite = afterWrite;
   }
 
-  /** Returns an object that calls the own and inherited methods of `methods` in `host`. */
+  /** Returns an object that calls the methods of `methods` and of its nested objects in `host`. */
   connect<Methods extends object>(name: string, methods: Methods, host: SimProcess): Service<Methods> {
-    const stubs = methodNamesOf(methods).map((method) => {
-      const invoke = async (args: unknown[]): Promise<unknown> =>
-        Reflect.apply(Reflect.get(methods, method) as () => unknown, methods, args);
-      return [method, (...args: unknown[]) => this.#call(`${name}.${method}`, host, invoke, args)];
-    });
-    if (stubs.length === 0) throw new TypeError(`the service ${inspect(name)} has no methods`);
-    return Object.fromEntries(stubs);
+    const stubsByTarget = new Map<object, object>();
+    const stubsOf = (path: string, target: object): object => {
+      const stubs: Record<string, unknown> = {};
+      stubsByTarget.set(target, stubs);
+      for (const method of methodNamesOf(target)) {
+        const invoke = async (args: unknown[]): Promise<unknown> =>
+          Reflect.apply(Reflect.get(target, method) as () => unknown, target, args);
+        stubs[method] = (...args: unknown[]) => this.#call(`${path}.${method}`, host, invoke, args);
+      }
+      for (const [key, value] of dataEntriesOf(target)) {
+        // Arrays, maps and other built-in objects are the state of the fake.
+        if (Object.prototype.toString.call(value) !== '[object Object]') continue;
+        const nested = stubsByTarget.get(value as object) ?? stubsOf(`${path}.${key}`, value as object);
+        if (Object.keys(nested).length > 0) stubs[key] = nested;
+      }
+      return stubs;
+    };
+    const stubs = stubsOf(name, methods);
+    if (Object.keys(stubs).length === 0) throw new TypeError(`the service ${inspect(name)} has no methods`);
+    return stubs as Service<Methods>;
   }
 
   /** Fails the open calls of `app`. They still take effect. */
@@ -68,29 +84,43 @@ export class ServiceNetwork {
     return new Promise((resolve, reject) => {
       const caller = currentProcess.getStore();
       if (caller === undefined) throw new Error(`${label} was called outside the simulation`);
-      if (!caller.process.alive) return;
       const call = { caller, reject };
-      this.#open.add(call);
       const respond = (settle: (outcome: unknown) => void) => (outcome: unknown) =>
         this.#send(() => {
           this.#afterWrite(caller);
           if (this.#open.delete(call)) caller.process.guard(() => settle(outcome))();
         });
-      this.#send(() => {
+      const deliver = (): void => {
         this.#cluster.trace.add(`${caller.name} calls ${label}(${describeArguments(args)})`);
-        const received = args.map((one) => (typeof one === 'function' ? this.#bind(one as Callback, caller) : one));
+        const received = caller.app === undefined ? args : args.map((one) => this.#bind(one, caller, new Set()));
         host.guard(() => void invoke(received).then(respond(resolve), respond(reject)))();
         this.#afterWrite(caller);
-      });
+      };
+      // A process that has just paused or crashed itself is still running, but must not send.
+      caller.process.guard(() => {
+        this.#open.add(call);
+        this.#send(deliver);
+      })();
     });
   }
 
-  #bind(callback: Callback, owner: CurrentProcess): Callback {
-    if (owner.app === undefined) return callback;
-    const bound = this.#callbacks.get(owner) ?? new Map<Callback, Callback>();
-    this.#callbacks.set(owner, bound);
-    if (!bound.has(callback)) bound.set(callback, bindToProcess(callback, owner.process));
-    return bound.get(callback)!;
+  /** Binds the callbacks in `value` to `owner`. Only objects that contain a callback are copied. */
+  #bind(value: unknown, owner: CurrentProcess, visited: Set<object>): unknown {
+    const bound = this.#bound.get(owner) ?? new WeakMap<object, object>();
+    this.#bound.set(owner, bound);
+    if (typeof value === 'function') {
+      if (!bound.has(value)) bound.set(value, bindToProcess(value as Callback, owner.process));
+      return bound.get(value);
+    }
+    if (!isPlain(value) || !containsCallback(value)) return value;
+    const copy = bound.get(value) ?? (Array.isArray(value) ? [] : {});
+    if (visited.has(value)) return copy;
+    visited.add(value);
+    bound.set(value, copy);
+    originals.set(copy, value);
+    for (const key of Object.keys(copy)) Reflect.deleteProperty(copy, key);
+    for (const [key, item] of Object.entries(value)) Reflect.set(copy, key, this.#bind(item, owner, visited));
+    return copy;
   }
 
   #send(deliver: () => void): void {
@@ -119,7 +149,7 @@ function bindToProcess(callback: Callback, owner: SimProcess): Callback {
     };
     const run = async (): Promise<unknown> => {
       try {
-        const value = Reflect.apply(callback, self, args);
+        const value = Reflect.apply(callback, originals.get(self as object) ?? self, args);
         if (!(value instanceof Promise)) immediate = { value };
         return value;
       } catch (error) {
@@ -141,6 +171,27 @@ function bindToProcess(callback: Callback, owner: SimProcess): Callback {
     return immediate.value;
   };
   return new Proxy(callback, { apply });
+}
+
+function isPlain(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false;
+  return Array.isArray(value) || [Object.prototype, null].includes(Object.getPrototypeOf(value));
+}
+
+function containsCallback(root: object): boolean {
+  const reached = new Set([root]);
+  for (const container of reached) {
+    for (const [, item] of dataEntriesOf(container)) {
+      if (typeof item === 'function') return true;
+      if (isPlain(item)) reached.add(item);
+    }
+  }
+  return false;
+}
+
+/** Like `Object.entries`, but does not call getters. */
+function dataEntriesOf(target: object): [string, unknown][] {
+  return Object.keys(target).map((key) => [key, Object.getOwnPropertyDescriptor(target, key)!.value]);
 }
 
 function resetError(): Error {

@@ -11,26 +11,44 @@ type Executor = (resolve: Settle, reject: Settle) => void;
 
 const NativePromise = Promise;
 
+/** Returns its argument from `new`, so that a subclass adds its private fields to that object. */
+class Identity {
+  constructor(target: object) {
+    // biome-ignore lint/correctness/noConstructorReturn: see above.
+    return target;
+  }
+}
+
+/** Records the creator of a promise. A WeakMap would be very slow with millions of promises. */
+class CreatorTag extends Identity {
+  readonly #creator: CurrentProcess;
+
+  constructor(promise: object, creator: CurrentProcess) {
+    super(promise);
+    this.#creator = creator;
+  }
+
+  static creatorOf(promise: object): CurrentProcess | undefined {
+    return #creator in promise ? promise.#creator : undefined;
+  }
+}
+
 export class SharedPromises {
   /** The name of a crashed process that another process resumed through a shared promise. */
   resumedName: string | undefined;
-  readonly #creators = new WeakMap<object, CurrentProcess>();
+  /** The first process that a crash or a pause kept from a result that another process gave it. */
+  interruptedName: string | undefined;
+  /** A process that settled a promise of another spawned process after its own crash or exit. */
+  outlivedName: string | undefined;
   /**
    * The pending promises that processes other than their creator wait for, with those processes.
    */
   readonly #waiters = new Map<Promise<unknown>, Set<CurrentProcess>>();
-  /** The settlements that a crash or a pause has kept from the creator of the promise. */
-  readonly #withheld = new Set<{ readonly creator: CurrentProcess }>();
-
-  /** A crashed process whose promise another process has tried to settle. */
-  get interruptedName(): string | undefined {
-    return [...this.#withheld].find(({ creator }) => hasCrashed(creator))?.creator.name;
-  }
 
   /** A crashed process that left a promise pending, for which a running process waits. */
   get awaitedName(): string | undefined {
     for (const [promise, waiters] of this.#waiters) {
-      const creator = this.#creators.get(promise)!;
+      const creator = CreatorTag.creatorOf(promise)!;
       if (hasCrashed(creator) && [...waiters].some((waiter) => waiter.process.alive)) return creator.name;
     }
     return undefined;
@@ -41,9 +59,19 @@ export class SharedPromises {
     return promiseHooks.onInit((promise, parent) => {
       const current = currentProcess.getStore();
       if (current === undefined) return;
-      this.#creators.set(promise, current);
-      const creator = parent && this.#creators.get(parent);
-      if (creator !== undefined && creator !== current) this.#addWaiter(parent, current);
+      new CreatorTag(promise, current);
+      const creator = parent && CreatorTag.creatorOf(parent);
+      if (creator?.owner === current.owner && creator !== current) this.#addWaiter(parent, current);
+    }) as () => void;
+  }
+
+  /** Looks for {@link outlivedName} until the returned function is called. */
+  trackSettlements(): () => void {
+    return promiseHooks.onSettled((promise) => {
+      const current = currentProcess.getStore();
+      if (current === undefined || current.process.alive) return;
+      const creator = CreatorTag.creatorOf(promise);
+      if (creator?.app !== undefined && creator !== current) this.outlivedName ??= current.name;
     }) as () => void;
   }
 
@@ -90,12 +118,12 @@ export class SharedPromises {
     }
     // If the value is lost, its rejection must not count as unhandled.
     if (value instanceof NativePromise) value.catch(() => {});
-    const settlement = { creator };
-    this.#withheld.add(settlement);
+    let isSettled = false;
     creator.process.guard(() => {
-      this.#withheld.delete(settlement);
+      isSettled = true;
       settle(value);
     })();
+    if (!isSettled) this.interruptedName ??= creator.name;
   }
 
   #addWaiter(promise: Promise<unknown>, waiter: CurrentProcess): void {

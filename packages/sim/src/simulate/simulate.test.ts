@@ -1,11 +1,13 @@
 import { randomFillSync, randomUUID, scrypt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { readFile } from 'node:fs/promises';
+import { Readable } from 'node:stream';
 import timerPromises from 'node:timers/promises';
 import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
 import { afterEach, describe, expect, test } from 'vitest';
+import type { LivelockLimit } from './livelocks.ts';
 import { type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
 import { ScenarioRun } from './scenario-run.ts';
 import { SimulationError, simulate } from './simulate.ts';
@@ -111,6 +113,15 @@ describe('virtual time', () => {
 });
 
 describe('failures', () => {
+  async function livelockOf(main: () => unknown, limit: LivelockLimit): Promise<unknown> {
+    const options = { ...calm, run: ({ spawn }: RunContext) => spawn('spinner', main) };
+    return (await new ScenarioRun(settingsOf(options, []), { seed: 0, plan: [], limit }).execute()).failure?.error;
+  }
+
+  function recurse(enqueue: (callback: () => void) => void): void {
+    enqueue(() => recurse(enqueue));
+  }
+
   test('are shrunk, and replay with the same timeline', async () => {
     const options: SimulateOptions<number> = {
       members: 1,
@@ -127,19 +138,30 @@ describe('failures', () => {
     expect((await failureOf({ ...options, seed: failure.seed })).message).toBe(failure.message);
   });
 
-  test('include errors in processes, in timers and in unhandled rejections', async () => {
+  test('include errors in processes, in callbacks and in unhandled rejections', async () => {
     const cause = new Error('broken');
     const fail = (): never => {
       throw cause;
     };
-    for (const main of [fail, () => setTimeout(fail, 1), () => void Promise.reject(cause)]) {
+    const listeners = process.listeners('uncaughtException');
+    for (const main of [
+      fail,
+      () => setTimeout(fail, 1),
+      () => void Promise.reject(cause),
+      () => process.nextTick(fail),
+      () => queueMicrotask(fail),
+      () => AbortSignal.timeout(1).addEventListener('abort', fail),
+      () => new Readable().destroy(cause),
+    ]) {
       const app = (): Promise<void> => {
         main();
         return sleep(10);
       };
       const failure = await failureOf({ ...calm, run: ({ spawn }) => spawn('app', app) });
       expect(failure.cause).toBe(cause);
+      expect(failure.message).toContain('Replay it with the option seed: 0.');
     }
+    expect(process.listeners('uncaughtException')).toEqual(listeners);
   });
 
   test('show the first difference between two runs of a seed', async () => {
@@ -165,10 +187,17 @@ describe('failures', () => {
         for (const endMs = Date.now() + 1; Date.now() < endMs; );
       },
     ],
+    ['recurses through nextTick', () => recurse(process.nextTick)],
+    ['recurses through queueMicrotask', () => recurse(queueMicrotask)],
   ])('name a process that %s', async (_, main) => {
-    const options = { ...calm, run: ({ spawn }: RunContext) => spawn('spinner', main) };
-    const run = new ScenarioRun(settingsOf(options, []), { seed: 0, plan: [], stepsMax: 10_000 });
-    expect(String((await run.execute()).failure?.error)).toContain('livelock: spinner keeps running');
+    expect(String(await livelockOf(main, { steps: 10_000, cpuMs: 10 }))).toContain('livelock: spinner keeps running');
+  });
+
+  test('do not include a finite loop of many steps', async () => {
+    const main = async (): Promise<void> => {
+      for (let i = 0; i < 30_000; i++) await i;
+    };
+    expect(await livelockOf(main, { steps: 10_000, cpuMs: 30_000 })).toBeUndefined();
   });
 
   test('are also printed if the signal aborts, and otherwise its reason is thrown', async () => {
@@ -191,6 +220,22 @@ describe('a run without faults', () => {
       await simulate({ members: 1, ...options, run });
     expect(texts).toEqual([expect.stringContaining('no faults, because run returned immediately')]);
   });
+});
+
+test('warns if run awaits a write, but not its processes', async () => {
+  const texts = warnings();
+  const report = await simulate({
+    members: 1,
+    seeds: 1,
+    clockSkewMs: 1,
+    faults: [],
+    run({ spawn, db }) {
+      void spawn('app', () => sleep(1_000));
+      return db.text.put('a', '1');
+    },
+  });
+  expect(report.faults).toBeGreaterThan(0);
+  expect(texts).toEqual([expect.stringContaining('before any of its processes did')]);
 });
 
 describe('services', () => {
@@ -281,6 +326,42 @@ describe('services', () => {
     });
     expect(events).toEqual([['thrown'], ['1 at 62 s'], ['ECONNRESET'], ['ECONNRESET', '2 at 62 s']]);
   });
+
+  test('bind the callbacks in an options object, and copy nothing else', async () => {
+    await simulate({
+      ...calm,
+      async run({ spawn, service, faults }) {
+        type Consumer = { data: object; hooks: { count: number; each(): number }[]; self?: Consumer };
+        const consumers = new Set<Consumer>();
+        const bus = service('bus', { run: (consumer: Consumer) => void consumers.add(consumer) });
+        const hook = {
+          count: 0,
+          each(): number {
+            return ++this.count;
+          },
+        };
+        const consumer: Consumer = { data: {}, hooks: [hook] };
+        consumer.self = consumer;
+        void spawn('app', () => Promise.all([bus.run(consumer), bus.run(consumer), new Promise(() => {})]));
+        await sleep(100);
+        const [received, ...others] = consumers;
+        expect([received!.self!.hooks[0]!.each(), hook.count, others]).toEqual([1, 1, []]);
+        expect(received!.data).toBe(consumer.data);
+        faults.crash('app', 1_000);
+        await expect(received!.hooks[0]!.each()).rejects.toMatchObject({ code: 'ECONNRESET' });
+      },
+    });
+  });
+
+  test('expose the methods of nested objects', async () => {
+    const lines = await timelineOf(async ({ service }) => {
+      const fake = { sent: [], v1: { charges: { owner: {}, create: (cents: number) => cents } } };
+      fake.v1.charges.owner = fake;
+      const stripe = service('stripe', fake);
+      expect([Object.keys(stripe), await stripe.v1.charges.create(5)]).toEqual([['v1'], 5]);
+    });
+    expect(lines).toContain('test calls stripe.v1.charges.create(5)');
+  });
 });
 
 describe('a fake that is not a service', () => {
@@ -337,6 +418,51 @@ describe('a fake that is not a service', () => {
     expect(await responsesOf(createFake)).toEqual([1, 2]);
     expect(texts).toEqual([expect.stringContaining('app kept running after its crash')]);
   });
+
+  test.each(['crash', 'pause'] as const)('hands an item to a process despite a %s, with a warning', async (fault) => {
+    const texts = warnings();
+    await simulate({
+      ...calm,
+      async run({ spawn, faults }) {
+        const takers: (() => void)[] = [];
+        let seen = 0;
+        void spawn('app', () => new Promise<void>((resolve) => takers.push(resolve)).then(() => seen++));
+        await sleep(10);
+        faults[fault]('app', 1_000);
+        takers.shift()!();
+        await sleep(10);
+        expect(seen).toBe(1);
+      },
+    });
+    expect(texts).toEqual([expect.stringMatching(/app kept running .* the seed fails with: expected \+0 to be 1/)]);
+  });
+
+  test('keeps working, with a warning, if it runs a task in a process that exits', async () => {
+    const texts = warnings();
+    await simulate({
+      ...calm,
+      timeLimitMs: 2_000,
+      run({ spawn }) {
+        const waiting: (() => void)[] = [];
+        const finish = (): void => {
+          waiting.shift()!();
+          if (waiting.length > 0) setTimeout(finish, 50);
+        };
+        const add = (): Promise<void> => new Promise((resolve) => waiting.push(resolve) > 1 || setTimeout(finish, 50));
+        return Promise.all([spawn('a', add), spawn('b', add)]);
+      },
+    });
+    expect(texts).toEqual([expect.stringContaining('a kept running after its crash or exit')]);
+  });
+
+  test('does not excuse a process that loses its own work', async () => {
+    const { message } = await failureOf({
+      ...calm,
+      timeLimitMs: 2_000,
+      run: ({ spawn }) => new Promise((resolve) => void spawn('app', () => void setTimeout(resolve, 50))),
+    });
+    expect(message).toContain('stops when that caller crashes or exits; use service()');
+  });
 });
 
 describe('scripted faults', () => {
@@ -384,12 +510,65 @@ describe('scripted faults', () => {
   });
 
   test('wait for a leader, but not beyond the end of run', async () => {
+    const texts = warnings();
+    const run = ({ faults }: RunContext): void => {
+      for (const durationMs of [100, 200]) faults.crash('leader', durationMs);
+    };
+    await simulate({ ...calm, run });
+    expect(texts).toEqual([expect.stringContaining("faults.crash('leader') was skipped, because run returned")]);
     const lines = await timelineOf(async ({ faults }) => {
       for (const durationMs of [100, 200]) faults.crash('leader', durationMs);
       await sleep(3_000);
       for (const durationMs of [300, 400]) faults.crash('leader', durationMs);
     });
     expect(lines.flatMap((line) => /down for (\d+)/.exec(line)?.[1] ?? [])).toEqual(['100', '200', '300']);
+  });
+
+  test('skip the pause of a process that is down, with a warning', async () => {
+    const texts = warnings();
+    const report = await simulate({
+      ...calm,
+      run({ spawn, faults }) {
+        const done = spawn('app', () => {});
+        faults.crash('app', 100);
+        faults.pause('app', 1_000);
+        return done;
+      },
+    });
+    expect([report.faults, texts]).toEqual([1, [expect.stringContaining('was skipped, because app was down')]]);
+  });
+
+  test('hold the service calls of a process that pauses itself', async () => {
+    await simulate({
+      ...calm,
+      run({ spawn, service, faults }) {
+        const clock = service('clock', { now: () => Date.now() });
+        return spawn('app', async () => {
+          const startMs = Date.now();
+          faults.pause('app', 2_000);
+          expect((await clock.now()) - startMs).toBeGreaterThanOrEqual(2_000);
+        });
+      },
+    });
+  });
+
+  test('stop a process that crashes itself at its next timer or call', async () => {
+    const events: string[] = [];
+    await simulate({
+      ...calm,
+      run({ spawn, service, faults }) {
+        const mail = service('mail', { send: () => events.push('sent') });
+        let starts = 0;
+        return spawn('app', async ({ db }) => {
+          const step = [() => sleep(1), () => mail.send(), () => db.kv.put('k', 'v')][starts++];
+          if ((await db.text.get('k')) !== undefined) events.push('written');
+          if (step === undefined) return;
+          faults.crash('app', 100);
+          await step().finally(() => events.push('finally'));
+        });
+      },
+    });
+    expect(events).toEqual([]);
   });
 
   test('reject an unknown target', async () => {

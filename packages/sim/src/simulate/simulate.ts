@@ -6,7 +6,7 @@ import { shrink } from '../faults/shrink.ts';
 import type { ScenarioFault } from './aimed-faults.ts';
 import { EscapeError } from './escapes.ts';
 import { planOf, typeNamesByKind } from './fault-kinds.ts';
-import { LivelockError, livelockSteps } from './livelocks.ts';
+import { LivelockError } from './livelocks.ts';
 import { type FaultKind, type Settings, type SimulateOptions, settingsOf } from './options.ts';
 import { currentProcess } from './process-context.ts';
 import { type RunOptions, type RunResult, ScenarioRun } from './scenario-run.ts';
@@ -38,7 +38,14 @@ export class SimulationError extends Error {
   }
 }
 
+interface SeedResult extends RunResult {
+  /** Present if a process had to keep running for a fake that is not a service. */
+  readonly sharingWarning?: string;
+}
+
 const shrinkRunsMax = 100;
+/** A `run` that leaves all its processes running within this time probably lacks an `await`. */
+const briefRunMs = 100;
 /** Number of events other than faults in an error message. */
 const shownEventsMax = 50;
 
@@ -71,18 +78,18 @@ export async function simulate(options: SimulateOptions, ...extra: unknown[]): P
 }
 
 async function runSeeds(settings: Settings): Promise<SimulationReport> {
-  let hasWarned = false;
+  const warned = new Set<string>();
+  const warnOnce = (topic: string, seed: number, text: string | undefined): void => {
+    if (text === undefined || warned.has(topic)) return;
+    warned.add(topic);
+    warn(`simulate: in seed ${seed}, ${text}`);
+  };
   const runOrThrow = async (options: RunOptions): Promise<RunResult> => {
     settings.signal.throwIfAborted();
     const result = await runSeed(settings, options);
     if (result.failure !== undefined) throw await explain(settings, options, result);
-    if (result.resumedName !== undefined && !hasWarned) {
-      hasWarned = true;
-      warn(
-        `simulate: in seed ${options.seed}, ${result.resumedName} kept running after its crash, because it shares ` +
-          'promises with other processes. Such crashes are not fully tested. Model external systems with service().',
-      );
-    }
+    warnOnce('sharing', options.seed, result.sharingWarning);
+    warnOnce('skipped', options.seed, result.skippedFault);
     return result;
   };
   const baseline = await runOrThrow({ seed: 0, plan: [] });
@@ -93,19 +100,53 @@ async function runSeeds(settings: Settings): Promise<SimulationReport> {
     report.virtualMs += Math.round(result.totalMs);
   }
   const wantsFaults = settings.faults.length + settings.clockSkewMs > 0 && settings.seed + settings.seeds > 1;
-  if (wantsFaults && report.faults === 0) warn(`simulate injected no faults, because ${whyNoFaults(baseline)}.`);
+  if (!wantsFaults) return report;
+  if (report.faults === 0) warn(`simulate injected no faults, because ${whyNoFaults(baseline)}.`);
+  else if (baseline.hasLeftAllRunning && baseline.runMs < briefRunMs) {
+    warn(
+      `simulate: run returned after only ${Math.ceil(baseline.runMs)} ms, before any of its processes did. ` +
+        'Faults end when it returns, so await the processes that it spawns.',
+    );
+  }
   return report;
 }
 
 /**
- * A fake that is not a service runs partly in its caller, and gets stuck if that part is lost in a
- * crash. That is no bug of the application, so the seed gets a second run that spares this part.
+ * A fake that is not a service runs partly in its caller, and breaks if that part stops with the
+ * caller. That is no bug of the application, so a seed that fails this way is run again with that
+ * part spared. The calls of a dead or paused process stay lost or delayed in every run.
  */
-async function runSeed(settings: Settings, options: RunOptions): Promise<RunResult> {
-  const result = await new ScenarioRun(settings, options).execute();
-  if (result.brokenFake === undefined) return result;
-  const spared = await new ScenarioRun(settings, { ...options, survives: result.brokenFake.needs }).execute();
-  return spared.failure === undefined ? { ...spared, resumedName: result.brokenFake.name } : result;
+async function runSeed(settings: Settings, options: RunOptions): Promise<SeedResult> {
+  const execute = (survives?: RunOptions['survives']): Promise<RunResult> =>
+    new ScenarioRun(settings, { ...options, survives }).execute();
+  const result = await execute();
+  const { failure, shared } = result;
+  if (failure === undefined) {
+    if (shared.resumedName === undefined) return result;
+    return { ...result, sharingWarning: describeSharing(shared.resumedName, 'after its crash') };
+  }
+  if (failure.error instanceof EscapeError || failure.error instanceof LivelockError) return result;
+  const otherwise = ` Otherwise, the seed fails with: ${textOf(failure.error)}`;
+  let { isStuckAfterLoss } = result;
+  if (shared.interruptedName !== undefined) {
+    const spared = await execute('promises');
+    const sharingWarning = describeSharing(shared.interruptedName, 'after its crash or during a pause') + otherwise;
+    if (spared.failure === undefined) return { ...spared, sharingWarning };
+    isStuckAfterLoss &&= spared.isStuckAfterLoss;
+  }
+  if (!isStuckAfterLoss) return result;
+  const spared = await execute('timers');
+  // Without a shared promise, the lost timer was the application's own, and its loss is a real bug.
+  const name = shared.awaitedName ?? spared.shared.outlivedName;
+  if (spared.failure !== undefined || name === undefined) return result;
+  return { ...spared, sharingWarning: describeSharing(name, 'after its crash or exit') };
+}
+
+function describeSharing(name: string, when: string): string {
+  return (
+    `${name} kept running ${when}, because it shares promises with other processes. ` +
+    'Such faults are not fully tested. Model external systems with service().'
+  );
 }
 
 function whyNoFaults({ runMs, spawnCount }: RunResult): string {
@@ -119,19 +160,19 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
   const { error } = first.failure!;
   // A livelock that is already known needs less evidence.
   const isLivelock = error instanceof LivelockError;
-  const stepsMax = isLivelock ? Math.min(livelockSteps, 20_000 + 4 * first.busiestSteps) : undefined;
+  const limit = isLivelock ? { steps: 20_000 + 4 * first.busiestSteps, cpuMs: 0 } : undefined;
   let smallest = first;
   let advice = `Replay it with the option seed: ${seed}.`;
   // Repeating an escape would repeat its real I/O.
   if (!(error instanceof EscapeError) && !settings.signal.aborted) {
-    const again = await runSeed(settings, { ...options, stepsMax });
+    const again = await runSeed(settings, { ...options, limit });
     // The lines that a livelock logs depend on when it is stopped.
     if (again.failure === undefined || (!isLivelock && again.digest !== first.digest)) {
       advice = describeDifference(first, again);
     } else {
       const failsAlike = async (plan: readonly ScenarioFault[]): Promise<boolean> => {
         if (settings.signal.aborted) return false;
-        const result = await runSeed(settings, { seed, plan, stepsMax });
+        const result = await runSeed(settings, { seed, plan, limit });
         const isAlike = result.failure !== undefined && kindOf(result) === kindOf(first);
         if (isAlike) smallest = result;
         return isAlike;
