@@ -437,6 +437,16 @@ describe('a fake that is not a service', () => {
     expect(texts).toEqual([expect.stringMatching(/app kept running .* the seed fails with: expected \+0 to be 1/)]);
   });
 
+  test('gets the native Promise, with a warning, if it compares constructors', async () => {
+    const texts = warnings();
+    const report = await simulate({
+      ...calm,
+      seeds: 2,
+      run: ({ spawn }) => spawn('app', async () => expect(Promise.resolve().constructor === Promise).toBe(true)),
+    });
+    expect([report.seeds, texts]).toEqual([2, [expect.stringContaining('Promise is not replaced')]]);
+  });
+
   test('keeps working, with a warning, if it runs a task in a process that exits', async () => {
     const texts = warnings();
     await simulate({

@@ -48,6 +48,9 @@ const shrinkRunsMax = 100;
 const briefRunMs = 100;
 /** Number of events other than faults in an error message. */
 const shownEventsMax = 50;
+const nativePromiseWarning =
+  'the code requires that promise.constructor === Promise, so Promise is not replaced. ' +
+  'A crashed process then resumes if another process settles one of its promises.';
 
 /** The end of the last simulation. They replace globals, so they run one at a time. */
 let previous: Promise<unknown> = Promise.resolve();
@@ -84,12 +87,20 @@ async function runSeeds(settings: Settings): Promise<SimulationReport> {
     warned.add(topic);
     warn(`simulate: in seed ${seed}, ${text}`);
   };
-  const runOrThrow = async (options: RunOptions): Promise<RunResult> => {
+  let survives: RunOptions['survives'];
+  const runOrThrow = async ({ seed, plan }: RunOptions): Promise<RunResult> => {
     settings.signal.throwIfAborted();
+    const options = { seed, plan, survives };
     const result = await runSeed(settings, options);
-    if (result.failure !== undefined) throw await explain(settings, options, result);
-    warnOnce('sharing', options.seed, result.sharingWarning);
-    warnOnce('skipped', options.seed, result.skippedFault);
+    if (result.failure !== undefined) {
+      const error = await explain(settings, options, result);
+      if (seed !== 0 || survives !== undefined || !(await needsNativePromise(settings, options, error))) throw error;
+      survives = 'promises';
+      warnOnce('native', seed, nativePromiseWarning);
+      return runOrThrow(options);
+    }
+    warnOnce('sharing', seed, result.sharingWarning);
+    warnOnce('skipped', seed, result.skippedFault);
     return result;
   };
   const baseline = await runOrThrow({ seed: 0, plan: [] });
@@ -117,7 +128,7 @@ async function runSeeds(settings: Settings): Promise<SimulationReport> {
  * part spared. The calls of a dead or paused process stay lost or delayed in every run.
  */
 async function runSeed(settings: Settings, options: RunOptions): Promise<SeedResult> {
-  const execute = (survives?: RunOptions['survives']): Promise<RunResult> =>
+  const execute = (survives = options.survives): Promise<RunResult> =>
     new ScenarioRun(settings, { ...options, survives }).execute();
   const result = await execute();
   const { failure, shared } = result;
@@ -140,6 +151,15 @@ async function runSeed(settings: Settings, options: RunOptions): Promise<SeedRes
   const name = shared.awaitedName ?? spared.shared.outlivedName;
   if (spared.failure !== undefined || name === undefined) return result;
   return { ...spared, sharingWarning: describeSharing(name, 'after its crash or exit') };
+}
+
+/** Checks whether a run fails repeatedly, and only, while `Promise` is a proxy. */
+async function needsNativePromise(settings: Settings, options: RunOptions, { cause }: Error): Promise<boolean> {
+  if (cause instanceof EscapeError || cause instanceof LivelockError) return false;
+  const passes = async (survives: RunOptions['survives']): Promise<boolean> =>
+    !settings.signal.aborted &&
+    (await new ScenarioRun(settings, { ...options, survives }).execute()).failure === undefined;
+  return (await passes('promises')) && !(await passes(undefined));
 }
 
 function describeSharing(name: string, when: string): string {
@@ -172,7 +192,7 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
     } else {
       const failsAlike = async (plan: readonly ScenarioFault[]): Promise<boolean> => {
         if (settings.signal.aborted) return false;
-        const result = await runSeed(settings, { seed, plan, limit });
+        const result = await runSeed(settings, { ...options, plan, limit });
         const isAlike = result.failure !== undefined && kindOf(result) === kindOf(first);
         if (isAlike) smallest = result;
         return isAlike;
