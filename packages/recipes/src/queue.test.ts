@@ -453,6 +453,27 @@ describe('onCompleted', () => {
     expect([events, await queue.counts()]).toEqual([['failed', 'committed'], empty]);
   });
 
+  test.each(['retry', 'remove'] as const)(
+    'is not called for a dead job that an operator has handled: %s',
+    async (action) => {
+      const { cluster, clock, queue, failNextWrite } = setUp();
+      await queue.add('a', { id: 'a', attempts: 1 });
+      const completions: unknown[] = [];
+      const handler = async (job: Job<string>): Promise<void> => {
+        job.finishOps('never sent');
+        await queue.pause();
+        failNextWrite('after');
+        fail();
+      };
+      cluster.work(handler, { onCompleted: ({ result }) => completions.push(result) });
+      // The worker has not yet retried the write whose response it lost.
+      await clock.run(100);
+      expect(await queue[action]('a')).toBe(true);
+      await clock.run(5_000);
+      expect(completions).toEqual([]);
+    },
+  );
+
   test.each([false, true])('is not called by a worker that has lost its claim; finishOps: %s', async (commits) => {
     const { cluster, clock, db, queue } = setUp();
     await queue.add('a', { backoffMs: 1 });

@@ -53,8 +53,11 @@ export interface Failure {
   readonly conditions?: readonly Compare[];
 }
 
-/** `stale`: the claim was no longer valid. */
-export type FailureResult = 'requeued' | 'dead' | 'stale';
+/**
+ * `stale`: the claim was no longer valid. `unknown`: it was not valid for a retry, so the first write
+ * may have ended it, and the job has changed since.
+ */
+export type FailureResult = 'requeued' | 'dead' | 'stale' | 'unknown';
 
 /** Limits the load that a burst of jobs puts on the cluster. */
 export const inFlightMax = 2;
@@ -253,15 +256,16 @@ export class JobStore<Data> {
     const readBack = [op.get(recordKey)];
     const isStored = (result: BatchedTxnResult): boolean => kvsOf(result)[0]?.value.toString() === record;
     try {
-      const result = await this.#write(id, { compare: guards, success, failure: readBack });
-      if (!result.succeeded && !isStored(result)) return 'stale';
+      let isRetried = false;
+      const result = await this.#write(id, { compare: guards, success, failure: readBack }, () => (isRetried = true));
+      if (!result.succeeded && !isStored(result)) return isRetried ? 'unknown' : 'stale';
     } catch (error) {
       if (!isNoSpace(error) || !isStored(await this.#write(id, { compare: [], success: readBack }))) throw error;
     }
     return isDead ? 'dead' : 'requeued';
   }
 
-  async #write(id: string, txn: JobTxn): Promise<BatchedTxnResult> {
+  async #write(id: string, txn: JobTxn, onRetry?: () => void): Promise<BatchedTxnResult> {
     for (;;) {
       this.#signal.throwIfAborted();
       try {
@@ -269,6 +273,7 @@ export class JobStore<Data> {
       } catch (error) {
         if (!isTransient(error)) throw error;
       }
+      onRetry?.();
       await pause(this.#db.clock, retryPauseMs, this.#signal);
     }
   }

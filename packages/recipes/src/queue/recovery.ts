@@ -145,7 +145,8 @@ export class Recovery<Data> {
   async #fail(claim: Claim<Data>, message: string, conditions: readonly Compare[]): Promise<void> {
     const { db, store } = this.#context;
     const result = await store.fail(claim, { error: { message, atMs: db.clock.wallMs() }, conditions });
-    if (result !== 'stale') this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
+    if (result === 'requeued' || result === 'dead')
+      this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
   }
 
   async #deleteExpired(signal: AbortSignal): Promise<void> {
