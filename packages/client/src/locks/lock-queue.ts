@@ -106,6 +106,9 @@ export class Queue {
     this.#enqueuing++;
     let response: ResponseWithHeader<TxnResponse>;
     try {
+      // A position whose release failed cannot be reused, because that request may still arrive.
+      const released = this.#strays?.unfinishedRelease(key);
+      if (released !== undefined) await this.release({ key, revision: released }, limits);
       response = await this.#put(this.#value, limits);
     } finally {
       this.#enqueuing--;
@@ -161,10 +164,12 @@ export class Queue {
    * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
    */
   async release(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
+    const finish = this.#strays?.startRelease(position.key, position.revision);
     const { header } = await this.#session.space.kv.txn(
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
       { ...call, retry: 'always' },
     );
+    finish?.();
     this.#leave(position);
     return header;
   }

@@ -199,6 +199,26 @@ describe('Mutex', () => {
     });
   });
 
+  test.each(['the same', 'another'])(
+    'a release that arrives after %s handle has locked again is harmless',
+    async (who) => {
+      const { cluster, clock, sessions, mutexes } = await setup(2);
+      const { network } = cluster;
+      const [mutex, rival] = mutexes as [Mutex, Mutex];
+      await mutex.lock();
+      network.dropsRequest = (path) => path.endsWith('Txn');
+      await expect(clock.settle(mutex.unlock({ timeoutMs: 100 }))).rejects.toThrow();
+      const { endpoint, path, request } = network.seen.findLast((seen) => seen.path.endsWith('Txn'))!;
+      network.dropsRequest = () => false;
+      const holder = who === 'the same' ? mutex : new Mutex(sessions[0]!, 'lock');
+      await clock.settle(holder.lock());
+
+      network.serveUnary(endpoint, path, request);
+
+      expect([holder.isHeld, await clock.settle(rival.tryLock())]).toEqual([true, false]);
+    },
+  );
+
   test('a transaction with isOwner fails once the lock is lost', async () => {
     const { cluster, client, sessions, mutexes } = await setup(1);
     expect(() => mutexes[0]!.isOwner()).toThrow('the lock is not held');

@@ -129,7 +129,7 @@ export class Mutex {
       try {
         return await body(signal);
       } catch (error) {
-        if (this.#position === undefined) await this.#queue.withdraw();
+        if (this.#position === undefined || this.#isLeaving) await this.#queue.withdraw();
         throw error;
       }
     });

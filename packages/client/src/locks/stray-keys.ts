@@ -1,7 +1,8 @@
 /**
  * Deletes the lock and election keys that delayed requests create. Without exactly-once writes, a
  * request whose outcome was unknown may be applied after its caller has released the lock. No
- * comparison can prevent that, and the key would block the lock until the session ends.
+ * comparison can prevent that, and the key would block the lock until the session ends. Also
+ * tracks the keys that a delayed release may still delete.
  */
 import type { Clock } from '@quorate/base';
 import { pause } from '../common/pause.ts';
@@ -27,6 +28,8 @@ export class StrayKeys {
   /** The handles that hold, wait for or are writing each key. */
   readonly #users = new Map<string, Set<object>>();
   readonly #suspects = new Map<string, Suspect>();
+  /** The create revision of each key whose release has started, but is not known to be applied. */
+  readonly #releases = new Map<string, number>();
   #sessionCount = 0;
   #unsettledDeletes = 0;
 
@@ -62,6 +65,20 @@ export class StrayKeys {
     const id = key.toString('latin1');
     const users = this.#users.get(id);
     if (users?.delete(user) === true && users.size === 0) this.#users.delete(id);
+  }
+
+  /** Returns the create revision of `key` if a release may still delete it. */
+  unfinishedRelease(key: Buffer): number | undefined {
+    return this.#releases.get(key.toString('latin1'));
+  }
+
+  /** Records the start of a release. The returned function records that it was applied. */
+  startRelease(key: Buffer, revision: number): () => void {
+    const id = key.toString('latin1');
+    this.#releases.set(id, Math.max(revision, this.#releases.get(id) ?? 0));
+    return () => {
+      if (this.#releases.get(id) === revision) this.#releases.delete(id);
+    };
   }
 
   /** Deletes the key whenever it has this value and no user, until the session ends. */
