@@ -191,6 +191,26 @@ describe('StandbyMember', () => {
     expect(active()).toBe('b');
   });
 
+  test('restores its key if it was deleted just before a release', async () => {
+    const world = new World();
+    const member = new StandbyMember(world.line().client, 'g', { name: 'a' });
+    const role = await world.during(member.acquire());
+    const { kv } = world.line().client;
+    const key = 'standby/g/members/a';
+    const delayed: (() => void)[] = [];
+    const spies = [...world.cluster.watches.streams].map((stream) => {
+      const send = stream.send.bind(stream);
+      return vi.spyOn(stream, 'send').mockImplementation((message) => void delayed.push(() => send(message)));
+    });
+    await world.during(kv.delete(key));
+    await world.during(role.release());
+    await world.clock.run(100);
+    for (const spy of spies) spy.mockRestore();
+    for (const deliver of delayed) deliver();
+    await world.clock.run(1_000);
+    expect((await world.during(kv.get(key))).count).toBe(1);
+  });
+
   test('joins again if its key is gone when it moves to a new lease', async () => {
     const { world, clock, active } = await setup(1);
     const { kv } = world.line().client;

@@ -174,8 +174,9 @@ export class Registration {
     this.#ended = role;
     if (this.lost.aborted) return;
     try {
-      const { header } = await this.#txn(releaseRole(this.#author, role, records));
-      this.#revision = header.revision;
+      const { header, responses } = await this.#txn(releaseRole(this.#author, role, records));
+      // The last operation skips the member key if it was deleted, or has moved to the next lease.
+      if (responses.at(-1)?.responseTxn?.succeeded === true) this.#revision = header.revision;
       this.#ended = undefined;
     } catch (error) {
       // A member that cannot release its role must let the lease expire.

@@ -62,3 +62,21 @@ test.each([
 
   expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
 });
+
+test.each([
+  [60, 61_000],
+  [2, 11_000],
+])('assumes the longer TTL if a reload skipped a change of the failover delay to %i s', (failoverDelay, freeFromMs) => {
+  const view = new GroupView(keys);
+  const put = (key: string, record: object, modRevision: number, lease: bigint): void =>
+    view.put({ key, value: JSON.stringify(record), lease, createRevision: 10, modRevision }, 0);
+  view.loaded(0);
+  put(keys.active(0), { name: 'b' }, 10, 1n);
+  put(keys.last(0), { name: 'b' }, 10, 0n);
+  put(keys.active(0), { name: 'b' }, 21, 2n);
+  put(keys.settings, { failoverDelay }, 20, 0n);
+
+  view.delete(keys.active(0), 22, 1_000);
+
+  expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
+});

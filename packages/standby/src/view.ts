@@ -174,8 +174,13 @@ export class GroupView {
   #putSettings({ value, modRevision }: StoredKey, nowMs: number): void {
     this.#readSettings(value, modRevision, nowMs);
     // A load puts the keys in sorted order, so the TTL of a holder was assumed from other settings.
-    for (const { holder } of this.#slots.values())
-      if (holder !== undefined && (!this.#isLoaded || modRevision < holder.token)) holder.seen.ttlMs = this.#delayMs;
+    for (const { holder, changedAt } of this.#slots.values()) {
+      if (holder === undefined) continue;
+      const { seen, token } = holder;
+      if (!this.#isLoaded || modRevision < token) seen.ttlMs = this.#delayMs;
+      // The holder may or may not have moved to a lease with the new TTL.
+      else if (modRevision < changedAt) seen.ttlMs = Math.max(seen.ttlMs, this.#delayMs);
+    }
   }
 
   #putMember(name: string, { value, lease, createRevision, modRevision }: StoredKey, nowMs: number): void {
