@@ -153,7 +153,8 @@ export class Election {
     this.#header = await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
       this.#queue.release(position, { signal }),
     );
-    this.#position = undefined;
+    // A concurrent `campaign` may have acquired a later position.
+    if (this.#position?.revision === position.revision) this.#position = undefined;
   }
 
   /** Returns the leader's key and value. Rejects with `electionNoLeader` if there is none. */

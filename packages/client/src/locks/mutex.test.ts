@@ -1,9 +1,9 @@
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
-import { SeededRandom } from '@quorate/base';
+import { Deferred, SeededRandom } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { op } from '../kv/txn.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
 import { Mutex } from './mutex.ts';
@@ -218,6 +218,20 @@ describe('Mutex', () => {
       expect([holder.isHeld, await clock.settle(rival.tryLock())]).toEqual([true, false]);
     },
   );
+
+  test('keeps a lock that it acquires while an earlier unlock is delayed', async () => {
+    const { cluster, clock, client, mutexes } = await setup(1);
+    const mutex = mutexes[0]!;
+    await mutex.lock();
+    const txn = client.kv.txn.bind(client.kv);
+    const locked = new Deferred<void>();
+    vi.spyOn(client.kv, 'txn').mockImplementationOnce(async (...args) => {
+      await locked.promise;
+      return txn(...args);
+    });
+    await clock.settle(Promise.all([mutex.unlock(), mutex.lock().then(() => locked.resolve())]));
+    expect([mutex.isHeld, Object.keys(cluster.state)]).toEqual([true, [mutex.key.toString()]]);
+  });
 
   test('a transaction with isOwner fails once the lock is lost', async () => {
     const { cluster, client, sessions, mutexes } = await setup(1);

@@ -106,7 +106,8 @@ export class Mutex {
     await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
       this.#queue.release(position, { signal }),
     );
-    this.#position = undefined;
+    // A concurrent `lock` may have acquired a later position.
+    if (this.#position?.revision === position.revision) this.#position = undefined;
   }
 
   /** Releases the lock, if it is held, at the end of an `await using` block. */
