@@ -15,7 +15,7 @@ export { valuesOnly, valuesOnlyHeader } from './calls/values-only.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
 export { checkArgumentCount, checkNames, checkOnly, isCollection, type OptionTable } from './common/check-options.ts';
-export { isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
+export { isLeaseNotFound, isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
 export { callListener, warn, warnOnce } from './common/listener.ts';
 export { messageFirst } from './common/logger.ts';

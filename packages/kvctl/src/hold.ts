@@ -1,6 +1,6 @@
 /** Keeps a lease alive for the duration of `lock` or `elect`, and revokes it afterward. */
 import { LeaseLostError, Session as LeaseSession } from '@quorate/client';
-import { KvError } from '@quorate/proto';
+import { isLeaseNotFound } from '@quorate/client/internal';
 import { Exit, ExitError } from './exit.ts';
 import { aborted, untilInterrupted } from './interrupt.ts';
 import type { Interrupt } from './io.ts';
@@ -44,7 +44,7 @@ export function hold(
 }
 
 function isLost(error: unknown): boolean {
-  return error instanceof LeaseLostError || (error instanceof KvError && error.code === 'leaseNotFound');
+  return error instanceof LeaseLostError || isLeaseNotFound(error);
 }
 
 /** Resolves on SIGINT or SIGTERM. Throws ExitError with `message` if the lease is lost first. */

@@ -3,8 +3,8 @@
  * The registration ends with the lease.
  */
 import type { CallOptions, ResponseWithHeader, Space } from '@quorate/client';
-import { isTimeout } from '@quorate/client/internal';
-import { KvError, type TxnRequest, type TxnResponse } from '@quorate/proto';
+import { isLeaseNotFound, isTimeout } from '@quorate/client/internal';
+import type { TxnRequest, TxnResponse } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
 import { type ActiveRecord, type KnownRecord, readMember } from './records.ts';
@@ -122,7 +122,7 @@ export class Registration {
     for (;;) {
       const request = writeOwnRecords(this.#author, this.#revision, records);
       const { succeeded, header, responses } = await this.#txn(request).catch((error: unknown) => {
-        if (error instanceof KvError && error.code === 'leaseNotFound') this.#lost.abort(error);
+        if (isLeaseNotFound(error)) this.#lost.abort(error);
         throw error;
       });
       if (succeeded) {

@@ -8,6 +8,7 @@ import { inspect } from 'node:util';
 import { type Clock, unlessAborted } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
+import { isLeaseNotFound } from '../common/error-kinds.ts';
 import { RpcError } from '../common/errors.ts';
 import { markWarned, warnOnce } from '../common/listener.ts';
 import { within } from '../common/time-limits.ts';
@@ -181,7 +182,7 @@ export async function withTtlLeases(
       if (isDefiniteFailure(error) && call.retry !== 'always') isUsed = false;
       // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
-      if (old.length === 0 || !(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
+      if (old.length === 0 || !isLeaseNotFound(error)) throw error;
       for (const lease of old) space.lease.shared.forget(lease);
     } finally {
       if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);

@@ -18,6 +18,10 @@ export function isRejection(error: unknown): boolean {
   return error instanceof KvError && error.status !== Status.CANCELLED && !isTransient(error);
 }
 
+export function isLeaseNotFound(error: unknown): boolean {
+  return error instanceof KvError && error.code === 'leaseNotFound';
+}
+
 export function isNoSpace(error: unknown): boolean {
   return error instanceof KvError && error.code === 'noSpace';
 }

@@ -10,8 +10,8 @@
  * Holders' keys are therefore checked as often as the lease is renewed.
  */
 import { keyFromBytes, type Timer } from '@quorate/base';
-import { type KeyValue, KvError } from '@quorate/proto';
-import { isRejection, isTransient } from '../common/error-kinds.ts';
+import type { KeyValue } from '@quorate/proto';
+import { isLeaseNotFound, isRejection, isTransient } from '../common/error-kinds.ts';
 import { LeaseLostError } from '../common/errors.ts';
 import { op, type Transaction } from '../kv/txn.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
@@ -246,8 +246,4 @@ export class LockLease {
     this.#check?.cancel();
     for (const user of this.#users) user.abort(reason);
   }
-}
-
-export function isLeaseNotFound(error: unknown): boolean {
-  return error instanceof KvError && error.code === 'leaseNotFound';
 }

@@ -2,8 +2,8 @@
  * A claim lets one process load a value while the others wait. It is a key under the lease of that
  * process, so it disappears when the process crashes.
  */
-import { CompactedError, compare, KvError, op, Session, type ValueSpace } from '@quorate/client';
-import { isRejection, isTransient, system } from '@quorate/client/internal';
+import { CompactedError, compare, op, Session, type ValueSpace } from '@quorate/client';
+import { isLeaseNotFound, isRejection, isTransient, system } from '@quorate/client/internal';
 
 type Condition = ReturnType<typeof compare.version>;
 
@@ -49,7 +49,7 @@ export async function takeClaim(
     return db.kv.txn(request, { timeoutMs: leftMs, retry: 'always' });
   });
   const response = await sent.catch((error) => {
-    const isLeaseLost = error instanceof KvError && error.code === 'leaseNotFound';
+    const isLeaseLost = isLeaseNotFound(error);
     // After a timeout the claim may exist, and would block other processes while the session lives.
     if (isLeaseLost || wasRetried || isTransient(error)) session.orphan();
     if (!isLeaseLost) throw error;
