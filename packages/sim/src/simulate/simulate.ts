@@ -1,5 +1,4 @@
 /** `simulate`: runs seeds until one fails, then shrinks its faults and reports its timeline. */
-import { inspect } from 'node:util';
 import { checkArgumentCount, warn } from '@quorate/client/internal';
 import { formatTimeline } from '../cluster/trace.ts';
 import { shrink } from '../faults/shrink.ts';
@@ -9,7 +8,8 @@ import { planOf, typeNamesByKind } from './fault-kinds.ts';
 import { LivelockError } from './livelocks.ts';
 import { type FaultKind, type Settings, type SimulateOptions, settingsOf } from './options.ts';
 import { currentProcess } from './process-context.ts';
-import { type RunOptions, type RunResult, ScenarioRun } from './scenario-run.ts';
+import { nativePromiseWarning, needsNativePromise, runSeed, textOf } from './reruns.ts';
+import type { RunOptions, RunResult } from './scenario-run.ts';
 
 /** The totals of a simulation in which all seeds passed. */
 export interface SimulationReport {
@@ -38,19 +38,11 @@ export class SimulationError extends Error {
   }
 }
 
-interface SeedResult extends RunResult {
-  /** Present if a process had to keep running for a fake that is not a service. */
-  readonly sharingWarning?: string;
-}
-
 const shrinkRunsMax = 100;
 /** A `run` that leaves all its processes running within this time probably lacks an `await`. */
 const briefRunMs = 100;
 /** Number of events other than faults in an error message. */
 const shownEventsMax = 50;
-const nativePromiseWarning =
-  'the code requires that promise.constructor === Promise, so Promise is not replaced. ' +
-  'A crashed process then resumes if another process settles one of its promises.';
 
 /** The end of the last simulation. They replace globals, so they run one at a time. */
 let previous: Promise<unknown> = Promise.resolve();
@@ -122,53 +114,6 @@ async function runSeeds(settings: Settings): Promise<SimulationReport> {
   return report;
 }
 
-/**
- * A fake that is not a service runs partly in its caller, and breaks if that part stops with the
- * caller. That is no bug of the application, so a seed that fails this way is run again with that
- * part spared. The calls of a dead or paused process stay lost or delayed in every run.
- */
-async function runSeed(settings: Settings, options: RunOptions): Promise<SeedResult> {
-  const execute = (survives = options.survives): Promise<RunResult> =>
-    new ScenarioRun(settings, { ...options, survives }).execute();
-  const result = await execute();
-  const { failure, shared } = result;
-  if (failure === undefined) {
-    if (shared.resumedName === undefined) return result;
-    return { ...result, sharingWarning: describeSharing(shared.resumedName, 'after its crash') };
-  }
-  if (failure.error instanceof EscapeError || failure.error instanceof LivelockError) return result;
-  const otherwise = ` Otherwise, the seed fails with: ${textOf(failure.error)}`;
-  let { isStuckAfterLoss } = result;
-  if (shared.interruptedName !== undefined) {
-    const spared = await execute('promises');
-    const sharingWarning = describeSharing(shared.interruptedName, 'after its crash or during a pause') + otherwise;
-    if (spared.failure === undefined) return { ...spared, sharingWarning };
-    isStuckAfterLoss &&= spared.isStuckAfterLoss;
-  }
-  if (!isStuckAfterLoss) return result;
-  const spared = await execute('timers');
-  // Without a shared promise, the lost timer was the application's own, and its loss is a real bug.
-  const name = shared.awaitedName ?? spared.shared.outlivedName;
-  if (spared.failure !== undefined || name === undefined) return result;
-  return { ...spared, sharingWarning: describeSharing(name, 'after its crash or exit') };
-}
-
-/** Checks whether a run fails repeatedly, and only, while `Promise` is a proxy. */
-async function needsNativePromise(settings: Settings, options: RunOptions, { cause }: Error): Promise<boolean> {
-  if (cause instanceof EscapeError || cause instanceof LivelockError) return false;
-  const passes = async (survives: RunOptions['survives']): Promise<boolean> =>
-    !settings.signal.aborted &&
-    (await new ScenarioRun(settings, { ...options, survives }).execute()).failure === undefined;
-  return (await passes('promises')) && !(await passes(undefined));
-}
-
-function describeSharing(name: string, when: string): string {
-  return (
-    `${name} kept running ${when}, because it shares promises with other processes. ` +
-    'Such faults are not fully tested. Model external systems with service().'
-  );
-}
-
 function whyNoFaults({ runMs, spawnCount }: RunResult): string {
   if (runMs === 0) return 'run returned immediately. Faults end when it returns, so await the processes that it spawns';
   if (spawnCount === 0) return 'run spawns no process, and the process of run itself has no faults';
@@ -232,9 +177,4 @@ function describeDifference(first: RunResult, second: RunResult): string {
 /** Keeps shrinking from replacing a failed assertion with an unrelated error. */
 function kindOf({ failure }: RunResult): unknown {
   return (failure?.error as Error | undefined)?.name;
-}
-
-function textOf(error: unknown): string {
-  const { message } = (error ?? {}) as Partial<Error>;
-  return typeof message === 'string' ? message.trimEnd() : inspect(error);
 }
