@@ -6,10 +6,11 @@
  *   npm run bench -- reads [--setups redis,default,local] [--baseline CHECKOUT] [--turns 7]
  *     [--loads get-1,get-30,mixed-1,mixed-30,serializable,sessions,put-1,put-30]
  *     [--faults follower-killed,follower-paused,leader-killed,leader-paused] [--trials 2]
- *     [--directory DIR] [--output DIR]
+ *     [--rounds 1] [--directory DIR] [--output DIR]
  *
  * It needs `redis-server`. `--baseline` adds the library of another built checkout, with default
- * options. `--faults=` skips the faults. On a busy host, only CPU time is meaningful.
+ * options. Each round starts new processes, and from six rounds the ratio to the baseline has a
+ * confidence interval. `--faults=` skips the faults. On a busy host, only CPU time is meaningful.
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -23,15 +24,15 @@ import {
   formatDetails,
   formatReads,
   type LoadName,
-  type LoadResult,
   loads,
   type ReadsRow,
+  type Round,
   type Sample,
   type Setup,
   setups,
+  summarize,
 } from './reads/report.ts';
 import { Visitor } from './reads/visitor.ts';
-import { median, medians } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { root } from './servers.ts';
 import { findRedis } from './services/clusters.ts';
@@ -44,6 +45,7 @@ const { values } = parseArgs({
     loads: { type: 'string', default: Object.keys(loads).join() },
     faults: { type: 'string', default: faults.join() },
     turns: { type: 'string', default: '7' },
+    rounds: { type: 'string', default: '1' },
     trials: { type: 'string', default: '2' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-reads') },
     output: { type: 'string', default: resultsDirectory },
@@ -79,22 +81,30 @@ function start(setup: Setup): Promise<Deployment> {
 }
 
 async function measureLoads(): Promise<ReadsRow[]> {
-  const deployments: Deployment[] = [];
-  try {
-    for (const setup of selected) deployments.push(await start(setup));
-    for (const deployment of deployments) {
-      await deployment.applications[0]!.call('fill');
-      await deployment.callAll('run', { operation: 'mixed', callers: 10, durationMs: firstWarmUpMs });
+  const rounds = new Map(loadNames.map((load): [LoadName, Round[]] => [load, []]));
+  for (let round = 0; round < Number(values.rounds); round++) {
+    // Alternating the order keeps it from favoring one setup.
+    const order = round % 2 === 0 ? selected : selected.toReversed();
+    const deployments: Deployment[] = [];
+    try {
+      for (const setup of order) deployments.push(await start(setup));
+      for (const deployment of deployments) {
+        await deployment.applications[0]!.call('fill');
+        await deployment.callAll('run', { operation: 'mixed', callers: 10, durationMs: firstWarmUpMs });
+      }
+      for (const [load, measured] of rounds) {
+        const samples = await measureLoad(load, deployments);
+        measured.push(new Map(order.map((setup, at) => [setup, samples[at]!])));
+      }
+    } finally {
+      await Promise.all(deployments.map((deployment) => deployment.stop()));
     }
-    const measured: ReadsRow[] = [];
-    for (const load of loadNames) measured.push(await measureLoad(load, deployments));
-    return measured;
-  } finally {
-    await Promise.all(deployments.map((deployment) => deployment.stop()));
   }
+  return [...rounds].map(([load, measured]) => ({ load, results: summarize(measured) }));
 }
 
-async function measureLoad(load: LoadName, deployments: readonly Deployment[]): Promise<ReadsRow> {
+/** Returns the turns of each deployment. */
+async function measureLoad(load: LoadName, deployments: readonly Deployment[]): Promise<Sample[][]> {
   const visitors = await Promise.all(deployments.map((deployment) => logIn(load, deployment)));
   const take = (at: number, durationMs: number): Promise<Sample> =>
     runTurn(load, deployments[at]!, visitors[at]!, durationMs);
@@ -107,15 +117,7 @@ async function measureLoad(load: LoadName, deployments: readonly Deployment[]): 
     order.reverse();
   }
   for (const visitor of visitors.flat()) visitor.close();
-  const ratio = (own: readonly Sample[], setup: Setup): number | undefined => {
-    const other = samples[selected.indexOf(setup)];
-    return other && median(own.map(({ perSecond }, turn) => perSecond / other[turn]!.perSecond));
-  };
-  const results = samples.map((own, at): [Setup, LoadResult] => {
-    const figures = medians(own, ['perSecond', 'cpuMicros', 'p99Ms'])!;
-    return [selected[at]!, { ...figures, toRedis: ratio(own, 'redis'), toBaseline: ratio(own, 'baseline') }];
-  });
-  return { load, results: Object.fromEntries(results) };
+  return samples;
 }
 
 async function logIn(load: LoadName, deployment: Deployment): Promise<Visitor[]> {

@@ -1,6 +1,6 @@
-/** Describes the loads and faults of the `reads` benchmark, and formats its results. */
+/** Describes the loads and faults of the `reads` benchmark, and reports its results. */
 import { count, millis, seconds, times } from '../format.ts';
-import { markdownTable } from '../report.ts';
+import { markdownTable, median, medianInterval, medians } from '../report.ts';
 import type { Operation } from './protocol.ts';
 
 /** Redis; this checkout by default and with `localReads`; another checkout by default. */
@@ -39,10 +39,15 @@ export interface Sample {
   readonly p99Ms: number;
 }
 
+/** The turns of each setup in one load, on the same processes. */
+export type Round = ReadonlyMap<Setup, readonly Sample[]>;
+
 /** Medians over the turns. Ratios are formed within each turn, because the host's speed varies. */
-export interface LoadResult extends Sample {
+interface LoadResult extends Sample {
   readonly toRedis: number | undefined;
   readonly toBaseline: number | undefined;
+  /** The 95% confidence interval of `toBaseline`, if there are enough rounds. */
+  readonly interval?: readonly number[] | undefined;
 }
 
 interface LoadRow {
@@ -60,6 +65,26 @@ export type ReadsRow = LoadRow | FaultRow;
 
 const members = ['default', 'local'] as const;
 
+/**
+ * Combines the rounds of one load. Each round contributes one ratio, because its turns share their
+ * processes and are therefore not independent.
+ */
+export function summarize(rounds: readonly Round[]): LoadRow['results'] {
+  const results: LoadRow['results'] = {};
+  for (const setup of rounds[0]?.keys() ?? []) {
+    const turns = rounds.flatMap((round) => round.get(setup)!);
+    const toRedis = ratiosOf(rounds, setup, 'redis');
+    const toBaseline = ratiosOf(rounds, setup, 'baseline');
+    results[setup] = {
+      ...medians(turns, ['perSecond', 'cpuMicros', 'p99Ms'])!,
+      toRedis: toRedis && median(toRedis),
+      toBaseline: toBaseline && median(toBaseline),
+      interval: toBaseline && medianInterval(toBaseline),
+    };
+  }
+  return results;
+}
+
 /** Formats the table of reads and the table of what local reads cost. */
 export function formatReads(rows: readonly ReadsRow[]): string {
   const reads = loadRows(rows).filter(({ load }) => loads[load].operation !== 'put');
@@ -76,12 +101,21 @@ export function formatReads(rows: readonly ReadsRow[]): string {
 /** Formats the throughput and CPU time of every setup, and the ratio to the baseline. */
 export function formatDetails(rows: readonly ReadsRow[]): string {
   const lines = loadRows(rows).flatMap(({ load, results }) =>
-    Object.entries(results).map(([setup, { perSecond, cpuMicros, toBaseline }]) => [
+    Object.entries(results).map(([setup, { perSecond, cpuMicros, toBaseline, interval }]) => [
       ...[load, setup, count(perSecond)],
-      ...[cpuMicros.toFixed(1), cell(toBaseline, times)],
+      ...[cpuMicros.toFixed(1), cell(toBaseline, times), interval?.map(times).join(' to ') ?? '–'],
     ]),
   );
-  return markdownTable(['load', 'setup', 'operations/s', 'CPU per operation (µs)', 'ratio to the baseline'], lines);
+  const head = ['load', 'setup', 'operations/s', 'CPU per operation (µs)', 'ratio to the baseline', '95% interval'];
+  return markdownTable(head, lines);
+}
+
+/** Returns the median throughput ratio of each round, or undefined if `other` was not measured. */
+function ratiosOf(rounds: readonly Round[], own: Setup, other: Setup): number[] | undefined {
+  if (!rounds[0]!.has(other)) return undefined;
+  return rounds.map((round) =>
+    median(round.get(own)!.map(({ perSecond }, turn) => perSecond / round.get(other)![turn]!.perSecond)),
+  );
 }
 
 function costLines(row: ReadsRow): string[][] {
