@@ -1,9 +1,8 @@
 /** Runs a single member that can be stopped, killed and restarted, and reports its resource use. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { join } from 'node:path';
+import { memberFlags, ServerProcess } from '@quorate/test/launcher';
 import { type Kind, programOf } from './servers.ts';
 
 /** Memory use of a process in bytes, as reported by Linux. */
@@ -36,15 +35,13 @@ export interface LoneMemberOptions {
 const healthyWithinMs = 300_000;
 const pollMs = 5;
 const statBlockBytes = 512;
-/** Clock ticks per second of /proc/<pid>/stat. */
-const ticksPerSecond = 100;
 
 /** A member, and its process while one is running. */
 export class SingleMember {
   readonly endpoint: string;
   readonly #options: LoneMemberOptions;
   readonly #agent = new Agent({ keepAlive: true });
-  #child: ChildProcess | undefined;
+  #server: ServerProcess | undefined;
 
   constructor(options: LoneMemberOptions) {
     this.#options = options;
@@ -56,22 +53,26 @@ export class SingleMember {
   async start(): Promise<number> {
     const { kind, directory, port, nodeFlags = [] } = this.#options;
     const { command, args } = programOf(kind);
-    const peer = `http://127.0.0.1:${port + 1}`;
-    const log = openSync(join(directory, 'log'), 'a');
-    const flags = [
-      ...['--name', 'm1', '--data-dir', join(directory, 'data'), '--log-level', 'error'],
-      ...['--listen-client-urls', `http://${this.endpoint}`, '--advertise-client-urls', `http://${this.endpoint}`],
-      ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer, '--initial-cluster', `m1=${peer}`],
-      ...['--quota-backend-bytes', String(16 * 1024 ** 3)],
-    ];
-    const startedMs = performance.now();
-    const child = spawn(command, [...(kind === 'kvd' ? nodeFlags : []), ...args, ...flags], {
-      stdio: ['ignore', log, log],
+    const peerUrl = `http://127.0.0.1:${port + 1}`;
+    const flags = memberFlags({
+      name: 'm1',
+      dataDir: join(directory, 'data'),
+      clientUrl: `http://${this.endpoint}`,
+      peerUrl,
+      initialCluster: `m1=${peerUrl}`,
+      logLevel: 'error',
     });
-    closeSync(log);
-    this.#child = child;
+    const program = [command, ...(kind === 'kvd' ? nodeFlags : []), ...args];
+    const startedMs = performance.now();
+    const server = new ServerProcess(
+      [...program, ...flags, `--quota-backend-bytes=${16 * 1024 ** 3}`],
+      join(directory, 'log'),
+    );
+    this.#server = server;
+    // The launcher's polling backs off, which is too coarse to measure startup time.
     while (!(await this.#isHealthy())) {
-      if (child.exitCode !== null) throw new Error(`${kind} exited with code ${child.exitCode}; see ${directory}/log`);
+      if (server.exitStatus !== undefined)
+        throw new Error(`${kind} exited with ${server.exitStatus}; see ${directory}/log`);
       if (performance.now() - startedMs > healthyWithinMs)
         throw new Error(`timed out waiting for ${kind} to become healthy`);
       await new Promise((resolve) => setTimeout(resolve, pollMs));
@@ -81,27 +82,23 @@ export class SingleMember {
 
   /** Sends the signal and waits for the process to exit. */
   async end(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    child.kill(signal);
-    await once(child, 'exit');
+    await this.#server?.kill(signal);
   }
 
   memory(): Memory {
-    const status = readFileSync(`/proc/${this.#child!.pid}/status`, 'utf8');
+    const status = readFileSync(`/proc/${this.#server!.pid}/status`, 'utf8');
     const bytes = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)![1]) * 1024;
     return { resident: bytes('VmRSS'), anonymous: bytes('RssAnon'), peak: bytes('VmHWM') };
   }
 
   /** Returns the CPU seconds that all threads of the process have used. */
   cpuSeconds(): number {
-    const fields = readFileSync(`/proc/${this.#child!.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
-    return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+    return this.#server!.usage().cpuSeconds;
   }
 
   /** Returns the CPU milliseconds that the main thread has used. */
   mainThreadMs(): number {
-    const { pid } = this.#child!;
+    const { pid } = this.#server!;
     return Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, 'latin1').split(' ', 1)[0]) / 1e6;
   }
 
