@@ -145,6 +145,9 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
   await first.run(`${backUp}${restore}kvctl --data-dir data put hello world`);
   // Both steps can be repeated. A snapshot's name changes once per second.
   await first.until(`${backUp}${restore}`, 'Restored');
+  const nextRevision = async (): Promise<number> =>
+    JSON.parse(await first.run('kvctl --data-dir data put later value -w json')).header.revision;
+  const lostRevision = await nextRevision();
   replicas[2]!.signal('SIGTERM');
   expect(await replicas[2]!.ended()).toMatchObject({ end: 0 });
 
@@ -153,4 +156,6 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
   renameSync(join(first.directory, 'restored'), join(first.directory, 'data'));
   await startAll();
   await hosts[2]!.until('kvctl --data-dir data get hello', 'world');
+  // Fencing tokens are revisions, so they must pass even those of many lost writes.
+  expect(await nextRevision()).toBeGreaterThan(lostRevision + 1_000_000);
 });
