@@ -2,7 +2,7 @@
 FROM node:24-bookworm-slim AS build
 WORKDIR /src
 COPY . .
-RUN node scripts/setup.mjs && npm pack --pack-destination / && mv /quorate-*.tgz /quorate.tgz
+RUN node scripts/setup.mjs --product-only && npm pack --pack-destination / && mv /quorate-*.tgz /quorate.tgz
 
 FROM node:24-bookworm-slim
 COPY --from=build /quorate.tgz /tmp/

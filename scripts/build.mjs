@@ -2,6 +2,8 @@
  * Builds all packages. It generates codecs from the .proto files, runs tsc to check types and emit
  * declarations, and bundles each package and each executable. Bundling shortens startup: Node.js
  * takes almost 1 ms to load a module, and kvd has about 240. Third-party libraries stay external.
+ *
+ * `--product-only` skips the type check, the tests and the benchmarks, which take most of the time.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -29,7 +31,10 @@ const packageNames = readdirSync(packages).filter((name) => existsSync(join(pack
 
 linkNewPackages();
 const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-const { status } = spawnSync(process.execPath, [compiler, '-b'], { cwd: root, stdio: 'inherit' });
+const scope = process.argv.includes('--product-only')
+  ? ['--noCheck', ...packageNames.map((name) => join(packages, name))]
+  : [];
+const { status } = spawnSync(process.execPath, [compiler, '-b', ...scope], { cwd: root, stdio: 'inherit' });
 if (status !== 0) process.exit(1);
 await Promise.all(packageNames.map((name) => bundle(join(packages, name))));
 await Promise.all(['kvd', 'kvctl'].map((name) => updateProgram(name)));

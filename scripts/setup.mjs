@@ -1,6 +1,7 @@
 /**
  * Prepares a checkout: installs the dependencies in the lock file and builds the sources. It runs
- * before `npm start`, `npm test` and `npm pack`, and is silent if everything is up to date.
+ * before `npm start`, `npm test` and `npm pack`, and is silent if everything is up to date. Its
+ * arguments go to build.mjs.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
@@ -13,11 +14,12 @@ const nodeMin = [20, 19];
 checkNode();
 if (mustInstall()) {
   log('installing dependencies (npm ci)');
-  // `npm pack --dry-run` passes its options to nested npm commands, so override that one.
-  run(...npm('ci', '--no-dry-run', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'));
+  // `npm pack --dry-run` passes its options to nested npm commands, and NODE_ENV=production
+  // omits the build tools, so override both.
+  run(...npm('ci', '--no-dry-run', '--include=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'));
 }
 if (!existsSync(join(root, 'packages', 'kvd', 'dist'))) log('building');
-run(process.execPath, join(root, 'scripts', 'build.mjs'));
+run(process.execPath, join(root, 'scripts', 'build.mjs'), ...process.argv.slice(2));
 
 function checkNode() {
   const [major, minor] = process.versions.node.split('.').map(Number);

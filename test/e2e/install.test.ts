@@ -194,7 +194,8 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   beforeAll(async () => {
     checkout = copyOfSources();
     manifestModifiedMs = statSync(join(checkout, 'package.json')).mtimeMs;
-    await type(install, checkout);
+    // Build hosts often set this, which makes npm omit development dependencies by default.
+    await type(install, checkout, { NODE_ENV: 'production' });
   }, 600_000);
 
   // Runs first, because the programs write their compile cache into the package.
