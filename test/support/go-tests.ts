@@ -6,7 +6,6 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, createWriteStream, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { env } from 'node:process';
 import { createInterface } from 'node:readline';
@@ -15,8 +14,8 @@ import { promisify } from 'node:util';
 import { quickDirectory } from './quick-directory.ts';
 
 const modules = dirname(dirname(fileURLToPath(import.meta.url)));
-/** Build cache shared by all checkouts. Each binary is up to 60 MB. */
-const caches = join(env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'quorate');
+/** Build cache, which checkouts share if `XDG_CACHE_HOME` is set. Each binary is up to 60 MB. */
+const caches = join(env['XDG_CACHE_HOME'] ?? join(modules, '..', 'node_modules', '.cache'), 'quorate');
 
 export type Result = 'pass' | 'fail' | 'skip';
 

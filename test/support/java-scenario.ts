@@ -11,7 +11,8 @@ import { findProgram } from '@quorate/base/testing';
 import { runCommand } from './kvctl.ts';
 
 const directory = dirname(fileURLToPath(import.meta.url));
-const jarDirectory = '/usr/share/java';
+/** Directory that contains the distribution's jars of gRPC for Java. */
+const jarDirectory = process.env['QUORATE_JARS'] ?? '';
 const required = [
   'grpc-api',
   'grpc-context',

@@ -10,11 +10,12 @@ import { runCommand } from './kvctl.ts';
 import { ServerProcess, waitFor } from './launcher.ts';
 
 const patroni = findProgram('patroni');
-const versions = '/usr/lib/postgresql';
+/** Has a directory for each installed version of PostgreSQL. */
+const versions = process.env['QUORATE_POSTGRESQL'];
 
 /** Returns PostgreSQL's bin directory, or undefined if PostgreSQL or Patroni is not installed. */
 export function postgresPrograms(): string | undefined {
-  if (patroni === undefined || !existsSync(versions)) return undefined;
+  if (patroni === undefined || versions === undefined || !existsSync(versions)) return undefined;
   return readdirSync(versions)
     .map((version) => join(versions, version, 'bin'))
     .find((directory) => existsSync(join(directory, 'initdb')));
