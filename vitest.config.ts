@@ -6,7 +6,7 @@
  *
  * | group | projects | workers |
  * |---|---|---|
- * | 0 | unit tests, also on newer versions of Node.js, and a sample of simulator seeds | all cores but one, at least 2 |
+ * | 0 | unit tests, also on newer versions of Node.js, and a sample of simulator seeds | all cores but one, at least 3 |
  * | 1 | tests that start processes and spend most of their time waiting | 3 |
  * | 2 | tests that assert deadlines, alongside CPU-bound tests at a lower priority | 3 |
  * | 3 | fault scripts, which time out on a busy host | 1 |
@@ -30,15 +30,10 @@ const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: 
     suite: 'quick',
     except: ['packages/*/src/**/*fuzz.test.ts', 'packages/backup/src/continuous/continuity.test.ts'],
   },
-  'unit-alone': {
-    suite: 'quick',
-    except: [
-      'test/{legacy-history,mutants,suites,summary-reporter}.test.ts',
-      'packages/sim/src/workloads/topology/drill-checks.test.ts',
-    ],
-  },
+  'unit-alone': { suite: 'quick', except: ['test/{legacy-history,mutants,suites,summary-reporter}.test.ts'] },
+  'sim-unit': { suite: 'quick', except: ['packages/sim/src/workloads/**/*checks.test.ts'] },
   'sim-sample': { suite: 'quick', except: [] },
-  sim: { suite: 'full', except: ['test/sim/{crash-replay,swarm}.test.ts'] },
+  sim: { suite: 'full', except: ['test/sim/crash-replay.test.ts'] },
   crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },
   e2e: { suite: 'full', except: ['test/e2e/{backup-restore,client-watch,cluster,daemon,embedded,queue,tls}.test.ts'] },
 };
@@ -66,9 +61,19 @@ const built = {
 const group1 = { ...built, sequence: { groupOrder: 1 }, maxWorkers: 3 };
 const group2 = { ...built, sequence: { groupOrder: 2 }, maxWorkers: 3 };
 
-const lowPriority = processPool('low-priority', { program: process.execPath, nice: 15 });
-// The simulator runs 20% faster on newer versions of Node.js.
-const simulatorNode = otherNodes()[0]?.program ?? process.execPath;
+/**
+ * Newer versions of Node.js run the simulator 20% faster, and have a compile cache, which shortens
+ * the startup of workers and servers.
+ */
+const fastNode = otherNodes()[0]?.program ?? process.execPath;
+const compileCache = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules', '.cache', 'compiled') };
+
+/** Reusing a process for the next file keeps its JIT-compiled code. */
+const simulator = {
+  isolate: false,
+  execArgv: ['--initial-old-space-size=512'],
+  setupFiles: ['test/support/simulator-setup.ts'],
+};
 
 const simulatorSample = 'test/sim/sample.test.ts';
 const faults = 'test/e2e/faults.test.ts';
@@ -108,8 +113,10 @@ export default defineConfig(({ mode }) => ({
     pool: 'forks',
     // Property tests and simulations allocate many short-lived objects.
     execArgv: ['--max-semi-space-size=32'],
-    // On two cores, the default of one worker would leave a core idle.
-    maxWorkers: Math.max(2, availableParallelism() - 1),
+    // Some unit tests wait for sockets and timers, so two cores need three workers to stay busy.
+    maxWorkers: Math.max(3, availableParallelism() - 1),
+    // Lets projects share transformed modules.
+    experimental: { fsModuleCache: true },
     reporters: ['default', ...(reportDirectory === undefined ? [] : ['json']), './scripts/summary-reporter.mjs'],
     outputFile: reportDirectory === undefined ? {} : { json: join(reportDirectory, `${mode}.json`) },
     setupFiles: 'test/support/byte-equality.ts',
@@ -122,6 +129,8 @@ export default defineConfig(({ mode }) => ({
 }));
 
 function projects(mode: string) {
+  // The quick suite and the groups that assert deadlines cover real processes on the default Node.js.
+  const serverNode = { program: mode === 'full' ? fastNode : process.execPath, env: compileCache };
   return [
     { ...fromSource, test: unit },
     {
@@ -129,7 +138,17 @@ function projects(mode: string) {
       test: {
         ...group0,
         name: 'unit-alone',
-        include: [simulatorUnitTests, 'bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
+        include: ['bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
+      },
+    },
+    {
+      ...fromSource,
+      test: {
+        ...group0,
+        ...simulator,
+        name: 'sim-unit',
+        pool: processPool('sim-unit', { program: fastNode }),
+        include: [simulatorUnitTests],
       },
     },
     ...otherNodes().map(({ line, program }) => ({
@@ -147,8 +166,9 @@ function projects(mode: string) {
         // No test of this group asserts a deadline, so the sample can run at normal priority.
         ...group0,
         ...built,
+        ...simulator,
         name: 'sim-sample',
-        pool: processPool('sim-sample', { program: simulatorNode }),
+        pool: processPool('sim-sample', { program: fastNode }),
         include: [simulatorSample],
       },
     },
@@ -156,6 +176,7 @@ function projects(mode: string) {
       test: {
         ...group1,
         name: 'e2e',
+        pool: processPool('e2e', serverNode),
         env: { ...built.env, ...(downloadCertificates === undefined ? {} : { downloadCertificates }) },
         include: ['test/e2e/**/*.test.ts'],
         exclude: [faults, integrations],
@@ -166,6 +187,7 @@ function projects(mode: string) {
       test: {
         ...group1,
         name: 'crash',
+        pool: processPool('crash', serverNode),
         include: ['test/crash/**/*.test.ts'],
         exclude: ['test/crash/*-chaos.test.ts'],
       },
@@ -175,15 +197,21 @@ function projects(mode: string) {
       test: {
         // In the quick suite, the simulator uses the CPU time that end-to-end tests leave idle.
         ...(mode === 'quick' ? group1 : group2),
+        ...simulator,
         name: 'sim',
-        pool: processPool('simulator', { program: simulatorNode, nice: 15 }),
-        // Reusing a process for the next file keeps its JIT-compiled code.
-        isolate: false,
+        pool: processPool('simulator', { program: fastNode, nice: 15 }),
         include: ['test/sim/**/*.test.ts'],
         exclude: [simulatorSample],
       },
     },
-    { test: { ...group2, name: 'differential', pool: lowPriority, include: ['test/differential/**/*.test.ts'] } },
+    {
+      test: {
+        ...group2,
+        name: 'differential',
+        pool: processPool('differential', { ...serverNode, nice: 15 }),
+        include: ['test/differential/**/*.test.ts'],
+      },
+    },
     { test: { ...built, env: {}, name: 'faults', sequence: { groupOrder: 3 }, include: [faults] } },
   ];
 }

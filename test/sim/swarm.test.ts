@@ -1,15 +1,24 @@
 /** Tests the simulator's determinism, shrinking and command. */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
+import { drawSettings, runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { expect, test } from 'vitest';
 
-test.each(workloadTypes.map(({ name }, i) => [name, i + 1] as const))(
-  'a seed with the workload %s produces an identical run twice',
-  async (workload, seed) => {
-    expect(await runSeed({ seed, workload })).toEqual(await runSeed({ seed, workload }));
-  },
-);
+/** Returns seeds that together run every workload. Each seed runs several. */
+function coveringSeeds(): { seed: number; workload: string; names: string }[] {
+  const covered = new Set<string>();
+  return workloadTypes.flatMap(({ name: workload }, i) => {
+    if (covered.has(workload)) return [];
+    const seed = i + 1;
+    const names = drawSettings(seed, workload).workloads.map(({ name }) => name);
+    for (const name of names) covered.add(name);
+    return [{ seed, workload, names: names.join(', ') }];
+  });
+}
+
+test.each(coveringSeeds())('seed $seed, with $names, produces an identical run twice', async ({ seed, workload }) => {
+  expect(await runSeed({ seed, workload })).toEqual(await runSeed({ seed, workload }));
+});
 
 test('shrinks a failure to the fault that causes it, and prints the timeline and the replay command', async () => {
   // Treats the first pause of any member as a violation.

@@ -5,7 +5,7 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const longest: readonly string[] = [
-  ...['sim/sample', 'sim/swarm'],
+  ...['sim/sample', 'sim/crash-replay'],
   ...['e2e/etcdctl-vs-etcd', 'e2e/kvctl-sessions-vs-etcd', 'e2e/install', 'e2e/previous-releases', 'e2e/kvctl-vs-etcd'],
   ...[
     'crash/crash-points',
@@ -16,8 +16,9 @@ const longest: readonly string[] = [
   ],
   ...['crash/membership', 'crash/crash-points-cluster', 'e2e/kvctl-survives', 'e2e/lease', 'e2e/other-clients'],
   ...['e2e/standby-faults', 'e2e/standby-frozen-leader', 'e2e/quota', 'e2e/cluster', 'e2e/space'],
+  ...['e2e/dashboard', 'e2e/fleet-operations', 'e2e/etcd-files', 'e2e/bootstrap', 'e2e/api-reference'],
   ...['crash/lease-chaos', 'differential/sequences', 'crash/watch-chaos'],
-  ...['differential/users'],
+  ...['differential/membership', 'differential/users', 'sim/coverage', 'sim/swarm'],
 ];
 
 export class LongestFirst extends BaseSequencer {

@@ -25,6 +25,8 @@ export interface NodeOptions {
   readonly program: string;
   /** Niceness to add to that of the test runner. Defaults to 0. */
   readonly nice?: number;
+  /** Additional environment variables that Node.js reads at startup. */
+  readonly env?: Readonly<Record<string, string>>;
 }
 
 /** Creates a pool whose workers run on the given `node`. */
@@ -43,7 +45,8 @@ class NodeWorker extends ForksPoolWorker {
   }
 
   override async start(): Promise<void> {
-    const { entrypoint, env, execArgv } = this;
+    const { entrypoint, execArgv } = this;
+    const env = { ...this.env, ...this.#node.env };
     const { program, nice = 0 } = this.#node;
     const child = fork(entrypoint, [], { execPath: program, env, execArgv, stdio: 'pipe', serialization: 'advanced' });
     // Set the priority immediately, because threads inherit it when they are created.

@@ -53,8 +53,8 @@ export interface ReleasedBuild {
 }
 
 /**
- * Builds the programs and recipes of `commit` with that commit's own build script, which takes about
- * 15 seconds on first use. Returns undefined when git or the commit is missing.
+ * Builds the programs and recipes of `commit` with that commit's own build script, which takes a
+ * few seconds on first use. Returns undefined when git or the commit is missing.
  */
 export function releasedBuild(commit: string): ReleasedBuild | undefined {
   const directory = join(buildCache, commit);
@@ -75,9 +75,9 @@ function buildCheckout(commit: string, directory: string): boolean {
     // The build links its own packages here. Libraries resolve to those of the current checkout.
     mkdirSync(join(checkout, 'node_modules', '@quorate'), { recursive: true });
     symlinkSync(join(root, 'node_modules', 'typescript'), join(checkout, 'node_modules', 'typescript'), 'junction');
-    // Only the packages are needed, not that commit's tests and benchmarks.
+    // Only the bundles are needed, not the compiler's output, so it gets a single small project.
     const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
-    config.references = config.references.filter(({ path }: { path: string }) => path.startsWith('packages/'));
+    config.references = [{ path: 'packages/base' }];
     config.compilerOptions.noCheck = true;
     writeFileSync(join(checkout, 'tsconfig.json'), JSON.stringify(config));
     execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs')], { encoding: 'utf8' });

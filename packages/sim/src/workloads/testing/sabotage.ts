@@ -98,5 +98,7 @@ async function violationsOf(
     .finally(() => (isOver = true));
   await scheduler.run(endMs, () => isOver || isDone(violations));
   vi.restoreAllMocks();
+  // The recorded calls and the implementations would keep the cluster in memory.
+  vi.resetAllMocks();
   return violations;
 }
