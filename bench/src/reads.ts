@@ -64,6 +64,8 @@ const selected: Setup[] = choose('setup', values.setups, setups.slice(0, -1));
 if (values.baseline !== undefined) selected.push('baseline');
 const loadNames = choose('load', values.loads, Object.keys(loads) as LoadName[]);
 const faultNames = choose('fault', values.faults, faults);
+for (const name of ['turns', 'rounds', 'trials'] as const)
+  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} must be a positive integer`);
 const redis = findRedis();
 if (selected.includes('redis') && redis === undefined)
   throw new Error('the reads benchmark needs redis-server: apt-get install redis-server');
