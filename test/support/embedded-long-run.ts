@@ -43,7 +43,9 @@ export async function live(updates: number, minutes: number): Promise<RunReport 
 
 /** Runs the child and parses its last output line as the result. Earlier lines are printed. */
 async function run<T>(...args: string[]): Promise<T> {
-  const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  // The default of Node.js 20. Newer versions let the young generation take much more of the RSS.
+  const heapFlag = '--max-semi-space-size=16';
+  const child = spawn(process.execPath, [heapFlag, program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const closed = once(child, 'close');
   let last: string | undefined;
   for await (const line of createInterface({ input: child.stdout })) {
