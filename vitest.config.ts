@@ -79,8 +79,10 @@ const simulatorSample = 'test/sim/sample.test.ts';
 const faults = 'test/e2e/faults.test.ts';
 /** Run by `test/e2e/install.test.ts` against the installed package. */
 const integrations = 'test/e2e/integrations.test.ts';
-/** The simulator rejects real timers, including any that another test file left behind. */
+/** These share workers only with each other, because the simulator rejects leftover real timers. */
 const simulatorUnitTests = 'packages/sim/src/**/*.test.ts';
+/** `quorate/testing` replaces globals and must work on the oldest supported Node.js. */
+const simulateTests = 'packages/sim/src/simulate/**/*.test.ts';
 
 // Property tests can take ten times as long on a busy host.
 const group0 = { sequence: { groupOrder: 0 }, testTimeout: 60_000, hookTimeout: 60_000 };
@@ -129,7 +131,7 @@ export default defineConfig(({ mode }) => ({
 }));
 
 function projects(mode: string) {
-  // The quick suite and the groups that assert deadlines cover real processes on the default Node.js.
+  // The quick suite, the chaos tests and the fault scripts keep servers on the default Node.js.
   const serverNode = { program: mode === 'full' ? fastNode : process.execPath, env: compileCache };
   return [
     { ...fromSource, test: unit },
@@ -138,7 +140,7 @@ function projects(mode: string) {
       test: {
         ...group0,
         name: 'unit-alone',
-        include: ['bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
+        include: [simulateTests, 'bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
       },
     },
     {
@@ -149,6 +151,7 @@ function projects(mode: string) {
         name: 'sim-unit',
         pool: processPool('sim-unit', { program: fastNode }),
         include: [simulatorUnitTests],
+        exclude: [simulateTests],
       },
     },
     ...otherNodes().map(({ line, program }) => ({

@@ -164,6 +164,7 @@ describe('names', () => {
       'max-semi-space-size',
       'no-expose-wasm',
       'project',
+      'mode',
       'frozen-intrinsics',
       'global',
       'no',

@@ -138,8 +138,9 @@ function sizeOf(directory: string): number {
   return files.reduce((sum, { parentPath, name }) => sum + statSync(join(parentPath, name)).size, 0);
 }
 
+/** Runs the default Node.js, as the README's commands do. This worker may run on a newer one. */
 function node(app: string, ...args: string[]): SpawnSyncReturns<string> {
-  return spawnSync(process.execPath, args, { cwd: app, encoding: 'utf8' });
+  return spawnSync('node', args, { cwd: app, encoding: 'utf8' });
 }
 
 /** Runs `body` while the installed kvd runs, started as in the README. */

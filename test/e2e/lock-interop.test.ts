@@ -13,7 +13,6 @@ import { calm, KvdCluster } from '../support/kvd-process.ts';
 import { releasedBuild } from '../support/released.ts';
 
 const installation = installedEtcds().at(-1);
-const released = releasedBuild('514571d9');
 const goTurns = 10;
 /** Smaller than the batches of the current client. */
 const flags = ['--max-txn-ops', '8'];
@@ -33,9 +32,8 @@ const servers: Readonly<Record<string, () => Promise<string>>> = {
 
 describe('three kinds of clients', needsEtcd, () => {
   test.for(Object.keys(servers))('never hold one lock together on %s', async (server, { skip }) => {
-    const old = await (released ?? skip('the git history does not contain 514571d9')).load<{ Client: typeof Client }>(
-      'client',
-    );
+    const released = releasedBuild('514571d9') ?? skip('the git history does not contain 514571d9');
+    const old = await released.load<{ Client: typeof Client }>('client');
     const endpoints = [await servers[server]!()];
     const clients = { old: new old.Client({ endpoints }), new: new Client({ endpoints }) };
     const directory = mkdtempSync(join(tmpdir(), 'lock-interop-'));
