@@ -17,6 +17,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { choose } from './choose.ts';
+import { positiveInteger } from './fault-injection/plan.ts';
 import { Deployment } from './reads/deployment.ts';
 import {
   type Fault,
@@ -64,8 +65,9 @@ const selected: Setup[] = choose('setup', values.setups, setups.slice(0, -1));
 if (values.baseline !== undefined) selected.push('baseline');
 const loadNames = choose('load', values.loads, Object.keys(loads) as LoadName[]);
 const faultNames = choose('fault', values.faults, faults);
-for (const name of ['turns', 'rounds', 'trials'] as const)
-  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} must be a positive integer`);
+const turnCount = positiveInteger('--turns', values.turns);
+const roundCount = positiveInteger('--rounds', values.rounds);
+const trialCount = positiveInteger('--trials', values.trials);
 const redis = findRedis();
 if (selected.includes('redis') && redis === undefined)
   throw new Error('the reads benchmark needs redis-server: apt-get install redis-server');
@@ -84,7 +86,7 @@ function start(setup: Setup): Promise<Deployment> {
 
 async function measureLoads(): Promise<ReadsRow[]> {
   const rounds = new Map(loadNames.map((load): [LoadName, Round[]] => [load, []]));
-  for (let round = 0; round < Number(values.rounds); round++) {
+  for (let round = 0; round < roundCount; round++) {
     // Alternating the order keeps it from favoring one setup.
     const order = round % 2 === 0 ? selected : selected.toReversed();
     const deployments: Deployment[] = [];
@@ -114,7 +116,7 @@ async function measureLoad(load: LoadName, deployments: readonly Deployment[]): 
   const samples = deployments.map((): Sample[] => []);
   // Express has not run during the first warm-up.
   for (const at of order) await take(at, load === 'sessions' ? firstWarmUpMs : warmUpMs);
-  for (let turn = 0; turn < Number(values.turns); turn++) {
+  for (let turn = 0; turn < turnCount; turn++) {
     for (const at of order) samples[at]!.push(await take(at, turnMs));
     order.reverse();
   }
@@ -154,7 +156,7 @@ async function runTurn(
 async function measureFault(fault: Fault): Promise<ReadsRow> {
   const longestMs: Partial<Record<Setup, number>> = {};
   for (const setup of selected.filter((name) => name === 'default' || name === 'local')) {
-    for (let trial = 0; trial < Number(values.trials); trial++)
+    for (let trial = 0; trial < trialCount; trial++)
       longestMs[setup] = Math.max(longestMs[setup] ?? 0, await longestPutMs(fault, await start(setup)));
   }
   return { fault, longestMs };

@@ -71,7 +71,7 @@ const members = ['default', 'local'] as const;
  */
 export function summarize(rounds: readonly Round[]): LoadRow['results'] {
   const results: LoadRow['results'] = {};
-  for (const setup of rounds[0]?.keys() ?? []) {
+  for (const setup of rounds[0]!.keys()) {
     const turns = rounds.flatMap((round) => round.get(setup)!);
     const toRedis = ratiosOf(rounds, setup, 'redis');
     const toBaseline = ratiosOf(rounds, setup, 'baseline');
