@@ -191,10 +191,13 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   const app = join(folder, 'my-app');
   let checkout: string;
   let manifestModifiedMs: number;
+  let executablesBeforeBuild: string[];
 
   beforeAll(async () => {
     checkout = copyOfSources();
     manifestModifiedMs = statSync(join(checkout, 'package.json')).mtimeMs;
+    const { bin } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+    executablesBeforeBuild = Object.keys(bin).filter((name) => existsSync(join(checkout, bin[name])));
     // Build hosts often set this, which makes npm omit development dependencies by default.
     await type(install, checkout, { NODE_ENV: 'production' });
   }, 600_000);
@@ -207,6 +210,10 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
 
   test('npm pack does not rewrite package.json', () => {
     expect(statSync(join(checkout, 'package.json')).mtimeMs).toBe(manifestModifiedMs);
+  });
+
+  test('the executables exist before the build, when npm publish checks them', () => {
+    expect(executablesBeforeBuild).toEqual(['kvctl', 'kvd']);
   });
 
   test('the library and the programs behave as the README describes', () => followReadme(app));
