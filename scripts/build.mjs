@@ -28,6 +28,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
 // Git leaves the ignored build output of a removed package behind, so check for a manifest.
 const packageNames = readdirSync(packages).filter((name) => existsSync(join(packages, name, 'package.json')));
+const programNames = ['kvd', 'kvctl'];
 
 linkNewPackages();
 const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
@@ -37,7 +38,7 @@ const scope = process.argv.includes('--product-only')
 const { status } = spawnSync(process.execPath, [compiler, '-b', ...scope], { cwd: root, stdio: 'inherit' });
 if (status !== 0) process.exit(1);
 await Promise.all(packageNames.map((name) => bundle(join(packages, name))));
-await Promise.all(['kvd', 'kvctl'].map((name) => updateProgram(name)));
+await Promise.all(programNames.map((name) => updateProgram(name)));
 forwardFromRoot();
 
 /** Links new workspace packages into node_modules, so that a pull needs no reinstall. */
@@ -55,11 +56,11 @@ function linkNewPackages() {
 
 /**
  * The repository root is also the `quorate` package. Writes entry points that re-export the current
- * build, so that code inside the checkout can import `quorate`.
+ * build, so that code inside the checkout can import `quorate`, and npx can run its executables.
  */
 function forwardFromRoot() {
   const output = join(root, 'dist');
-  mkdirSync(output, { recursive: true });
+  mkdirSync(join(output, 'bin'), { recursive: true });
   mkdirSync(join(output, 'parts'), { recursive: true });
   const modules = { quorate: 'quorate/dist/index.js', client: 'quorate/dist/client.js', grpc: 'quorate/dist/grpc.js' };
   for (const part of recipeNames()) modules[`parts/${part}`] = `recipes/dist/${part}.js`;
@@ -67,6 +68,10 @@ function forwardFromRoot() {
     const target = join(output, `${name}.js`);
     const path = withSlashes(relative(dirname(target), join(packages, module)));
     writeFileSync(target, `export * from '${path}';\n`);
+  }
+  for (const name of programNames) {
+    const launcher = `#!/usr/bin/env node\nrequire('../../packages/${name}/bin/${name}.js');\n`;
+    writeFileSync(join(output, 'bin', `${name}.cjs`), launcher, { mode: 0o755 });
   }
 }
 

@@ -479,6 +479,11 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   });
 });
 
+test.each(['kvd', 'kvctl'])('the %s that npx finds in a checkout runs after an ordinary build', (name) => {
+  const { bin, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  expect(node(root, bin[name], '--version')).toMatchObject({ status: 0, stdout: expect.stringContaining(version) });
+});
+
 /** Some git subcommands are shell scripts. */
 const canClone = existsSync(join(root, '.git')) && ['git', 'sed'].every((name) => findProgram(name) !== undefined);
 
