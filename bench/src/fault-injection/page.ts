@@ -34,9 +34,9 @@ Each verdict is that of the test's last published run, **which may predate this 
 
 const caveats = `## What these tests do not show
 
-Randomized tests can find bugs, but cannot prove their absence. Earlier versions passed them and still had serious bugs,
+Randomized tests can find bugs, but cannot prove their absence. They can miss serious bugs,
 including store corruption. Long simulator runs [still find new failures](internals/testing.md#simulation). The simulator
-misses some planted bugs, and [missed nearly half](internals/testing.md#planted-bugs) of a set that was new to its authors.
+misses some of the planted bugs that it was tuned on, and [many of those that it was not](internals/testing.md#planted-bugs).
 All members run on one host, so the tests do not cover real network hardware.`;
 
 export function pageText(rows: Rows): string {
