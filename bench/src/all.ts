@@ -1,5 +1,5 @@
 /**
- * Measures every published figure on one commit, in about 20 minutes, and writes the results to
+ * Measures every published figure on one commit, in about 30 minutes, and writes the results to
  * docs/internals/figures/figures.json and to the tables of the README and the documentation.
  *
  *   npm run bench -- all [--resume] [--steps callers,restarts] [--smoke]
@@ -54,7 +54,7 @@ const steps: Readonly<Record<StepName, Step>> = {
 };
 const stepNames = Object.keys(steps) as StepName[];
 /** A run that takes longer than this is assumed to hang, and is killed. */
-const runTimeoutMs = 7 * 60_000;
+const runTimeoutMs = 20 * 60_000;
 
 const { values } = parseArgs({
   options: {

@@ -32,7 +32,8 @@ const { values } = parseArgs({
 const port = 25_970;
 /** Without these, JIT compilation would inflate the cost at n and hide growth. */
 const warmUpTrials = 3;
-const smallTrials = 3;
+/** A trial is short, so one garbage collection or background task can multiply its cost. */
+const measuredTrials = 3;
 
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-operation-growth-'));
 const socket = join(directory, 'usage');
@@ -55,11 +56,17 @@ process.stdout.write(`${formatOperationGrowth(rows)}\n\nwritten to ${writeResult
 
 async function measure(scenario: Scenario): Promise<OperationGrowthRow> {
   const { operation, grows, size } = scenario;
+  for (let i = 0; i < warmUpTrials; i++) await runTrial(scenario, size);
+  const small = await medianCost(scenario, size);
+  return { operation, grows, size, small, large: await medianCost(scenario, 10 * size) };
+}
+
+/** The cost of the trial with the median total CPU time. */
+async function medianCost(scenario: Scenario, size: number): Promise<Cost> {
   const costs: Cost[] = [];
-  for (let i = 0; i < warmUpTrials + smallTrials; i++) costs.push(await runTrial(scenario, size));
+  for (let i = 0; i < measuredTrials; i++) costs.push(await runTrial(scenario, size));
   const cpuOf = ({ member, client }: Cost): number => member.cpuMicros + client.cpuMicros;
-  const small = costs.slice(warmUpTrials).sort((a, b) => cpuOf(a) - cpuOf(b))[Math.floor(smallTrials / 2)]!;
-  return { operation, grows, size, small, large: await runTrial(scenario, 10 * size) };
+  return costs.sort((a, b) => cpuOf(a) - cpuOf(b))[Math.floor(measuredTrials / 2)]!;
 }
 
 async function runTrial(scenario: Scenario, size: number): Promise<Cost> {
