@@ -1,5 +1,5 @@
 /** A read-only Map that mirrors the keys under a prefix. */
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 import { type KeyValue, KvError, Status } from '@quorate/proto';
 import { type Bytes, toBuffer } from '../common/bytes.ts';
 import { errorText } from '../common/errors.ts';
@@ -8,6 +8,7 @@ import type { Limits } from '../common/time-limits.ts';
 import { type KeyCopy, LiveRange } from '../space/live-range.ts';
 import type { Space } from '../space/space.ts';
 import { InvalidValues } from './invalid-values.ts';
+import { InvalidValueError } from './value-codec.ts';
 
 /** A change to a {@link LiveMap}. `value` is undefined if the key was deleted. */
 export interface MapChange<Value> {
@@ -21,7 +22,8 @@ export interface LiveMapOptions<Value> {
   /** Matches only this exact key instead of treating it as a prefix. */
   readonly exact?: boolean;
   /**
-   * Validates or transforms each decoded value. If it throws, the value is invalid.
+   * Validates or transforms each decoded value. If it throws, the value is invalid. If it returns a
+   * promise, the map holds that promise, and a rejection is also reported to `onInvalid`.
    * {@link Values.follow} also accepts a Standard Schema here.
    */
   parse?(value: unknown): Value;
@@ -208,9 +210,17 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
       this.#invalid.report(error);
       return;
     }
+    // Other thenables cannot cause an unhandled rejection, and `then` would start a lazy one.
+    if (types.isPromise(value)) this.#reportRejection(value, key, kv.modRevision);
     const previous = this.#values.get(key);
     this.#values.set(key, value);
     this.#notify({ key, value, previous });
+  }
+
+  #reportRejection(value: Promise<unknown>, key: string, revision: number): void {
+    value.catch((cause: unknown) => {
+      if (!this.done.aborted) this.#invalid.report(new InvalidValueError(key, cause, revision));
+    });
   }
 
   #delete(key: string): void {

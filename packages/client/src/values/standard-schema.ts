@@ -33,16 +33,16 @@ export function toParser(parse: Parser | StandardSchema | null | undefined): Par
   const standard = (parse as Partial<StandardSchema>)['~standard'];
   if (typeof standard?.validate === 'function')
     return (value) => outputOf(synchronous(standard.validate(value)) as SchemaResult);
-  if (typeof parse === 'function') return (value) => synchronous(parse(value));
+  if (typeof parse === 'function') return parse;
   throw new TypeError(`parse must be a function or a Standard Schema, not ${inspect(parse, { depth: 0 })}`);
 }
 
-/** Throws TypeError for a promise, whose rejection would otherwise end the process. */
+/** Throws TypeError if a schema returned a promise, and handles the promise's rejection. */
 function synchronous(result: unknown): unknown {
   const promise = result as PromiseLike<unknown> | null | undefined;
   if (typeof promise?.then !== 'function') return result;
   promise.then(undefined, () => {});
-  throw new TypeError('got a promise, but parse supports only synchronous validation');
+  throw new TypeError('the schema returned a promise, but parse supports only synchronous validation');
 }
 
 function outputOf(result: SchemaResult): unknown {

@@ -501,12 +501,42 @@ async function uncaughtException(body: () => Promise<void>): Promise<unknown> {
   }
 }
 
-test('follow reports a parse function that returns a promise, without an unhandled rejection', async () => {
-  const { json } = new MiniCluster().client();
-  await json.put('limit', -1);
-  const errors: unknown[] = [];
-  const parse = () => Promise.reject(new Error('must be positive'));
-  await using map = await json.follow('limit', { parse, onInvalid: (error) => errors.push(error) });
-  expect(map.size).toBe(0);
-  expect(String(errors)).toContain('parse supports only synchronous validation');
+describe('follow with an asynchronous parse function', () => {
+  test('holds the promises, and reports rejections instead of leaving them unhandled', async () => {
+    const { json } = setUp();
+    await json.put('limit/valid', 2);
+    await json.put('limit/invalid', -1);
+    const cause = new Error('must be positive');
+    const parse = (value: unknown) => (Number(value) > 0 ? Promise.resolve(Number(value) * 10) : Promise.reject(cause));
+    const errors: unknown[] = [];
+    await using map = await json.follow('limit/', { parse, onInvalid: (error) => errors.push(error) });
+    await map.sync();
+
+    const { revision } = (await json.entry('limit/invalid'))!;
+    expect(errors).toMatchObject([{ name: 'InvalidValueError', key: 'limit/invalid', revision, cause }]);
+    await expect(map.get('limit/valid')).resolves.toBe(20);
+    await expect(map.get('limit/invalid')).rejects.toBe(cause);
+  });
+
+  test('reports nothing after the map is closed', async () => {
+    const { json } = setUp();
+    await json.put('limit', 1);
+    let reject = (_cause: Error): void => {};
+    const pending = new Promise((_resolve, fail) => {
+      reject = fail;
+    });
+    const onInvalid = vi.fn();
+    (await json.follow('limit', { parse: () => pending, onInvalid })).close();
+    reject(new Error('canceled'));
+    await expect(pending).rejects.toThrow('canceled');
+    expect(onInvalid).not.toHaveBeenCalled();
+  });
+
+  test('does not start a lazy thenable, such as a query builder', async () => {
+    const { json } = setUp();
+    await json.put('query', 1);
+    const then = vi.fn();
+    await using map = await json.follow('query', { parse: () => ({ then }) });
+    expect([map.get('query'), then.mock.calls]).toEqual([{ then }, []]);
+  });
 });
