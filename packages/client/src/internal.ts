@@ -14,7 +14,15 @@ export { checkTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './cal
 export { valuesOnly, valuesOnlyHeader } from './calls/values-only.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
-export { checkArgumentCount, checkNames, checkOnly, isCollection, type OptionTable } from './common/check-options.ts';
+export {
+  checkArgumentCount,
+  checkNames,
+  checkOnly,
+  isCollection,
+  type OptionTable,
+  parseOptions,
+  parseStrictOptions,
+} from './common/check-options.ts';
 export { isLeaseNotFound, isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
 export { callListener, warn, warnOnce } from './common/listener.ts';

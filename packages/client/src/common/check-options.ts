@@ -11,9 +11,19 @@ import { type Bytes, toBuffer } from './bytes.ts';
 import { warnOnce } from './listener.ts';
 
 /**
- * The expected type of an option. An array lists the allowed strings, and `true` allows anything.
+ * How an option is validated and normalized. All kinds but `verbatim` drop `undefined` and `null`.
+ *
+ * - `number`: converted to a number. A blank string, such as an empty environment variable, is
+ *   dropped.
+ * - `flag`: a boolean.
+ * - `signal`: an AbortSignal.
+ * - `callback`: a function is bound to the caller's object, so that a method keeps its `this`.
+ * - `verbatim`: kept as given, for the few options whose function rejects an unset value because
+ *   the default would be unsafe.
+ * - An array lists the allowed strings.
+ * - `true`: any value, which the function validates itself.
  */
-type OptionKind = 'number' | 'flag' | 'signal' | readonly string[] | true;
+type OptionKind = 'number' | 'flag' | 'signal' | 'callback' | 'verbatim' | readonly string[] | true;
 
 /** Maps each option name to its expected type. */
 export type OptionTable<Options> = Readonly<Record<keyof Options, OptionKind>>;
@@ -32,38 +42,88 @@ const synonyms: Readonly<Record<string, readonly string[]>> = {
   members: ['peers', 'nodes', 'hosts', 'endpoints'],
 };
 
+/** The parsed form of an object that sets no option. */
+export const noOptions: Readonly<Record<never, never>> = Object.freeze({});
+
 /**
+ * Validates options and returns a normalized copy, which is all that later code may use. Each
+ * option is read once, including inherited properties and getters.
+ *
  * Throws TypeError for a value of the wrong type, a misspelled option (`datadir`, `timeout`), or an
- * option listed in `elsewhere`. Other unknown options only cause a warning, because the object may
- * be shared with other functions. Those in `passedOn` are checked by the function that gets them.
+ * option listed in `elsewhere`. Other unknown options are copied with a warning, because the object
+ * may be shared with other functions. Those in `passedOn` are copied without validation, for the
+ * function that gets them.
  */
-export function checkNames(
+export function parseOptions<Options extends object>(
   what: string,
-  options: object,
+  options: Options,
   known: AnyOptions,
   elsewhere?: AnyOptions,
   passedOn?: AnyOptions,
-): void {
+): Options {
+  if (options === noOptions) return options;
   if (!isObject(options)) throw notAnObject(what, options);
-  for (const name in options) {
-    const kind = known[name];
-    if (kind !== undefined) {
-      const value = (options as AnyOptions)[name];
-      // Infinity disables any limit.
-      if (kind === 'number' && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
-      else if (kind === 'flag') checkFlag(name, value);
-      else if (kind === 'signal') acceptSignal(name, value);
-      else if (Array.isArray(kind)) checkEnum(name, value, kind);
-      continue;
-    }
-    const intended = Object.keys(known).find((one) => isMisspelling(normalize(name), normalize(one)));
-    if (intended !== undefined)
-      throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
-    if (elsewhere !== undefined && name in elsewhere)
-      throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
-    if (passedOn?.[name] === undefined && (options as AnyOptions)[name] !== undefined)
-      warnOfUnknown(what, name, { ...known, ...passedOn });
+  const given = options as AnyOptions;
+  let parsed: Record<string, unknown> | undefined;
+  for (const name in given) {
+    if (known[name] !== undefined) continue;
+    rejectMisplaced(what, name, known, elsewhere);
+    const value = given[name];
+    if (value !== undefined && passedOn?.[name] === undefined) warnOfUnknown(what, name, { ...known, ...passedOn });
+    if (isAbsent(value)) continue;
+    parsed ??= {};
+    parsed[name] = value;
   }
+  for (const name in known) {
+    const kind = known[name];
+    const value = parseValue(name, given[name], kind, given);
+    if (value === undefined && !(kind === 'verbatim' && name in given)) continue;
+    parsed ??= {};
+    parsed[name] = value;
+  }
+  return (parsed ?? noOptions) as Options;
+}
+
+/** Like {@link parseOptions}, but rejects all unknown options. */
+export function parseStrictOptions<Options extends object>(what: string, options: Options, known: AnyOptions): Options {
+  return parseOptions(what, options, known, options as AnyOptions);
+}
+
+/** @deprecated Use {@link parseOptions} and its result. */
+export const checkNames: (...args: Parameters<typeof parseOptions>) => void = parseOptions;
+
+/** @deprecated Use {@link parseStrictOptions} and its result. */
+export function checkOnly(what: string, options: unknown, known: AnyOptions): void {
+  parseStrictOptions(what, options as object, known);
+}
+
+/** Throws TypeError if an unknown option is a misspelling, or belongs to another function. */
+function rejectMisplaced(what: string, name: string, known: AnyOptions, elsewhere: AnyOptions | undefined): void {
+  const intended = Object.keys(known).find((one) => isMisspelling(normalize(name), normalize(one)));
+  if (intended !== undefined)
+    throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
+  if (elsewhere !== undefined && name in elsewhere)
+    throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
+}
+
+/** Returns the normalized value of an option, or undefined if it is unset. */
+function parseValue(name: string, value: unknown, kind: unknown, owner: object): unknown {
+  if (kind === 'verbatim') return value;
+  if (isAbsent(value)) return undefined;
+  if (kind === 'number') return parseNumber(name, value);
+  if (kind === 'callback') return typeof value === 'function' ? value.bind(owner) : value;
+  if (kind === 'flag') checkFlag(name, value);
+  else if (kind === 'signal') acceptSignal(name, value);
+  else if (Array.isArray(kind)) checkEnum(name, value, kind);
+  return value;
+}
+
+function parseNumber(name: string, value: unknown): number | undefined {
+  if (typeof value === 'string' && value.trim() === '') return undefined;
+  const number = Number(value);
+  // Infinity disables any limit.
+  if (number !== Number.POSITIVE_INFINITY) checkNumber(name, value);
+  return number;
 }
 
 /** Warns once of an unknown option, and names the one that was probably meant. */
@@ -81,12 +141,6 @@ function warnOfUnknown(what: string, name: string, known: AnyOptions): void {
 export function rejectCondition(what: string, options: object): void {
   if (isAbsent((options as AnyOptions)['ifRevision'])) return;
   throw new TypeError(`${what} has no option "ifRevision"; use text, json or bytes, or txn with compare.modRevision`);
-}
-
-/** Like {@link checkNames}, but rejects all unknown options. */
-export function checkOnly(what: string, options: unknown, known: AnyOptions): void {
-  if (!isObject(options)) throw notAnObject(what, options);
-  checkNames(what, options, known, options as AnyOptions);
 }
 
 /**
@@ -125,12 +179,12 @@ function isNumber(value: unknown): boolean {
 }
 
 function checkFlag(name: string, value: unknown): void {
-  if (typeof value === 'boolean' || isAbsent(value)) return;
+  if (typeof value === 'boolean') return;
   throw new TypeError(`${name} must be true or false, not ${inspect(value)}`);
 }
 
 function checkEnum(name: string, value: unknown, words: readonly string[]): void {
-  if (isAbsent(value) || words.includes(value as string)) return;
+  if (words.includes(value as string)) return;
   throw new TypeError(`${name} must be one of ${words.join(', ')}, not ${inspect(value)}`);
 }
 
