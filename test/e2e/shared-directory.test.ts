@@ -88,6 +88,25 @@ test('kvctl --data-dir has full access to the running member, also at a long pat
   expect((await kvctl('get', 'hello')).stderr).toContain('no process has opened');
 });
 
+test('KVCTL_DATA_DIR selects the same store whether or not the application is running', async () => {
+  await using other = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
+  await other.text.put('store', 'other');
+  const [shared, exclusive] = [newDirectory(), newDirectory()];
+  const read = async (dataDir: string): Promise<string | number | null> => {
+    const env = { KVCTL_DATA_DIR: dataDir, ETCDCTL_ENDPOINTS: `127.0.0.1:${other.clientPorts[0]}` };
+    const { code, stdout } = await runKvctl(['get', 'store', '--print-value-only'], { env });
+    return code === 0 ? stdout : code;
+  };
+  const apps = await Promise.all([open({ dataDir: shared, shared: true }), open({ dataDir: exclusive })]);
+  const stop = async (): Promise<void> => void (await Promise.all(apps.map((app) => app.close())));
+  onTestFinished(stop);
+  await apps[0].text.put('store', 'shared');
+
+  expect(await Promise.all([shared, exclusive].map(read))).toEqual(['shared\n', 'other\n']);
+  await stop();
+  expect(await Promise.all([shared, exclusive].map(read))).toEqual([2, 'other\n']);
+});
+
 test('another user cannot connect to the socket', needs('root', process.getuid?.() === 0), async () => {
   const dataDir = newDirectory();
   chmodSync(dataDir, 0o755);

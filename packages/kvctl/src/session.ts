@@ -2,7 +2,7 @@
  * Connects a command to the cluster using the global flags, selects the output format, and reports
  * errors.
  */
-import { type LogFields, type Logger, StorageError } from '@quorate/base';
+import type { LogFields, Logger } from '@quorate/base';
 import { type CallOptions, Client, KvError, RpcError, type TlsOptions } from '@quorate/client';
 import { errorText } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
@@ -71,21 +71,14 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
   }
 }
 
-/** Checks whether a process has opened the directory with `shared: true`. */
-export async function isShared(dataDir: ByteString): Promise<boolean> {
-  const { SocketPath } = await import('@quorate/runtime');
-  try {
-    const socket = new SocketPath(toText(dataDir));
-    return await socket.exists().finally(() => socket.close());
-  } catch (error) {
-    if (error instanceof StorageError) return false;
-    throw error;
-  }
-}
-
-/** Returns an empty string if the command uses endpoints. */
+/**
+ * Returns an empty string if the command uses endpoints. The choice does not depend on whether the
+ * application is running, so a command fails while it is stopped instead of reaching another store.
+ */
 async function selectedDataDir({ dataDir, isDataDirOptional }: Globals, terminal: Terminal): Promise<ByteString> {
-  if (!isDataDirOptional || (await isShared(dataDir))) return dataDir;
+  if (!isDataDirOptional) return dataDir;
+  const { isSharedDataDir } = await import('@quorate/runtime');
+  if (await isSharedDataDir(toText(dataDir))) return dataDir;
   terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because no process has opened ${dataDir} with shared: true\n`);
   return '';
 }

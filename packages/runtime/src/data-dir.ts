@@ -2,9 +2,10 @@
  * Locks a data directory for one process at a time. Otherwise lmdb would let two members write to
  * the same store.
  *
- *   lock.tmp/    sockets of the owner and of contenders; works across containers on one host
- *   lock         a human-readable record of the owner
- *   socket.tmp/  the socket through which the owner of a shared directory serves other processes
+ *   lock.tmp/      sockets of the owner and of contenders; works across containers on one host
+ *   lock           a human-readable record of the owner
+ *   socket.tmp/    the socket through which the owner of a shared directory serves other processes
+ *   opened-shared  an empty file that identifies a shared directory while it has no owner
  *
  * Version 0.1.0 writes `lock.tmp` as a temporary file before renaming it to `lock`, so a directory
  * with that name locks it out, even across containers. After a crash, this lasts until the
@@ -42,9 +43,15 @@ import { type Claim, claim, NoSocketsError } from './owner-sockets.ts';
 
 const socketsName = 'lock.tmp';
 export const socketDirectoryName = 'socket.tmp';
+export const sharedMarkerName = 'opened-shared';
 
 /** Names of the files that locking and sharing create in a directory. */
-export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socketsName, socketDirectoryName]);
+export const ownershipNames: ReadonlySet<string> = new Set([
+  lockFileName,
+  socketsName,
+  socketDirectoryName,
+  sharedMarkerName,
+]);
 
 /** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
 export const lockTimeoutMs = 1_000;

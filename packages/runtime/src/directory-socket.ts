@@ -5,7 +5,7 @@
  */
 import { once } from 'node:events';
 import { constants, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { access, mkdir, rm } from 'node:fs/promises';
+import { access, mkdir, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { platform } from 'node:os';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ import { type Logger, StorageError } from '@quorate/base';
 import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
 import { type Budget, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
-import { socketDirectoryName } from './data-dir.ts';
+import { sharedMarkerName, socketDirectoryName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
 
 const socketName = join(socketDirectoryName, 'member');
@@ -21,6 +21,24 @@ const socketName = join(socketDirectoryName, 'member');
 const addressBytesMax = 103;
 /** As for an in-process call, the member enforces its own request size limit. */
 const receiveBytesMax = 0x7fff_ffff;
+
+/**
+ * Returns whether an application has ever shared the directory, whether or not it is running now.
+ * Throws StorageError if the directory cannot be inspected.
+ */
+export async function isSharedDataDir(dataDir: string): Promise<boolean> {
+  // An owner of version 0.11.0 or older creates only the socket.
+  for (const name of [sharedMarkerName, socketDirectoryName]) {
+    try {
+      await access(join(dataDir, name));
+      return true;
+    } catch (error) {
+      if (hasCode(error, 'ENOENT') || hasCode(error, 'ENOTDIR')) continue;
+      throw new StorageError('data-dir', 'open', reasonOf(error), { path: dataDir }, error);
+    }
+  }
+  return false;
+}
 
 /** The location of a data directory's socket, whether or not a process is listening on it. */
 export class SocketPath {
@@ -81,6 +99,7 @@ export class SocketPath {
       transport.attach(socket, Buffer.alloc(0));
     });
     try {
+      await this.directory.use(markShared);
       await this.#removeSocket();
       await this.directory.use(async (root) => {
         await mkdir(join(root, socketDirectoryName), { mode: 0o700 });
@@ -113,5 +132,15 @@ export class SocketPath {
 
   #removeSocket(): Promise<void> {
     return this.directory.use((root) => rm(join(root, socketDirectoryName), { recursive: true, force: true }));
+  }
+}
+
+async function markShared(root: string): Promise<void> {
+  const marker = join(root, sharedMarkerName);
+  try {
+    await writeFile(marker, '', { flag: 'wx', mode: 0o600 });
+    inheritOwner(marker);
+  } catch (error) {
+    if (!hasCode(error, 'EEXIST')) throw error;
   }
 }

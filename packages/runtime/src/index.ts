@@ -4,7 +4,7 @@ export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
 export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';
 export { type DefragmentDataDirOptions, defragmentDataDir } from './defragment-data-dir.ts';
-export { SocketPath } from './directory-socket.ts';
+export { isSharedDataDir, SocketPath } from './directory-socket.ts';
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';

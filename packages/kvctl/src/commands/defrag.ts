@@ -7,7 +7,7 @@ import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
-import { explain, isShared, type Session, withSession } from '../session.ts';
+import { explain, type Session, withSession } from '../session.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import { endpointsOf } from './endpoint.ts';
@@ -33,11 +33,23 @@ member must be stopped, or run in an application that opened the directory with 
       await defragmentFiles(terminal, dataDir);
     } catch (error) {
       const isLocked = error instanceof StorageError && error.verb === 'lock';
-      if (!isLocked || !(await isShared(dataDir))) throw error;
+      if (!isLocked || !(await hasSocket(dataDir))) throw error;
       await withSession({ terminal, line, dataDir }, (session) => defragmentMembers(session, false));
     }
   },
 });
+
+/** Checks whether the directory's current owner has opened it with `shared: true`. */
+async function hasSocket(dataDir: ByteString): Promise<boolean> {
+  const { SocketPath } = await import('@quorate/runtime');
+  try {
+    const socket = new SocketPath(toText(dataDir));
+    return await socket.exists().finally(() => socket.close());
+  } catch (error) {
+    if (error instanceof StorageError) return false;
+    throw error;
+  }
+}
 
 async function defragmentFiles(terminal: Terminal, dataDir: ByteString): Promise<void> {
   const { clock } = terminal.io;
