@@ -130,6 +130,16 @@ describe('add', () => {
     expect(await ids('ready')).toEqual(['bb', 'a']);
   });
 
+  test('parses shared and per-job options, and takes a shared one for one that is unset', async () => {
+    const { queue } = setUp();
+    const own = { a: { priority: '7', attempts: null }, b: { priority: undefined } };
+    await queue.addAll(['a', 'b'], { priority: '2', attempts: '3', optionsFor: (id: 'a') => own[id] } as object);
+    expect(await collect(queue.list('ready', { limit: '5' } as object))).toMatchObject([
+      { data: 'a', priority: 7, maxAttempts: 3 },
+      { data: 'b', priority: 2, maxAttempts: 3 },
+    ]);
+  });
+
   test('leaves a reserve for workers, unless the backlog is small', async () => {
     const { cluster, queue } = setUp();
     const data = 'x'.repeat(10_000);
@@ -671,6 +681,17 @@ describe('administration', () => {
     expect(warnings).toEqual(
       ['retry', 'remove'].map((method) => `queue tasks: ${method} returned false, because its id is not a string`),
     );
+  });
+
+  test.each(['retry', 'remove'] as const)('%s compiles in generic wrappers and as a callback', async (method) => {
+    const { queue } = setUp();
+    const args: Parameters<Queue[typeof method]> = ['a', { timeoutMs: 500 }];
+    const bound = queue[method].bind(queue);
+    const calls = [queue[method].call(queue, ...args), bound('a', { timeoutMs: 500 }), bound('a'), ...['a'].map(bound)];
+    new Map([[{}, 'a']]).forEach(queue[method], queue);
+    expect(await Promise.all(calls)).toEqual([false, false, false, false]);
+    // @ts-expect-error: a number is only accepted as the index of a collection.
+    await expect(queue[method]('a', 500)).rejects.toThrow('takes its options as an object');
   });
 
   test('pauses and resumes all workers', async () => {

@@ -10,9 +10,9 @@ import { unlessAborted } from '@quorate/base';
 import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
 import {
   checkArgumentCount,
-  checkOnly,
   limitNames,
   type OptionTable,
+  parseStrictOptions,
   putMany,
   system,
   trace,
@@ -157,10 +157,10 @@ export class Queue<Data = any> {
    * Rejects with KvError `noSpace` when the store is nearly full.
    */
   add(data: Data, options?: AddCallOptions): Promise<string>;
-  async add(data: Data, options: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
+  async add(data: Data, given: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
     const signature = typeof data === 'string' ? namelessAdd : 'add(data, options)';
     checkArgumentCount(signature, extra);
-    checkOnly(signature, options, addNames);
+    const options = parseStrictOptions(signature, given, addNames);
     const id = this.#newJobId(options);
     const isAdded = await this.#add(id, data, options, options);
     if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, id);
@@ -180,9 +180,9 @@ export class Queue<Data = any> {
    * ```
    */
   prepare(data: Data, options?: AddOptions | PrepareOptions): PreparedJob;
-  prepare(data: Data, options: PrepareOptions = {}, ...extra: unknown[]): PreparedJob {
+  prepare(data: Data, given: PrepareOptions = {}, ...extra: unknown[]): PreparedJob {
     checkArgumentCount('prepare(data, options)', extra);
-    checkOnly('prepare', options, prepareNames);
+    const options = parseStrictOptions('prepare', given, prepareNames);
     const id = this.#newJobId(options);
     const event = this.#traceEvent(id);
     const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
@@ -198,16 +198,15 @@ export class Queue<Data = any> {
   addAll(jobs: Iterable<Data> | AsyncIterable<Data>, options?: AddAllOptions<Data>): Promise<void>;
   async addAll(
     jobs: Iterable<Data> | AsyncIterable<Data>,
-    options: AddAllOptions<Data> = {},
+    given: AddAllOptions<Data> = {},
     ...extra: unknown[]
   ): Promise<void> {
     checkArgumentCount('addAll(jobs, options)', extra);
-    checkOnly('addAll', options, addAllNames);
+    const options = parseStrictOptions('addAll', given, addAllNames);
     const { optionsFor, timeoutMs, signal: callerSignal, ...shared } = options;
     checkFunction('optionsFor', optionsFor);
     const add = (data: Data, limits: Limits): Promise<boolean> => {
-      const own = optionsFor?.(data) ?? {};
-      checkOnly('optionsFor', own, jobNames);
+      const own = parseStrictOptions('optionsFor', optionsFor?.(data) ?? {}, jobNames);
       const merged = { ...shared, ...own };
       return this.#add(this.#newJobId(merged), data, merged, limits);
     };
@@ -265,9 +264,8 @@ export class Queue<Data = any> {
     options: ListOptions = {},
     ...extra: unknown[]
   ): AsyncGenerator<JobInfo<Data>, void, undefined> {
-    callLimits('list(state, options)', options, extra, listNames);
+    const { limit = Number.POSITIVE_INFINITY, ...call } = callLimits('list(state, options)', options, extra, listNames);
     checkState(state);
-    const { limit = Number.POSITIVE_INFINITY, ...call } = options;
     if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
       throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
     let count = 0;
@@ -290,25 +288,25 @@ export class Queue<Data = any> {
    */
   dead(options?: ListOptions): AsyncGenerator<DeadJob<Data>, void, undefined>;
   async *dead(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<DeadJob<Data>, void, undefined> {
-    callLimits('dead(options)', options, extra, listNames);
-    for await (const { id, data, attempts, error } of this.list('dead', options))
+    const own = callLimits('dead(options)', options, extra, listNames);
+    for await (const { id, data, attempts, error } of this.list('dead', own))
       yield { id, data, attempts, error: error! };
   }
 
   /** Requeues a dead job and resets its attempts. Returns false if there is no such dead job. */
   retry(id: string, limits?: Limits): Promise<boolean>;
-  /** Accepts the arguments of a collection's callback: `ids.map(queue.retry, queue)`. */
-  retry(id: string): Promise<boolean>;
-  async retry(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.retry, queue)`. */
+  retry(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
+  async retry(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('retry(id, options)', limits, extra);
     return this.#isId('retry', id) && this.#withLimits(own, (call) => this.#admin.retry(toJobId(id), call));
   }
 
   /** Deletes a waiting or dead job. Returns false if the job is active or does not exist. */
   remove(id: string, limits?: Limits): Promise<boolean>;
-  /** Accepts the arguments of a collection's callback: `ids.map(queue.remove, queue)`. */
-  remove(id: string): Promise<boolean>;
-  async remove(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.remove, queue)`. */
+  remove(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
+  async remove(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('remove(id, options)', limits, extra);
     return this.#isId('remove', id) && this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
   }
@@ -318,8 +316,8 @@ export class Queue<Data = any> {
    * a full store. Handlers of deleted active jobs keep running, but their `isOwner()` fails.
    */
   clear(options?: ClearOptions): Promise<number>;
-  async clear(options: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
-    callLimits('clear(options)', options, extra, clearNames);
+  async clear(given: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
+    const options = callLimits('clear(options)', given, extra, clearNames);
     // Delayed jobs go first, because workers may promote them.
     const states = options.state === undefined ? (['delayed', 'ready', 'dead'] as const) : [options.state];
     for (const state of states) checkState(state);
@@ -333,29 +331,29 @@ export class Queue<Data = any> {
   /** Stops all workers from claiming jobs. Running jobs finish, and jobs can still be added. */
   pause(limits?: Limits): Promise<void>;
   async pause(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
-    callLimits('pause(options)', limits, extra);
-    await this.#db.kv.put(this.#keys.paused, '', {}, limits);
+    const own = callLimits('pause(options)', limits, extra);
+    await this.#db.kv.put(this.#keys.paused, '', {}, own);
   }
 
   /** Lets workers claim jobs again after {@link pause}. */
   resume(limits?: Limits): Promise<void>;
   async resume(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
-    callLimits('resume(options)', limits, extra);
-    await this.#db.kv.delete(this.#keys.paused, {}, limits);
+    const own = callLimits('resume(options)', limits, extra);
+    await this.#db.kv.delete(this.#keys.paused, {}, own);
   }
 
   /** Returns true between {@link pause} and {@link resume}. */
   isPaused(limits?: Limits): Promise<boolean>;
   async isPaused(limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
-    callLimits('isPaused(options)', limits, extra);
-    return (await this.#db.kv.get(this.#keys.paused, {}, limits)).count > 0;
+    const own = callLimits('isPaused(options)', limits, extra);
+    return (await this.#db.kv.get(this.#keys.paused, {}, own)).count > 0;
   }
 
   /** Counts the jobs in each state, at one revision. */
   counts(limits?: Limits): Promise<JobCounts>;
   async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
-    callLimits('counts(options)', limits, extra);
-    const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, limits);
+    const own = callLimits('counts(options)', limits, extra);
+    const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, own);
     return { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
   }
 

@@ -9,8 +9,10 @@ import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate
 import {
   callListener,
   checkArgumentCount,
-  checkOnly,
+  limitNames,
   type OptionTable,
+  parseOptions,
+  parseStrictOptions,
   pause,
   retryDelayMs,
   warn,
@@ -137,9 +139,9 @@ export class Schedule {
   #recorded: Promise<void> = Promise.resolve();
 
   /** @internal */
-  constructor(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: ActiveRun) => unknown) {
+  constructor(db: ValueSpace, name: string, given: ScheduleOptions, run: (run: ActiveRun) => unknown) {
     checkSpace('a schedule', db);
-    checkOnly('schedule', options, optionNames);
+    const options = parseStrictOptions('schedule', given, optionNames);
     if (typeof run !== 'function') throw new TypeError('schedule takes a function after its options');
     const { cron, timeZone = 'UTC', missed = 'once', ttl, onProblem } = options;
     this.#times = new DueTimes(cron, timeZone, missed);
@@ -184,9 +186,10 @@ export class Schedule {
    * the run's signal is aborted, another process retries the run, and the call rejects.
    */
   async close(limits: Limits = {}): Promise<void> {
+    const own = parseOptions('close', limits, limitNames);
     this.#stop.abort();
     await this.#ended;
-    await this.#worker.close(limits);
+    await this.#worker.close(own);
     const waiting = within(this.#db, { timeoutMs: recordTimeoutMs }, (signal) => unlessAborted(this.#recorded, signal));
     await waiting.catch(() => undefined);
   }

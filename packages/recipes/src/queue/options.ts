@@ -1,6 +1,6 @@
 /** Validates the arguments of queues and workers. */
 import { inspect } from 'node:util';
-import { checkOnly, type OptionTable } from '@quorate/client/internal';
+import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
 import type { WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
@@ -40,14 +40,15 @@ export function checkJobOptions(options: JobOptions): void {
 }
 
 /** Throws TypeError or RangeError for an unknown or invalid option. */
-export function checkWorkOptions<Data>(options: WorkOptions<Data>): void {
-  checkOnly('work', options, workNames);
+export function parseWorkOptions<Data>(given: WorkOptions<Data>): WorkOptions<Data> {
+  const options = parseStrictOptions('work', given, workNames);
   const { concurrency = 1, onCompleted, onFailed, onProblem } = options;
   if (!(concurrency >= 1)) throw new RangeError(`concurrency must be 1 or more, not ${inspect(concurrency)}`);
   checkAttemptTimeout(options);
   checkFunction('onCompleted', onCompleted);
   checkFunction('onFailed', onFailed);
   checkFunction('onProblem', onProblem);
+  return options;
 }
 
 export function checkDuration(name: string, value: number): void {
@@ -57,7 +58,7 @@ export function checkDuration(name: string, value: number): void {
 
 /** Accepts a missing value. */
 export function checkFunction(name: string, value: unknown): void {
-  if (typeof value === 'function' || value === undefined || value === null) return;
+  if (typeof value === 'function' || value === undefined) return;
   throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
 }
 
@@ -79,6 +80,6 @@ export function toJobId(id: unknown): string {
 }
 
 function checkAttemptTimeout({ attemptTimeoutMs = 1 }: Pick<JobOptions, 'attemptTimeoutMs'>): void {
-  if (typeof attemptTimeoutMs === 'number' && attemptTimeoutMs > 0) return;
+  if (attemptTimeoutMs > 0) return;
   throw new RangeError(`attemptTimeoutMs must be a number of milliseconds above 0, not ${inspect(attemptTimeoutMs)}`);
 }

@@ -92,7 +92,7 @@ export class Producer {
     const conditions = [keys.job(id), keys.dead(id)].map((key) => compare.version(key, '=', 0));
     const success = [op.put(keys.job(id), record), op.put(place, '')];
     // An earlier job may have left a result, unless the id was just generated.
-    if (options.id !== undefined && options.id !== null) success.push(op.delete(keys.result(id)));
+    if (options.id !== undefined) success.push(op.delete(keys.result(id)));
     return { id, place, txn: { compare: conditions, success }, record };
   }
 
@@ -116,12 +116,10 @@ export class Producer {
 
   /** Resolves with false if the id is in use. After a transient error, the outcome is unknown. */
   add(job: NewJob, { timeoutMs, signal }: Limits): Promise<boolean> {
-    const hasTimeout = timeoutMs !== undefined && timeoutMs !== null;
+    const hasTimeout = timeoutMs !== undefined;
     if (!hasTimeout && !signal) return this.#add({ job }, defaultTimeoutMs, undefined);
     const retryMs = hasTimeout ? Number.POSITIVE_INFINITY : defaultTimeoutMs;
-    return within(this.#db, { timeoutMs: timeoutMs ?? undefined, signal: signal ?? undefined }, (limit) =>
-      unlessAborted(this.#add({ job }, retryMs, limit), limit),
-    );
+    return within(this.#db, { timeoutMs, signal }, (limit) => unlessAborted(this.#add({ job }, retryMs, limit), limit));
   }
 
   async #add(call: AddCall, retryMs: number, signal: AbortSignal | undefined): Promise<boolean> {

@@ -4,9 +4,9 @@ import { unlessAborted } from '@quorate/base';
 import { ClosedError, KvError, type Limits } from '@quorate/client';
 import {
   checkArgumentCount,
-  checkNames,
   isTransient,
   limitNames,
+  parseOptions,
   pause,
   retryDelayMs,
   within,
@@ -16,7 +16,7 @@ import { Executor } from './executor.ts';
 import type { ActiveJob, WorkOptions } from './job.ts';
 import { JobStore } from './job-store.ts';
 import { QueueKeys } from './keys.ts';
-import { checkWorkOptions } from './options.ts';
+import { parseWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
 import { WorkerRegistry } from './worker-registry.ts';
@@ -40,13 +40,13 @@ export class Worker<Data> {
   constructor(
     queue: Pick<WorkerContext<Data>, 'db' | 'keys' | 'attemptCounts'>,
     handler: (job: ActiveJob<Data>) => unknown,
-    options: WorkOptions<Data>,
+    given: WorkOptions<Data>,
   ) {
     if (!(queue?.keys instanceof QueueKeys))
       throw new TypeError('a Worker cannot be constructed directly; use new Queue(db, name).work(handler, options)');
     const { db, keys } = queue;
     if (typeof handler !== 'function') throw new TypeError('work requires a handler function');
-    checkWorkOptions(options);
+    const options = parseWorkOptions(given);
     for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
     const store = new JobStore<Data>(db, keys, this.#halted.signal);
     const problems = new ProblemReports(`a worker of queue ${keys.name} is impaired`, options.onProblem);
@@ -62,9 +62,9 @@ export class Worker<Data> {
    * an attempt, and rejects. That cleanup takes at most one more second.
    */
   close(limits?: Limits): Promise<void>;
-  async close(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
+  async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('close(options)', extra);
-    checkNames('close', limits, limitNames);
+    const limits = parseOptions('close', given, limitNames);
     const { db } = this.#context;
     this.#closing.abort();
     try {
