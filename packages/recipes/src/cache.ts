@@ -10,12 +10,12 @@ import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent }
 import {
   callListener,
   checkArgumentCount,
-  checkOnly,
   checkTtl,
   errorText,
   isTransient,
   limitNames,
   type OptionTable,
+  parseStrictOptions,
   pause,
   warn,
   warnOfMilliseconds,
@@ -70,7 +70,7 @@ const optionNames: OptionTable<CacheOptions> = {
   ttl: 'number',
   localBytesMax: 'number',
   loaderTimeoutMs: 'number',
-  onStoreError: true,
+  onStoreError: 'callback',
 };
 const setNames: OptionTable<CacheSetOptions> = { ...limitNames, ttl: 'number' };
 const loadNames: OptionTable<CacheLoadOptions> = { ...setNames, loaderTimeoutMs: 'number' };
@@ -110,8 +110,8 @@ export class Cache<Value = unknown> {
   /** Caches with the same name share their entries. */
   constructor(db: ValueSpace, name: string, options: CacheOptions) {
     checkSpace('a cache', db);
-    checkOnly('a cache', options, optionNames);
-    const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs, onStoreError } = options;
+    this.#options = parseStrictOptions('a cache', options, optionNames);
+    const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs, onStoreError } = this.#options;
     checkEntryTtl(ttl);
     checkLoaderTimeout(loaderTimeoutMs);
     if (onStoreError !== undefined && typeof onStoreError !== 'function')
@@ -119,7 +119,6 @@ export class Cache<Value = unknown> {
     this.#db = db;
     this.#name = name;
     this.#prefix = `cache/${name}/`;
-    this.#options = { ...options };
     this.#stored = new StoredEntries(db, this.#prefix, (error, key) => this.#reportStoreError(error, key));
     this.#copies = new LocalCopies(localBytesMax);
     if (localBytesMax > 0) void this.#follow();
@@ -149,15 +148,16 @@ export class Cache<Value = unknown> {
     const load = typeof loadOrLimits === 'function' ? loadOrLimits : undefined;
     if (typeof loadOrLimits === 'object') checkArgumentCount('get(key, limits)', [options]);
     const given = load === undefined ? (loadOrLimits ?? options) : options;
-    if (given !== undefined) checkOnly('get', given, load === undefined ? limitNames : loadNames);
-    const { timeoutMs, signal } = (given ?? {}) as Limits;
+    const names = load === undefined ? limitNames : loadNames;
+    const parsed = given === undefined ? undefined : parseStrictOptions('get', given as CacheLoadOptions, names);
+    const { timeoutMs, signal } = parsed ?? {};
     this.#closed.signal.throwIfAborted();
     signal?.throwIfAborted();
     const copy = this.#copies.use(key, (one) => this.#stored.isFresh(one));
     if (copy !== undefined) return copy.entry.value;
     if (load === undefined)
       return (await this.#copies.fill(key, () => this.#stored.read(key, { timeoutMs, signal })))?.entry.value;
-    const loading = this.#loads.get(key) ?? this.#startLoad(key, load, options);
+    const loading = this.#loads.get(key) ?? this.#startLoad(key, load, parsed);
     if (timeoutMs === undefined && signal === undefined) return (await loading).entry.value;
     return (await within(this.#db, { timeoutMs, signal }, (limit) => unlessAborted(loading, limit))).entry.value;
   }
@@ -166,9 +166,8 @@ export class Cache<Value = unknown> {
   set(key: CacheKey, value: Value, options?: CacheSetOptions): Promise<void>;
   async set(cacheKey: CacheKey, value: Value, options: CacheSetOptions = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('set(key, value, options)', extra);
-    checkOnly('set', options, setNames);
+    const { ttl = this.#options.ttl, ...limits } = parseStrictOptions('set', options, setNames);
     const key = keyText(cacheKey);
-    const { ttl = this.#options.ttl, ...limits } = options;
     checkEntryTtl(ttl);
     this.#invalidate(key, await this.#stored.put(key, value, ttl, limits));
   }
@@ -188,8 +187,7 @@ export class Cache<Value = unknown> {
 
   /** Deletes all entries. */
   async clear(limits: Limits = {}): Promise<void> {
-    checkOnly('clear', limits, limitNames);
-    await this.#db.kv.delete(this.#prefix, { prefix: true }, limits);
+    await this.#db.kv.delete(this.#prefix, { prefix: true }, parseStrictOptions('clear', limits, limitNames));
     this.#loads.clear();
     this.#copies.clear();
   }
@@ -290,6 +288,6 @@ function checkEntryTtl(ttl: number): void {
 }
 
 function checkLoaderTimeout(timeoutMs: number | undefined): void {
-  if (timeoutMs !== undefined && !(typeof timeoutMs === 'number' && timeoutMs > 0))
+  if (timeoutMs !== undefined && timeoutMs <= 0)
     throw new TypeError(`loaderTimeoutMs must be a number above 0, not ${inspect(timeoutMs)}`);
 }

@@ -51,8 +51,8 @@ export class SessionStore {
    */
   endSessionsOf(user: string | number, limits?: Limits): Promise<number>;
   /** Accepts the arguments of a collection's callback: `users.map(store.endSessionsOf, store)`. */
-  endSessionsOf(user: string | number): Promise<number>;
-  endSessionsOf(user: string | number, limits: Limits = {}, ...extra: unknown[]): Promise<number> {
-    return this.#sessions.endSessionsOf(user, isCollectionCallback(extra) ? {} : limits);
+  endSessionsOf(user: string | number, limits?: Limits | number | string): Promise<number>;
+  endSessionsOf(user: string | number, limits: unknown = {}, ...extra: unknown[]): Promise<number> {
+    return this.#sessions.endSessionsOf(user, isCollectionCallback(extra) ? {} : (limits as Limits));
   }
 }

@@ -8,10 +8,10 @@ import { inspect } from 'node:util';
 import type { Limits, ValueSpace } from '@quorate/client';
 import {
   checkArgumentCount,
-  checkOnly,
   jsonCodec,
   limitNames,
   type OptionTable,
+  parseStrictOptions,
   ValueUpdates,
   warnOfMilliseconds,
 } from '@quorate/client/internal';
@@ -83,14 +83,14 @@ export class RateLimiter {
   /** Limiters with the same name share their buckets and must have the same options. */
   constructor(db: ValueSpace, name: string, options: RateLimiterOptions) {
     checkSpace('a rate limiter', db);
-    checkOnly('a rate limiter', options, optionNames);
+    const { points, duration } = parseStrictOptions('a rate limiter', options, optionNames);
     this.#db = db;
     this.#updates = updatesByDb.get(db) ?? new ValueUpdates(db, jsonCodec, { batchesKeys: true });
     updatesByDb.set(db, this.#updates);
     this.#prefix = `rate-limiter/${checkName('a rate limiter', name)}/`;
-    this.#points = aboveZero('points', options.points);
-    this.#durationMs = aboveZero('duration', options.duration) * 1_000;
-    warnOfMilliseconds('a rate limiter', options.duration, 'duration');
+    this.#points = aboveZero('points', points);
+    this.#durationMs = aboveZero('duration', duration) * 1_000;
+    warnOfMilliseconds('a rate limiter', duration, 'duration');
   }
 
   /**
@@ -99,7 +99,7 @@ export class RateLimiter {
    */
   async consume(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
     checkArgumentCount('consume(key, points, options)', extra);
-    this.#check('consume', points, options);
+    const limits = this.#parseCall('consume', points, options);
     const stored = this.#storedKey(key);
     const known = this.#refused.get(stored);
     if (known !== undefined && this.#db.clock.nowMs() < known.untilMs) {
@@ -114,7 +114,7 @@ export class RateLimiter {
       return this.#within(before) + this.#timeOf(points);
     };
     try {
-      await this.#updates.update(stored, take, { ...options, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
+      await this.#updates.update(stored, take, { ...limits, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
       this.#refused.delete(stored);
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
@@ -129,8 +129,8 @@ export class RateLimiter {
    */
   async peek(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
     checkArgumentCount('peek(key, points, options)', extra);
-    this.#check('peek', points, options);
-    const fullAtMs = (await this.#db.json.get<number>(this.#storedKey(key), options)) ?? 0;
+    const limits = this.#parseCall('peek', points, options);
+    const fullAtMs = (await this.#db.json.get<number>(this.#storedKey(key), limits)) ?? 0;
     return { ...this.#limitOf(fullAtMs, points), remaining: this.#limitOf(fullAtMs, 0).remaining };
   }
 
@@ -145,11 +145,12 @@ export class RateLimiter {
     await this.#db.json.delete(stored, limits);
   }
 
-  #check(method: string, points: number, options: Limits): void {
+  #parseCall(method: string, points: number, options: Limits): Limits {
     if (aboveZero('points', points) > this.#points)
       throw new RangeError(`cannot consume ${points} points: the limit is ${this.#points}`);
-    checkOnly(method, options, limitNames);
-    options.signal?.throwIfAborted();
+    const limits = parseStrictOptions(method, options, limitNames);
+    limits.signal?.throwIfAborted();
+    return limits;
   }
 
   /** Accepts ids such as numbers, but no value that would put unrelated callers under one key. */

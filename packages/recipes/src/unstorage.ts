@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util';
 import { ClosedError, EventType, type PutValueOptions, type ValueSpace } from '@quorate/client';
-import { callListener, checkOnly, type OptionTable, valuesOnly } from '@quorate/client/internal';
+import { callListener, type OptionTable, parseStrictOptions, valuesOnly } from '@quorate/client/internal';
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
@@ -33,15 +33,18 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
  */
 export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}): Driver {
   checkSpace('a driver', db);
-  checkOnly('a driver', options, optionNames);
-  const prefix = `${options.base ?? 'unstorage'}/`;
+  const parsed = parseStrictOptions('a driver', options, optionNames);
+  const prefix = `${parsed.base ?? 'unstorage'}/`;
   const disposed = new AbortController();
-  // Batch writes may pass no options.
-  const limits = ({ ttl = options.ttl }: TransactionOptions = {}): PutValueOptions => (ttl ? { ttl } : {});
+  // Batch writes may pass no options, and the others may include those of other drivers.
+  const limits = (item: TransactionOptions | undefined): PutValueOptions => {
+    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: item?.['ttl'] }, optionNames);
+    return ttl ? { ttl } : {};
+  };
   return {
     name: 'quorate',
     flags: { ttl: true },
-    options,
+    options: { ...parsed },
     hasItem: async (key) => (await db.kv.get(prefix + key, { countOnly: true }, valuesOnly())).count > 0,
     getItem: async (key) => (await db.text.get(prefix + key)) ?? null,
     getItemRaw: async (key) => (await db.bytes.get(prefix + key)) ?? null,

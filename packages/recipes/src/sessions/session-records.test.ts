@@ -1,5 +1,7 @@
 import { MiniCluster } from '@quorate/client/testing';
-import { expect, test } from 'vitest';
+import { expect, expectTypeOf, test } from 'vitest';
+import type { SessionStore as ExpressStore } from '../express-session.ts';
+import type { SessionStore as FastifyStore } from '../fastify-session.ts';
 import { SessionRecords, type SessionStoreOptions } from './session-records.ts';
 
 function setUp(options?: SessionStoreOptions) {
@@ -88,6 +90,12 @@ test('endSessionsOf destroys the sessions of that user only', async () => {
   expect(await sessions.endSessionsOf('ada')).toBe(0);
   await sessions.set('new', loginOf('ada'));
   expect(await sessions.get('new')).toBeDefined();
+});
+
+test('the last overload of endSessionsOf, which generic wrappers use, accepts both call forms', () => {
+  type Calls = [string] | [string, { timeoutMs: number }] | [string, number];
+  expectTypeOf<Calls>().toExtend<Parameters<ExpressStore['endSessionsOf']>>();
+  expectTypeOf<Calls>().toExtend<Parameters<FastifyStore['endSessionsOf']>>();
 });
 
 test('a request in flight cannot undo endSessionsOf', async () => {

@@ -13,9 +13,11 @@ import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
 import {
   callNames,
-  checkOnly,
   checkTtl,
+  limitNames,
   type OptionTable,
+  parseOptions,
+  parseStrictOptions,
   putMany,
   warnOfMilliseconds,
   within,
@@ -55,7 +57,7 @@ interface LastWrite {
 
 const optionNames: OptionTable<SessionStoreOptions> = {
   ttl: 'number',
-  userOf: true,
+  userOf: 'callback',
   retry: callNames.retry,
   timeoutMs: callNames.timeoutMs,
 };
@@ -81,8 +83,7 @@ export class SessionRecords {
 
   constructor(db: ValueSpace, options: SessionStoreOptions = {}) {
     checkSpace('a session store', db);
-    checkOnly('a session store', options, optionNames);
-    const { ttl = ttlDefault, userOf, ...call } = options;
+    const { ttl = ttlDefault, userOf, ...call } = parseStrictOptions('a session store', options, optionNames);
     checkTtl(ttl);
     warnOfMilliseconds('a session store', ttl);
     if (userOf !== undefined && typeof userOf !== 'function')
@@ -152,10 +153,11 @@ export class SessionRecords {
   }
 
   /** Destroys the stored sessions of a user. Returns their number. */
-  async endSessionsOf(user: UserId, limits: Limits = {}): Promise<number> {
+  async endSessionsOf(user: UserId, options: Limits = {}): Promise<number> {
     if (this.#userOf === undefined)
       throw new TypeError('endSessionsOf needs the option userOf, which returns the user of a session');
     const userKeys = userKeyPrefix(user);
+    const limits = parseOptions('endSessionsOf', options, limitNames);
     let count = 0;
     await within(this.#db, limits, (signal) => {
       const call = { ...this.#call, signal };
