@@ -3,7 +3,7 @@ import type { MethodInfo } from '@quorate/proto';
 import type { CallOptions } from './calls/call-options.ts';
 import type { BidiCall, Caller } from './calls/caller.ts';
 import { Calls } from './calls/calls.ts';
-import { type ClientOptions, checkedOptions } from './calls/client-options.ts';
+import { type ClientOptions, parseClientOptions } from './calls/client-options.ts';
 import type { Limits } from './common/time-limits.ts';
 import { Services } from './services.ts';
 
@@ -25,7 +25,7 @@ export class Client extends Services implements Caller {
    * malformed endpoint, TypeError for an invalid option, and Error for an empty endpoint list.
    */
   constructor(options: Omit<ClientOptions, 'endpoints'> & Partial<Pick<ClientOptions, 'endpoints'>> = {}) {
-    const calls = new Calls(checkedOptions(options));
+    const calls = new Calls(parseClientOptions(options));
     const { clock, endpoints, turns, sharedLeases, acceptsLargeResponses } = calls;
     super({
       clock,

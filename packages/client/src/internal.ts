@@ -2,7 +2,7 @@
 
 export { receiveSnapshot, type SavedSnapshot, saveSnapshot } from './admin/snapshot-file.ts';
 export { decodeResponse } from './calls/call.ts';
-export { callNames } from './calls/call-options.ts';
+export { callNames, parseCallOptions } from './calls/call-options.ts';
 export { isRead, reachMaxMs } from './calls/call-retry.ts';
 export type { BidiCall, Caller } from './calls/caller.ts';
 export { callerAccess } from './calls/caller-access.ts';
@@ -19,6 +19,7 @@ export {
   checkNames,
   checkOnly,
   isCollection,
+  normalizeOptions,
   type OptionTable,
   parseOptions,
   parseStrictOptions,

@@ -5,7 +5,7 @@ import { Auth } from './admin/auth.ts';
 import { Cluster } from './admin/cluster.ts';
 import { Maintenance } from './admin/maintenance.ts';
 import { saveSnapshot } from './admin/snapshot-file.ts';
-import type { CallOptions } from './calls/call-options.ts';
+import { type CallOptions, parseCallOptions } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
 import { callerAccess } from './calls/caller-access.ts';
 import { PrefixingCaller } from './calls/prefixing-caller.ts';
@@ -104,7 +104,8 @@ export class Services extends KeyServices {
    * tools can restore. The file gets its final name only when it is complete and durable.
    */
   async backup(file: string, call?: CallOptions): Promise<void> {
-    const { path } = await saveSnapshot(file, () => this.maintenance.snapshot(call));
+    const parsed = parseCallOptions(call);
+    const { path } = await saveSnapshot(file, () => this.maintenance.snapshot(parsed));
     if (path !== file) throw new Error(`the backup was saved as ${path} because the file system could not rename it`);
   }
 }

@@ -6,7 +6,7 @@ import { withOwnMember } from './cluster-options.ts';
 import type { ReplicaContext } from './embedded-member.ts';
 import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
-import { checkOptions, type OpenOptions } from './options.ts';
+import { type OpenOptions, parseOpenOptions } from './options.ts';
 import type { Platform } from './platform.ts';
 import { Quorate } from './quorate.ts';
 import { startShared } from './shared.ts';
@@ -39,11 +39,12 @@ export function open(options: OpenOptions): Promise<Quorate> {
 /** Like {@link open}, on any platform. The application called `entry`. */
 export async function openOn(
   platform: Platform,
-  options: OpenOptions,
+  given: OpenOptions,
   entry: CallableFunction = openOn,
 ): Promise<Quorate> {
+  let options: OpenOptions;
   try {
-    checkOptions(options);
+    options = parseOpenOptions(given);
   } catch (error) {
     // Start the stack trace at the caller, where the mistake is.
     if (error instanceof Error) Error.captureStackTrace(error, entry);

@@ -2,7 +2,7 @@
  * The options of `open`: their defaults, their validation, and the resulting member configuration.
  */
 import type { Clock, Logger, Meter } from '@quorate/base';
-import { checkNames, type OptionTable } from '@quorate/client/internal';
+import { normalizeOptions, type OptionTable, parseOptions } from '@quorate/client/internal';
 import {
   type AutoCompaction,
   type InitialMember,
@@ -155,13 +155,47 @@ const memorySegmentBytes = 1024 * 1024;
  */
 const standaloneDefaults = { logWindowBytesMax: 8 * 1024 * 1024, walSegmentBytes: 4 * 1024 * 1024 };
 
-/** Validates the options at runtime. Throws a TypeError that names the invalid option. */
-export function checkOptions(options: OpenOptions): void {
-  if (typeof options !== 'object' || options === null) {
+/**
+ * Returns a normalized copy of the options, including the nested ones. Throws a TypeError that
+ * names the invalid option.
+ */
+export function parseOpenOptions(given: OpenOptions): OpenOptions {
+  if (typeof given !== 'object' || given === null) {
     throw new TypeError("open takes an object of options, such as { dataDir: 'data' }");
   }
-  checkNesting(options);
-  checkNames('open', options, optionNames);
+  const { tuning, cluster, ...own } = parseLevel('open', given);
+  const options = {
+    ...own,
+    ...(tuning === undefined ? {} : { tuning: parseTuning(tuning) }),
+    ...(cluster === undefined ? {} : { cluster: parseCluster(cluster) }),
+  };
+  checkOptions(options);
+  return options;
+}
+
+/** Parses the options of one nesting level. Lists are copied, because startup reads them later. */
+function parseLevel<Options extends object>(level: keyof typeof levels, given: Options): Options {
+  checkNesting(level, given);
+  return withOwnLists(parseOptions(level, given, levels[level]));
+}
+
+function parseTuning(given: Tuning): Tuning {
+  const tuning = parseLevel('tuning', given);
+  if (!tuning.autoCompaction) return tuning;
+  return { ...tuning, autoCompaction: normalizeOptions(tuning.autoCompaction, autoCompactionNames) };
+}
+
+function parseCluster(given: ClusterOptions): ClusterOptions {
+  const cluster = parseLevel('cluster', given);
+  return cluster.members === undefined ? cluster : { ...cluster, members: withOwnLists(cluster.members) };
+}
+
+function withOwnLists<Fields extends object>(fields: Fields): Fields {
+  const entries = Object.entries(fields).map(([name, value]) => [name, Array.isArray(value) ? [...value] : value]);
+  return Object.fromEntries(entries);
+}
+
+function checkOptions(options: OpenOptions): void {
   const { dataDir, inMemory, clock, cluster, timeoutMs, tuning = {} } = options;
   if (inMemory !== true && (typeof dataDir !== 'string' || dataDir === '')) {
     throw new TypeError('dataDir must name a directory, unless inMemory is true');
@@ -174,7 +208,6 @@ export function checkOptions(options: OpenOptions): void {
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
     throw new TypeError('timeoutMs must be a number of milliseconds');
   checkTuning(tuning);
-  checkNames('cluster', cluster ?? {}, clusterNames);
   checkListenUrls('listenClientUrls', options.listenClientUrls);
   checkListenUrls('listenMetricsUrls', options.listenMetricsUrls);
   checkUrls('advertiseClientUrls', options.advertiseClientUrls);
@@ -197,25 +230,20 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
 }
 
 /** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
-function checkNesting(options: OpenOptions): void {
-  const parts = { open: options, tuning: options.tuning ?? {}, cluster: options.cluster ?? {} };
-  const names = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
-  for (const [part, given] of Object.entries(parts)) {
-    for (const [name, value] of Object.entries(given)) {
-      if (value === undefined || name in names[part as keyof typeof names]) continue;
-      const right = Object.entries(names).find(([, known]) => name in known)?.[0];
-      if (right === undefined) continue;
-      const location =
-        right === 'open'
-          ? `at the top level: { ${name}: …, ${part}: { … } }`
-          : `in ${right}: { ${right}: { ${name}: … } }`;
-      throw new TypeError(`${part} has no option ${JSON.stringify(name)}; it belongs ${location}`);
-    }
+function checkNesting(level: keyof typeof levels, given: object): void {
+  for (const name of Object.keys(given)) {
+    if (name in levels[level]) continue;
+    const right = Object.entries(levels).find(([, known]) => name in known)?.[0];
+    if (right === undefined || (given[name as keyof object] ?? undefined) === undefined) continue;
+    const location =
+      right === 'open'
+        ? `at the top level: { ${name}: …, ${level}: { … } }`
+        : `in ${right}: { ${right}: { ${name}: … } }`;
+    throw new TypeError(`${level} has no option ${JSON.stringify(name)}; it belongs ${location}`);
   }
 }
 
 function checkTuning(tuning: Tuning): void {
-  checkNames('tuning', tuning, tuningNames);
   const { heartbeatMs = memberDefaults.heartbeatMs, electionMs = memberDefaults.electionMs, autoCompaction } = tuning;
   if (!(heartbeatMs > 0)) throw new TypeError(`heartbeatMs must be above 0, not ${heartbeatMs}`);
   if (!(electionMs >= 2 * heartbeatMs))
@@ -259,7 +287,7 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   timeoutMs: true,
   logger: true,
   meter: true,
-  onFatal: true,
+  onFatal: 'callback',
 };
 
 const tuningNames: OptionTable<Tuning> = {
@@ -280,7 +308,13 @@ const tuningNames: OptionTable<Tuning> = {
   autoCompaction: true,
 };
 
-/** Builds the member configuration from validated options. */
+const autoCompactionNames: OptionTable<
+  Extract<AutoCompaction, { mode: 'periodic' }> & Omit<Extract<AutoCompaction, { mode: 'revision' }>, 'mode'>
+> = { mode: true, periodMs: 'number', revisions: 'number', versionsMax: 'number', versionBytesMax: 'number' };
+
+const levels = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
+
+/** Builds the member configuration from parsed options. */
 export function memberConfigOf(options: OpenOptions): MemberConfig {
   const { name = nameDefault, cluster, listenClientUrls = [], advertiseClientUrls = listenClientUrls } = options;
   const { autoCompaction = historyDefault, ...tuning } = options.tuning ?? {};

@@ -4,7 +4,7 @@
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { type CallOptions, ClosedError, KvError } from '@quorate/client';
-import { Calls, checkNames, deadlineError, limitNames, Services } from '@quorate/client/internal';
+import { Calls, deadlineError, limitNames, parseOptions, Services } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
 import { type Replica, SharedReplica } from '@quorate/server';
 import { EmbeddedMember } from './embedded-member.ts';
@@ -133,13 +133,13 @@ export class Quorate extends Services {
    * becomes possible.
    */
   async leave(options: LeaveOptions = {}): Promise<void> {
-    checkNames('leave', options, { ...limitNames, waitForSpare: 'flag' });
+    const parsed = parseOptions('leave', options, { ...limitNames, waitForSpare: 'flag' });
     const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
     if (this.#closing !== undefined) throw closedError();
     if (!this.#parts.canLeave)
       throw new TypeError('leave() needs cluster.voters; without it, use db.cluster.memberRemove()');
-    const { signal, timeoutMs = leaveTimeoutMs, waitForSpare = true } = options;
+    const { signal, timeoutMs = leaveTimeoutMs, waitForSpare = true } = parsed;
     const explanation = 'no other replica has taken the seat; that needs a replica without one, and a quorum';
     const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
     const limits = { clock: platform.clock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };

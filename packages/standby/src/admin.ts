@@ -1,7 +1,7 @@
 /** Administrative operations on a standby group, available from any client. */
 
 import { type Auth, compare, type Limits, op, Session, type Space } from '@quorate/client';
-import { within } from '@quorate/client/internal';
+import { limitNames, parseCallOptions, parseOptions, within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys } from './keys.ts';
 import { loginsOf } from './logins.ts';
@@ -35,19 +35,20 @@ export class StandbyAdmin {
    * the root role, it also reports which absent members have lost access to the cluster.
    */
   async status(limits: Limits = {}): Promise<StandbyStatus> {
+    const call = parseCallOptions(limits);
     const { auth, clock } = this.#space;
     const { group, prefix } = this.#keys;
-    const view = checked(await this.#group.readWithNeighbors(limits));
+    const view = checked(await this.#group.readWithNeighbors(call));
     const absent = [...view.known].filter(([name, { ended }]) => !ended && !view.members.has(name));
     const input = { view, wallMs: clock.wallMs() };
     if (auth === undefined || absent.length === 0) return statusOf(group, input);
     const users = new Set(absent.map(([, { user }]) => user).filter((user) => user !== ''));
-    return statusOf(group, { ...input, logins: await loginsOf(auth, users, prefix, limits) });
+    return statusOf(group, { ...input, logins: await loginsOf(auth, users, prefix, call) });
   }
 
   /** Returns the occupied slots, each with the name and address of its active member. */
   async active(limits: Limits = {}): Promise<readonly StandbySlot[]> {
-    const view = await this.#read(limits);
+    const view = await this.#read(parseCallOptions(limits));
     const { slots } = statusOf(this.#keys.group, { view, wallMs: this.#space.clock.wallMs() });
     return slots.filter(({ active }) => active !== undefined);
   }
@@ -57,7 +58,8 @@ export class StandbyAdmin {
    * `from` selects the member to replace if several are active. Rejects with
    * {@link StandbyOperationError}.
    */
-  switch(to?: string, { from, ...limits }: { readonly from?: string } & Limits = {}): Promise<StandbySlot> {
+  async switch(to?: string, options: { readonly from?: string } & Limits = {}): Promise<StandbySlot> {
+    const { from, ...limits } = parseOptions('a call', options, limitNames, undefined, { from: true });
     const { group } = this.#keys;
     return within(this.#space, limits, async (signal) => {
       const view = checked(await this.#group.readWithNeighbors({ signal }));
@@ -91,8 +93,9 @@ export class StandbyAdmin {
 
   /** Makes a drained member eligible again. */
   async resume(name: string, limits: Limits = {}): Promise<void> {
-    assertKnown(await this.#read(limits), this.#keys.group, name);
-    await this.#group.change(({ drained }) => ({ drained: drained.filter((one) => one !== name) }), limits);
+    const call = parseCallOptions(limits);
+    assertKnown(await this.#read(call), this.#keys.group, name);
+    await this.#group.change(({ drained }) => ({ drained: drained.filter((one) => one !== name) }), call);
   }
 
   /**
@@ -103,16 +106,18 @@ export class StandbyAdmin {
    */
   async set(changes: Partial<StandbySettings>, limits: Limits = {}): Promise<Required<StandbySettings>> {
     const updates = checkedChanges(changes);
-    await checkPlacement(this.#space, this.#keys.group, updates, limits);
-    return publicSettings(await this.#group.change(() => updates, limits));
+    const call = parseCallOptions(limits);
+    await checkPlacement(this.#space, this.#keys.group, updates, call);
+    return publicSettings(await this.#group.change(() => updates, call));
   }
 
   /** Removes a member that has left the group from the status. */
   async forget(name: string, limits: Limits = {}): Promise<void> {
-    const view = await this.#read(limits);
+    const call = parseCallOptions(limits);
+    const view = await this.#read(call);
     assertKnown(view, this.#keys.group, name);
     if (view.members.has(name)) throw new StandbyOperationError(`${name} is still in the group; stop it first`);
-    await this.#space.kv.delete(this.#keys.known(name), {}, { ...limits, retry: 'always' });
+    await this.#space.kv.delete(this.#keys.known(name), {}, { ...call, retry: 'always' });
   }
 
   async #read(limits: Limits): Promise<GroupView> {

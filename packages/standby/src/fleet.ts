@@ -3,7 +3,7 @@
  * the same name in different groups count as one host.
  */
 import type { Limits, Space } from '@quorate/client';
-import { within } from '@quorate/client/internal';
+import { callNames, parseCallOptions, parseOptions, within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys, groupIn, groupsPrefix } from './keys.ts';
 import { overviewOf, type StandbyOverview } from './overview.ts';
@@ -47,7 +47,7 @@ export class StandbyFleet {
 
   /** Summarizes the active hosts, vacant roles and problems of all groups. */
   async overview(limits: Limits = {}): Promise<StandbyOverview> {
-    const groups = await this.#read(limits);
+    const groups = await this.#read(parseCallOptions(limits));
     const wallMs = this.#space.clock.wallMs();
     return overviewOf(
       groups.map(({ keys: { group }, view }) => ({
@@ -65,8 +65,9 @@ export class StandbyFleet {
    */
   async drain(
     machine: string,
-    { onMove, ...limits }: { readonly onMove?: (move: StandbyMove) => void } & Limits = {},
+    options: { readonly onMove?: (move: StandbyMove) => void } & Limits = {},
   ): Promise<readonly StandbyMove[]> {
+    const { onMove, ...limits } = parseOptions('a call', options, callNames, undefined, { onMove: true });
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
       const isActive = ({ view }: GroupNow): boolean => view.slotHeldBy(machine) !== undefined;
@@ -84,9 +85,10 @@ export class StandbyFleet {
 
   /** Makes a host eligible again. Resolves to the groups from which it had been drained. */
   async resume(machine: string, limits: Limits = {}): Promise<readonly StandbyMove[]> {
-    const own = await this.#groupsOf(machine, limits);
+    const call = parseCallOptions(limits);
+    const own = await this.#groupsOf(machine, call);
     const drained = own.filter(({ view }) => view.settings?.drained.includes(machine));
-    for (const { access } of drained) await resumeIn(access, machine, limits);
+    for (const { access } of drained) await resumeIn(access, machine, call);
     return drained.map(({ keys: { group } }) => moveOf(group, machine, 'resumed'));
   }
 

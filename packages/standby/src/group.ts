@@ -1,9 +1,9 @@
 /** `StandbyGroup`: active/standby failover for a function. */
 import type { Space } from '@quorate/client';
-import { callListener, errorText, warn } from '@quorate/client/internal';
+import { callListener, errorText, normalizeOptions, warn } from '@quorate/client/internal';
 import type { ActiveRole, HeldRole } from './held-role.ts';
 import { StandbyMember } from './member.ts';
-import { checkMemberOptions, type StandbyMemberEvents, type StandbyMemberOptions } from './member-options.ts';
+import { parseMemberOptions, type StandbyMemberEvents, type StandbyMemberOptions } from './member-options.ts';
 
 /** Runs a function on the active member of a standby group. */
 export class StandbyGroup {
@@ -13,10 +13,9 @@ export class StandbyGroup {
 
   /** Throws TypeError for an invalid option. */
   constructor(space: Space, group: string, options: StandbyMemberOptions & StandbyMemberEvents) {
-    checkMemberOptions(options);
     this.#space = space;
     this.#group = group;
-    this.#options = options;
+    this.#options = parseMemberOptions(options);
   }
 
   /**
@@ -30,10 +29,10 @@ export class StandbyGroup {
    */
   run<Result>(
     body: (role: ActiveRole) => Result | Promise<Result>,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<Result> {
     if (typeof body !== 'function') return Promise.reject(new TypeError('run() requires a function'));
-    const result = this.#run(body, signal);
+    const result = this.#run(body, normalizeOptions(options, { signal: 'signal' }).signal);
     // It rejects only when the application asks it to stop, which is not an unhandled error.
     result.catch(() => undefined);
     return result;

@@ -1,6 +1,6 @@
 /** Options and events of a standby group member. */
 
-import { checkNames, type OptionTable } from '@quorate/client/internal';
+import { type OptionTable, parseOptions } from '@quorate/client/internal';
 import { checkName } from './keys.ts';
 import { isRealm } from './settings.ts';
 import { valueText } from './value-text.ts';
@@ -91,16 +91,18 @@ const names: OptionTable<StandbyMemberOptions & StandbyMemberEvents> = {
   onProblem: true,
 };
 
-/** Throws a TypeError that names the invalid option. */
-export function checkMemberOptions(options: StandbyMemberOptions & StandbyMemberEvents): void {
-  if (typeof options !== 'object' || options === null)
+/** Returns a normalized copy of the options. Throws a TypeError that names the invalid option. */
+export function parseMemberOptions(
+  given: StandbyMemberOptions & StandbyMemberEvents,
+): StandbyMemberOptions & StandbyMemberEvents {
+  if (typeof given !== 'object' || given === null)
     throw new TypeError("a member of a standby group needs a name: { name: 'host-1' }");
-  checkNames('a member of a standby group', options, names);
+  const options = parseOptions('a member of a standby group', given, names);
   const { name, address = '', realm = '', spareFor } = options;
   checkName('name', name);
   if (typeof address !== 'string') throw new TypeError(`address must be a string, not ${valueText(address)}`);
   if (!isRealm(realm)) throw new TypeError(`realm must be a path such as eu or eu/berlin, not ${valueText(realm)}`);
-  if (spareFor === undefined) return;
-  checkName('spareFor', spareFor);
+  if (spareFor !== undefined) checkName('spareFor', spareFor);
   if (spareFor === name) throw new TypeError(`${name} cannot be a spare for itself`);
+  return options;
 }

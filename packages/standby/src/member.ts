@@ -15,7 +15,7 @@ import { type HeldRole, Role, StandbyStop } from './held-role.ts';
 import { GroupKeys } from './keys.ts';
 import { watchLeases } from './lease-watch.ts';
 import {
-  checkMemberOptions,
+  parseMemberOptions,
   type StandbyChange,
   type StandbyMemberEvents,
   type StandbyMemberOptions,
@@ -75,16 +75,15 @@ export class StandbyMember {
 
   /** Registers in the background. Throws TypeError for an invalid option. */
   constructor(space: Space, group: string, options: StandbyMemberOptions & StandbyMemberEvents) {
-    checkMemberOptions(options);
+    this.#options = parseMemberOptions(options);
     this.group = group;
-    this.name = options.name;
+    this.name = this.#options.name;
     this.#space = space;
     this.#keys = new GroupKeys(group);
-    this.#options = options;
     this.#since = this.#now();
     this.#problems = new Problems((problem) => {
       const expired = withExpiry(problem, this.#certificateExpiresAt, space.clock.wallMs());
-      callListener(options.onProblem, expired ?? problem);
+      callListener(this.#options.onProblem, expired ?? problem);
     });
     this.#watch = new GroupWatch(space, this.#keys, {
       signal: this.#over.signal,

@@ -4,7 +4,7 @@
  * only if the state has not changed since the last response.
  */
 import { type Bytes, compare, type Limits, op, type Space } from '@quorate/client';
-import { copyBytes, toBuffer } from '@quorate/client/internal';
+import { copyBytes, parseCallOptions, toBuffer } from '@quorate/client/internal';
 import type { Compare } from '@quorate/proto';
 
 /** An operation was not performed because the member no longer holds the role. */
@@ -42,7 +42,8 @@ export class StateWriter {
   }
 
   /** Resolves when `state`, or that of a later call, is stored. */
-  async save(state: Bytes, limits: Limits = {}): Promise<void> {
+  async save(state: Bytes, given?: Limits): Promise<void> {
+    const limits = parseCallOptions(given);
     const bytes = toBuffer(copyBytes(state), 'state');
     if (bytes.length > stateBytesMax)
       throw new RangeError(`the state is ${bytes.length} bytes; the limit is ${stateBytesMax}`);

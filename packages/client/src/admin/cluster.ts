@@ -9,7 +9,7 @@ import {
   type MemberUpdateResponse,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf } from '../common/check-options.ts';
 
@@ -40,9 +40,9 @@ export class Cluster {
     options: { readonly linearizable?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberListResponse>> {
-    checkOperation('memberList', options, { linearizable: 'flag' });
-    const { linearizable = true } = options;
-    return invoke(this.#caller, memberList, { linearizable }, resolveCallOptions(options, call));
+    const parsed = parseOperation('memberList', options, { linearizable: 'flag' });
+    const { linearizable = true } = parsed;
+    return invoke(this.#caller, memberList, { linearizable }, resolveCallOptions(parsed, call));
   }
 
   /**
@@ -62,13 +62,8 @@ export class Cluster {
     options: { readonly isLearner?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberAddResponse>> {
-    checkOperation('memberAdd', options, { isLearner: 'flag' });
-    return invoke(
-      this.#caller,
-      memberAdd,
-      { ...options, peerURLs: listOf(peerURLs) },
-      resolveCallOptions(options, call),
-    );
+    const parsed = parseOperation('memberAdd', options, { isLearner: 'flag' });
+    return invoke(this.#caller, memberAdd, { ...parsed, peerURLs: listOf(peerURLs) }, resolveCallOptions(parsed, call));
   }
 
   /** Removes a member from the cluster. The removed member stops. */

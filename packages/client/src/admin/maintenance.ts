@@ -17,7 +17,7 @@ import {
   type SnapshotResponse,
   type StatusResponse,
 } from '@quorate/proto';
-import type { CallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf, requestOf } from '../common/check-options.ts';
 
@@ -45,7 +45,7 @@ export class Maintenance {
 
   /** Returns a member's version, database size, log position and view of the leader. */
   async status(endpoint?: string, call?: CallOptions): Promise<StatusResponse> {
-    return this.#caller.unary(status, {}, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
+    return this.#caller.unary(status, {}, this.#callTo(endpoint, call));
   }
 
   /** Lists the active alarms, which restrict writes. */
@@ -61,11 +61,12 @@ export class Maintenance {
 
   /** Disarms all alarms in sequence and returns them. Stops at the first failure. */
   async alarmDisarmAll(call?: CallOptions): Promise<AlarmMember[]> {
-    const { alarms } = await this.alarmList(call);
+    const parsed = parseCallOptions(call);
+    const { alarms } = await this.alarmList(parsed);
     const disarmed: AlarmMember[] = [];
     for (const active of alarms) {
       if (active.alarm === AlarmType.NONE) continue;
-      disarmed.push(...(await this.alarmDisarm(active, call)).alarms);
+      disarmed.push(...(await this.alarmDisarm(active, parsed)).alarms);
     }
     return disarmed;
   }
@@ -75,12 +76,12 @@ export class Maintenance {
    * indicate corruption.
    */
   async hashKv(endpoint?: string, revision = 0, call?: CallOptions): Promise<HashKVResponse> {
-    return this.#caller.unary(hashKV, { revision }, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
+    return this.#caller.unary(hashKV, { revision }, this.#callTo(endpoint, call));
   }
 
   /** Shrinks a member's database file by releasing its free space. */
   async defragment(endpoint?: string, call?: CallOptions): Promise<DefragmentResponse> {
-    return this.#caller.unary(defragment, {}, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
+    return this.#caller.unary(defragment, {}, this.#callTo(endpoint, call));
   }
 
   /**
@@ -124,6 +125,10 @@ export class Maintenance {
   /** Cancels a downgrade. The cluster version returns to the version that its members run. */
   downgradeCancel(call?: CallOptions): Promise<DowngradeResponse> {
     return this.#caller.unary(downgrade, { action: DowngradeRequestDowngradeAction.CANCEL }, call);
+  }
+
+  #callTo(endpoint: string | undefined, call: CallOptions | undefined): CallOptions {
+    return { ...parseCallOptions(call), endpoint: endpoint ?? this.#onlyEndpoint() };
   }
 
   #onlyEndpoint(): string {

@@ -1,7 +1,8 @@
 /** Options that apply to a single call, such as its timeout and retry policy. */
 
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { noOptions, type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { RetryMode } from './call-retry.ts';
+import { isValuesOnly, valuesOnly } from './values-only.ts';
 
 /** Options that apply to a single call. */
 export interface CallOptions {
@@ -28,27 +29,34 @@ export const callNames: OptionTable<CallOptions> = {
   requireLeader: true,
 };
 
-/** Like `checkNames`, for an operation whose options may include those of its call. */
-export function checkOperation(
+const callOptionNames = Object.keys(callNames) as (keyof CallOptions)[];
+
+/** Parses the options of a call. Methods that make several calls do so before the first one. */
+export function parseCallOptions(call: CallOptions | undefined): CallOptions {
+  if (call === undefined || call === null || call === noOptions) return noOptions;
+  const parsed = parseOptions('a call', call, callNames);
+  return isValuesOnly(call) ? valuesOnly(parsed) : parsed;
+}
+
+/** Like `parseOptions`, for an operation whose options may include those of its call. */
+export function parseOperation<Options extends object>(
   what: string,
-  options: object,
+  options: Options | undefined,
   known: Readonly<Record<string, unknown>>,
   elsewhere?: Readonly<Record<string, unknown>>,
-): void {
-  checkNames(what, options, known, elsewhere, callNames);
+): Options {
+  return parseOptions(what, options === undefined ? (noOptions as Options) : options, known, elsewhere, callNames);
 }
 
 /**
- * Returns `call`, merged with the call options found in the operation's options. Only the type
- * checker rejects `kv.get('k', { timeoutMs: 500 })`.
+ * Returns `call`, merged with the call options found in the operation's parsed options. Only the
+ * type checker rejects `kv.get('k', { timeoutMs: 500 })`.
  */
-export function resolveCallOptions(
-  options: object | undefined,
-  call: CallOptions | undefined,
-): CallOptions | undefined {
-  // JavaScript callers may pass null.
-  if (!options) return call ?? undefined;
-  const names = Object.keys(options).filter((name) => name in callNames);
+export function resolveCallOptions(options: object, call: CallOptions | undefined): CallOptions | undefined {
+  // A subclass that overrides `Client.unary` need not expect null.
+  if (options === noOptions) return call ?? undefined;
+  const names = callOptionNames.filter((name) => name in options);
   if (names.length === 0) return call ?? undefined;
-  return { ...Object.fromEntries(names.map((name) => [name, (options as Record<string, unknown>)[name]])), ...call };
+  const found = names.map((name) => [name, (options as CallOptions)[name]]);
+  return { ...Object.fromEntries(found), ...parseCallOptions(call) };
 }

@@ -16,7 +16,8 @@ import {
 } from '@quorate/proto';
 import { copyByteFields } from '../common/bytes.ts';
 import { failedCall, withStack } from '../common/caller-stack.ts';
-import { checkNames, rejectCondition } from '../common/check-options.ts';
+import { noOptions, rejectCondition } from '../common/check-options.ts';
+import { eagerGenerator } from '../common/eager-generator.ts';
 import { ClosedError, deadlineError, errorText, isTimeout, kvCodeOf, publicError, RpcError } from '../common/errors.ts';
 import { messageFirst } from '../common/logger.ts';
 import { systemClock, systemRandom } from '../common/system.ts';
@@ -28,7 +29,7 @@ import { defaultTransport } from '../transport/transport.ts';
 import { grpcBytesMax } from '../transport/transport-options.ts';
 import { BidiStreams, isConnectionLost } from './bidi.ts';
 import { Call, type Exchange, firstResponseExchange, type Resume, streamExchange, unaryExchange } from './call.ts';
-import { type CallOptions, callNames } from './call-options.ts';
+import { type CallOptions, parseCallOptions } from './call-options.ts';
 import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, reachMaxMs } from './call-retry.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import type { ClientOptions } from './client-options.ts';
@@ -57,7 +58,6 @@ const attemptsMax = 100;
 const explainMaxMs = 250;
 /** An embedded handle's channel reconnects itself, and there is no other endpoint to try. */
 const embeddedDialTimeoutMs = 3_600_000;
-const noOptions: CallOptions = {};
 const { authenticate, userAdd } = services.auth.methods;
 const memberStatus = services.maintenance.methods.status;
 
@@ -93,8 +93,7 @@ export class Calls implements Caller {
     this.#embedded = embedded;
     this.#isInternal = isInternal;
     this.#logger = messageFirst(options.logger);
-    // JavaScript callers may pass null.
-    this.#timeoutMs = options.timeoutMs ?? undefined;
+    this.#timeoutMs = options.timeoutMs;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
     this.#pool = new EndpointPool({
       endpoints:
@@ -120,8 +119,9 @@ export class Calls implements Caller {
     return this.#pool.endpoints.map((endpoint) => endpoint.text);
   }
 
-  async login(limits: Limits = {}): Promise<void> {
-    await this.#identity.find({ timeoutMs: this.#timeoutMs, ...limits });
+  async login(limits?: Limits): Promise<void> {
+    if (this.#identity.credentials !== undefined) return;
+    await this.#identity.find({ timeoutMs: this.#timeoutMs, ...parseCallOptions(limits) });
   }
 
   // Not async, so that a response reaches its caller before messages that the member sent later.
@@ -139,8 +139,7 @@ export class Calls implements Caller {
     request: Partial<Request>,
     options: CallOptions = noOptions,
   ): AsyncGenerator<Response, void, undefined> {
-    // A generator runs only when it is first read.
-    return this.#serverStream(method, copyByteFields(request), options);
+    return eagerGenerator(() => this.#serverStream(method, copyByteFields(request), parseCallOptions(options)));
   }
 
   async bidiStream<Request, Response>(
@@ -202,9 +201,9 @@ export class Calls implements Caller {
     }
   }
 
-  /** Validates the options and starts the clock of a call. */
-  #begin(method: AnyMethod, options: CallOptions, defaultTimeoutMs: number | undefined): Call {
-    if (options !== noOptions) checkNames('a call', options, callNames);
+  /** Parses the options and starts the clock of a call. */
+  #begin(method: AnyMethod, given: CallOptions, defaultTimeoutMs: number | undefined): Call {
+    const options = parseCallOptions(given);
     const call = new Call(method, options, options.timeoutMs ?? defaultTimeoutMs, this.clock.nowMs());
     // For an embedded handle, every endpoint means its own member.
     if (options.endpoint !== undefined && this.#embedded === undefined)
@@ -220,11 +219,11 @@ export class Calls implements Caller {
   ): Call {
     const message = method.request.create(request);
     const isReadOnly = isRead(method, message);
-    if (!isReadOnly && options && isUnconditionalWrite(method, message)) rejectCondition('a call', options);
+    if (!isReadOnly && isUnconditionalWrite(method, message)) rejectCondition('a call', options);
     const call = this.#begin(method, options, this.#timeoutMs);
     call.bytes = method.request.encode(message);
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
-    call.mode = this.#isInternal ? 'never' : (options.retry ?? 'safe');
+    call.mode = this.#isInternal ? 'never' : (call.options.retry ?? 'safe');
     call.isRead = isReadOnly;
     return call;
   }

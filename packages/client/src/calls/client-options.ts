@@ -1,8 +1,8 @@
 /** The options of `new Client` and their validation. */
 import type { Clock, Logger, Random } from '@quorate/base';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { OpenChannel } from '../transport/channel.ts';
-import type { GrpcOptions } from '../transport/transport-options.ts';
+import { type GrpcOptions, transportNames } from '../transport/transport-options.ts';
 import type { UserOptions } from './login.ts';
 
 /** Options for connecting to a cluster. */
@@ -41,12 +41,11 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
 const defaultEndpoints = ['127.0.0.1:2379'];
 
 /**
- * Validates the options and fills in the default endpoints. Throws TypeError for an invalid option.
+ * Parses the options and fills in the default endpoints. Throws TypeError for an invalid option.
  */
-export function checkedOptions(given: Partial<ClientOptions>): ClientOptions {
+export function parseClientOptions(given: Partial<ClientOptions>): ClientOptions {
   // Other etcd clients take the user name and password as `auth`.
-  checkNames('Client', given, clientNames, { auth: true });
-  const options = { endpoints: defaultEndpoints, ...given };
+  const options = { endpoints: defaultEndpoints, ...parseOptions('Client', given, clientNames, { auth: true }) };
   const { endpoints, username, password, logger } = options;
   if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== 'string'))
     throw new TypeError("endpoints must be a list, such as ['127.0.0.1:2379']");
@@ -59,20 +58,18 @@ export function checkedOptions(given: Partial<ClientOptions>): ClientOptions {
   }
   if (password !== undefined && typeof password !== 'string')
     throw new TypeError(`password must be a string, not a ${typeof password}`);
-  if (logger !== undefined && (typeof logger?.debug !== 'function' || typeof logger.warn !== 'function'))
+  if (logger !== undefined && (typeof logger.debug !== 'function' || typeof logger.warn !== 'function'))
     throw new TypeError('logger must have the methods debug, info, warn and error, like console');
   return options;
 }
 
 const clientNames: OptionTable<ClientOptions> = {
-  endpoints: true,
+  // An unset environment variable must not silently select localhost.
+  endpoints: 'verbatim',
   dialTimeoutMs: 'number',
   timeoutMs: 'number',
   requestBytesMax: 'number',
-  responseBytesMax: 'number',
-  keepaliveTimeMs: 'number',
-  keepaliveTimeoutMs: 'number',
-  tls: true,
+  ...transportNames,
   username: true,
   password: true,
   token: true,

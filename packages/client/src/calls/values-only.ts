@@ -2,6 +2,7 @@
  * Marks reads whose caller ignores the revision in the response header. A member with a read lease
  * serves them even while writes of other keys are pending. Other servers ignore the mark.
  */
+import { noOptions } from '../common/check-options.ts';
 import type { Attempt } from '../transport/channel.ts';
 import type { CallOptions } from './call-options.ts';
 import type { Credentials } from './login.ts';
@@ -18,12 +19,9 @@ const onlyMark: MarkedOptions = { [mark]: true };
 /** Transports cache their encoded headers by the identity of the metadata. */
 const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
 
-/** Returns `call` with the mark. */
-export function valuesOnly(call?: CallOptions): CallOptions {
-  if (call === undefined) return onlyMark;
-  // Options may be inherited, as in an instance of a class, which a spread would drop.
-  const { timeoutMs, signal, retry, endpoint, requireLeader } = call;
-  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
+/** Returns parsed call options with the mark. */
+export function valuesOnly(call: CallOptions = noOptions): CallOptions {
+  return call === noOptions ? onlyMark : ({ ...call, [mark]: true } as MarkedOptions);
 }
 
 export function isValuesOnly(call: MarkedOptions): boolean {

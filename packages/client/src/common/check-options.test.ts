@@ -12,9 +12,9 @@ import { MiniCluster } from '../testing/mini-cluster.ts';
 import { warningsOf } from '../testing/warnings.ts';
 import { grpcTransport } from '../transport/grpc-channel.ts';
 import { atomically } from '../values/atomically.ts';
-import { watchRequest } from '../watches/watch.ts';
+import { parseWatchOptions } from '../watches/watch.ts';
 import { toBuffer } from './bytes.ts';
-import { checkArgumentCount, checkNames, idOf, requestOf } from './check-options.ts';
+import { checkArgumentCount, idOf, parseOptions, requestOf } from './check-options.ts';
 
 describe('request validation', () => {
   test('rejects a string in a numeric field', () => {
@@ -57,7 +57,7 @@ describe('request validation', () => {
 });
 
 test('suggests the correct name for a misspelled option', () => {
-  expect(() => checkNames('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
+  expect(() => parseOptions('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
     'a call has no option "timeout"; it is called timeoutMs',
   );
 });
@@ -213,7 +213,7 @@ test('rejects misspelled options of locks, elections, sessions and mirrors', asy
 });
 
 test('rejects unknown watch options', () => {
-  const watch = (options: object) => () => watchRequest('a', options);
+  const watch = (options: object) => () => parseWatchOptions(options);
   expect(watch({ startRevision: Number.NaN })).toThrow('startRevision must be a number, not NaN');
   expect(watch({ revision: 5 })).toThrow('watch has no option "revision"; it has prefix,');
 });

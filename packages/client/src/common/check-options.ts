@@ -13,8 +13,8 @@ import { warnOnce } from './listener.ts';
 /**
  * How an option is validated and normalized. All kinds but `verbatim` drop `undefined` and `null`.
  *
- * - `number`: converted to a number. A blank string, such as an empty environment variable, is
- *   dropped.
+ * - `number`: a numeric string or a bigint is converted. A blank string, such as an empty
+ *   environment variable, is dropped.
  * - `flag`: a boolean.
  * - `signal`: an AbortSignal.
  * - `callback`: a function is bound to the caller's object, so that a method keeps its `this`.
@@ -29,6 +29,9 @@ type OptionKind = 'number' | 'flag' | 'signal' | 'callback' | 'verbatim' | reado
 export type OptionTable<Options> = Readonly<Record<keyof Options, OptionKind>>;
 
 type AnyOptions = Readonly<Record<string, unknown>>;
+
+/** The copy under construction. It is allocated for the first option that is set. */
+type Parsed = Record<string, unknown> | undefined;
 
 /** Our options, and the names that other libraries have for them. */
 const synonyms: Readonly<Record<string, readonly string[]>> = {
@@ -47,7 +50,7 @@ export const noOptions: Readonly<Record<never, never>> = Object.freeze({});
 
 /**
  * Validates options and returns a normalized copy, which is all that later code may use. Each
- * option is read once, including inherited properties and getters.
+ * option is read once, including inherited properties and getters. `null` sets no option.
  *
  * Throws TypeError for a value of the wrong type, a misspelled option (`datadir`, `timeout`), or an
  * option listed in `elsewhere`. Other unknown options are copied with a warning, because the object
@@ -61,32 +64,34 @@ export function parseOptions<Options extends object>(
   elsewhere?: AnyOptions,
   passedOn?: AnyOptions,
 ): Options {
-  if (options === noOptions) return options;
+  if (options === noOptions || options === null) return noOptions as Options;
   if (!isObject(options)) throw notAnObject(what, options);
   const given = options as AnyOptions;
-  let parsed: Record<string, unknown> | undefined;
+  let parsed: Parsed;
   for (const name in given) {
-    if (known[name] !== undefined) continue;
+    if (known[name] !== undefined || passedOn?.[name] !== undefined) continue;
     rejectMisplaced(what, name, known, elsewhere);
     const value = given[name];
-    if (value !== undefined && passedOn?.[name] === undefined) warnOfUnknown(what, name, { ...known, ...passedOn });
     if (isAbsent(value)) continue;
-    parsed ??= {};
-    parsed[name] = value;
+    warnOfUnknown(what, name, { ...known, ...passedOn });
+    parsed = withOption(parsed, name, value);
   }
-  for (const name in known) {
-    const kind = known[name];
-    const value = parseValue(name, given[name], kind, given);
-    if (value === undefined && !(kind === 'verbatim' && name in given)) continue;
-    parsed ??= {};
-    parsed[name] = value;
-  }
+  parsed = copyOptions(parsed, given, known, true);
+  if (passedOn !== undefined) parsed = copyOptions(parsed, given, passedOn, false);
   return (parsed ?? noOptions) as Options;
 }
 
 /** Like {@link parseOptions}, but rejects all unknown options. */
 export function parseStrictOptions<Options extends object>(what: string, options: Options, known: AnyOptions): Options {
   return parseOptions(what, options, known, options as AnyOptions);
+}
+
+/**
+ * Returns a normalized copy of the `known` options, for functions that accept any object. It
+ * rejects nothing.
+ */
+export function normalizeOptions<Options extends object>(options: Options, known: AnyOptions): Options {
+  return (copyOptions(undefined, options ?? noOptions, known, false) ?? noOptions) as Options;
 }
 
 /** @deprecated Use {@link parseOptions} and its result. */
@@ -106,24 +111,41 @@ function rejectMisplaced(what: string, name: string, known: AnyOptions, elsewher
     throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
 }
 
-/** Returns the normalized value of an option, or undefined if it is unset. */
-function parseValue(name: string, value: unknown, kind: unknown, owner: object): unknown {
-  if (kind === 'verbatim') return value;
-  if (isAbsent(value)) return undefined;
-  if (kind === 'number') return parseNumber(name, value);
-  if (kind === 'callback') return typeof value === 'function' ? value.bind(owner) : value;
-  if (kind === 'flag') checkFlag(name, value);
-  else if (kind === 'signal') acceptSignal(name, value);
-  else if (Array.isArray(kind)) checkEnum(name, value, kind);
-  return value;
+function copyOptions(into: Parsed, given: object, table: AnyOptions, validates: boolean): Parsed {
+  let parsed = into;
+  for (const name in table) {
+    const kind = table[name];
+    const value = (given as AnyOptions)[name];
+    if (kind === 'verbatim' && Object.hasOwn(given, name)) parsed = withOption(parsed, name, value);
+    else if (!isAbsent(value)) {
+      const normalized = normalizeValue(value, kind, given);
+      if (normalized === undefined) continue;
+      if (validates) checkValue(name, normalized, kind);
+      parsed = withOption(parsed, name, normalized);
+    }
+  }
+  return parsed;
 }
 
-function parseNumber(name: string, value: unknown): number | undefined {
-  if (typeof value === 'string' && value.trim() === '') return undefined;
-  const number = Number(value);
+function withOption(parsed: Parsed = {}, name: string, value: unknown): Parsed {
+  parsed[name] = value;
+  return parsed;
+}
+
+function normalizeValue(value: unknown, kind: unknown, owner: object): unknown {
+  if (kind === 'callback' && typeof value === 'function') return value.bind(owner);
+  // Other values that coerce to numbers are left to the function, which may reject a Date.
+  if (kind !== 'number' || (typeof value !== 'string' && typeof value !== 'bigint')) return value;
+  if (String(value).trim() === '') return undefined;
+  return Number.isNaN(Number(value)) ? value : Number(value);
+}
+
+function checkValue(name: string, value: unknown, kind: unknown): void {
   // Infinity disables any limit.
-  if (number !== Number.POSITIVE_INFINITY) checkNumber(name, value);
-  return number;
+  if (kind === 'number' && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
+  else if (kind === 'flag') checkFlag(name, value);
+  else if (kind === 'signal') acceptSignal(name, value);
+  else if (Array.isArray(kind)) checkEnum(name, value, kind);
 }
 
 /** Warns once of an unknown option, and names the one that was probably meant. */
@@ -134,12 +156,13 @@ function warnOfUnknown(what: string, name: string, known: AnyOptions): void {
     isMisspelling(given, one) || (given.length >= 4 && one.includes(given)) || (one.length >= 4 && given.includes(one));
   const intended = names.find((one) => synonyms[one]?.includes(name)) ?? names.find((one) => isSimilar(normalize(one)));
   const hint = intended === undefined ? `it has ${names.join(', ')}` : `did you mean ${intended}?`;
-  warnOnce(`${what} has no option ${JSON.stringify(name)}; ${hint}`);
+  const problem = `${what} has no option ${JSON.stringify(name)}`;
+  warnOnce(`${problem}; ${hint}`, problem);
 }
 
 /** Throws TypeError if a write that cannot be conditional is given a condition. */
 export function rejectCondition(what: string, options: object): void {
-  if (isAbsent((options as AnyOptions)['ifRevision'])) return;
+  if (isAbsent((options as AnyOptions | null)?.['ifRevision'])) return;
   throw new TypeError(`${what} has no option "ifRevision"; use text, json or bytes, or txn with compare.modRevision`);
 }
 

@@ -1,6 +1,6 @@
 /** Timeouts and cancellation for operations that make several calls. */
 import { type Clock, withSignal } from '@quorate/base';
-import { acceptSignal, checkNames, type OptionTable } from './check-options.ts';
+import { acceptSignal, type OptionTable, parseOptions } from './check-options.ts';
 import { deadlineError } from './errors.ts';
 
 /** Timeout and cancellation of an operation that may make several calls. */
@@ -21,8 +21,7 @@ const outageTimeoutMs = 15_000;
 
 /** Returns `limits` with a default timeout, for operations that must not wait out an outage. */
 export function withDefaultTimeout(limits: Limits): Limits {
-  checkNames('a call', limits, limitNames);
-  return { ...limits, timeoutMs: limits.timeoutMs ?? outageTimeoutMs };
+  return { timeoutMs: outageTimeoutMs, ...parseOptions('a call', limits, limitNames) };
 }
 
 interface Scope {
@@ -41,9 +40,8 @@ export async function within<T>(
   limits: Limits,
   body: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  checkNames('a call', limits, limitNames);
+  const { timeoutMs, signal } = parseOptions('a call', limits, limitNames);
   for (const other of others) acceptSignal('signal', other);
-  const { timeoutMs, signal } = limits;
   const signals = signal === undefined ? others : [signal, ...others];
   const timeoutError = (): unknown => deadlineError({ endpoint: '', sent: true, explanation });
   return withSignal({ clock, signals, timeoutMs, timeoutError }, body);

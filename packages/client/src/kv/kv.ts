@@ -9,19 +9,23 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { Turns } from '../calls/conflict-turns.ts';
-import { type Bytes, copyByteFields, copyBytes } from '../common/bytes.ts';
+import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, checkNumber, requestOf, toInt64 } from '../common/check-options.ts';
+import { eagerGenerator } from '../common/eager-generator.ts';
 import { streamRange } from './range-stream.ts';
 import {
   type DeleteOptions,
-  deleteRequest,
   type GetOptions,
   type PutOptions,
-  putRequest,
-  rangeRequest,
+  parseDeleteOptions,
+  parsedDeleteRequest,
+  parsedPutRequest,
+  parsedRangeRequest,
+  parseGetOptions,
+  parsePutOptions,
 } from './ranges.ts';
 import { BuiltTransaction, type Transaction } from './txn.ts';
 import { interceptorOf } from './txn-interceptors.ts';
@@ -53,7 +57,8 @@ export class Kv {
   /** Reads a key or a range of keys. */
   get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<ResponseWithHeader<RangeResponse>> {
     try {
-      return invoke(this.#caller, range, rangeRequest(key, options), resolveCallOptions(options, call));
+      const parsed = parseGetOptions(options);
+      return invoke(this.#caller, range, parsedRangeRequest(key, parsed), resolveCallOptions(parsed, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -73,17 +78,18 @@ export class Kv {
    * ```
    */
   getStream(key: Bytes, options?: GetOptions, call?: CallOptions): AsyncGenerator<RangeResponse, void, undefined> {
-    return this.#stream(copyBytes(key), copyByteFields(options), call);
-  }
-
-  async *#stream(key: Bytes, options?: GetOptions, call?: CallOptions): AsyncGenerator<RangeResponse, void, undefined> {
-    yield* streamRange(this.#caller, rangeRequest(key, options), resolveCallOptions(options, call));
+    return eagerGenerator(() => {
+      const parsed = parseGetOptions(options);
+      const request = parsedRangeRequest(copyBytes(key), parsed);
+      return streamRange(this.#caller, request, parseCallOptions(resolveCallOptions(parsed, call)));
+    });
   }
 
   /** Writes a key. */
   put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<ResponseWithHeader<PutResponse>> {
     try {
-      return invoke(this.#caller, put, putRequest(key, value, options), resolveCallOptions(options, call));
+      const parsed = parsePutOptions(options);
+      return invoke(this.#caller, put, parsedPutRequest(key, value, parsed), resolveCallOptions(parsed, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -92,7 +98,8 @@ export class Kv {
   /** Deletes a key or a range of keys. Succeeds even if no key matches. */
   delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<ResponseWithHeader<DeleteRangeResponse>> {
     try {
-      return invoke(this.#caller, deleteRange, deleteRequest(key, options), resolveCallOptions(options, call));
+      const parsed = parseDeleteOptions(options);
+      return invoke(this.#caller, deleteRange, parsedDeleteRequest(key, parsed), resolveCallOptions(parsed, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -105,9 +112,12 @@ export class Kv {
   async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
     if (request instanceof BuiltTransaction) return invoke(this.#caller, txn, request as Partial<TxnRequest>, call);
+    const intercept = interceptorOf(request);
+    // An interceptor may send the transaction later.
+    const options = intercept === undefined ? call : parseCallOptions(call);
     const send = (given: Transaction): Promise<ResponseWithHeader<TxnResponse>> =>
-      invoke(this.#caller, txn, requestOf(txn.request, given as Partial<TxnRequest>), call);
-    return interceptorOf(request)?.(request, send) ?? send(request);
+      invoke(this.#caller, txn, requestOf(txn.request, given as Partial<TxnRequest>), options);
+    return intercept?.(request, send) ?? send(request);
   }
 
   /**
@@ -120,12 +130,7 @@ export class Kv {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<CompactionResponse>> {
     checkNumber('revision', revision);
-    checkOperation('compact', options, { physical: 'flag' });
-    return invoke(
-      this.#caller,
-      compact,
-      { ...options, revision: toInt64(revision) },
-      resolveCallOptions(options, call),
-    );
+    const parsed = parseOperation('compact', options, { physical: 'flag' });
+    return invoke(this.#caller, compact, { ...parsed, revision: toInt64(revision) }, resolveCallOptions(parsed, call));
   }
 }

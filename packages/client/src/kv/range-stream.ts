@@ -15,7 +15,7 @@ const { range, rangeStream } = kvService.methods;
 export async function* streamRange(
   caller: Caller,
   request: RangeRequest,
-  options: CallOptions = {},
+  options: CallOptions,
 ): AsyncGenerator<RangeResponse, void, undefined> {
   const { key, rangeEnd, limit, serializable, sortTarget } = request;
   const startedMs = caller.clock.nowMs();

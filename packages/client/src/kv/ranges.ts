@@ -9,9 +9,9 @@ import {
   RangeRequestSortOrder,
   RangeRequestSortTarget,
 } from '@quorate/proto';
-import { checkOperation } from '../calls/call-options.ts';
-import { type Bytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
-import { idOf, type OptionTable, rejectCondition, toInt64 } from '../common/check-options.ts';
+import { callNames, parseOperation } from '../calls/call-options.ts';
+import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
+import { idOf, noOptions, type OptionTable, parseOptions, rejectCondition, toInt64 } from '../common/check-options.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
@@ -76,8 +76,41 @@ export interface DeleteOptions extends KeyRange {
 
 /** Builds a range request. */
 export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
-  if (options === undefined) return RangeRequest.create({ key: toBuffer(key) });
-  checkOperation('get', options, getNames, operationNames);
+  return parsedRangeRequest(key, parseGetOptions(options));
+}
+
+/** Builds a put request. */
+export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutRequest {
+  return parsedPutRequest(key, value, parsePutOptions(options));
+}
+
+/** Builds a delete request. */
+export function deleteRequest(key: Bytes, options?: DeleteOptions): DeleteRangeRequest {
+  return parsedDeleteRequest(key, parseDeleteOptions(options));
+}
+
+export function parseGetOptions(options: GetOptions | undefined): GetOptions {
+  return copyByteFields(parseOperation('get', options, getNames, operationNames));
+}
+
+/** Parses the options of a put. The caller handles those in `passedOn`. */
+export function parsePutOptions<Options extends PutOptions>(
+  options: Options = noOptions as Options,
+  passedOn: Readonly<Record<string, unknown>> = callNames,
+): Options {
+  // A write must never lose its condition, so this option gets more than a warning.
+  rejectCondition('put', options);
+  return parseOptions('put', options, putNames, operationNames, passedOn);
+}
+
+export function parseDeleteOptions(options: DeleteOptions = noOptions): DeleteOptions {
+  rejectCondition('delete', options);
+  return copyByteFields(parseOperation('delete', options, deleteNames, operationNames));
+}
+
+/** Like {@link rangeRequest}, for parsed options. */
+export function parsedRangeRequest(key: Bytes, options: GetOptions): RangeRequest {
+  if (options === noOptions) return RangeRequest.create({ key: toBuffer(key) });
   const { prefix, fromKey, end, sortBy = 'KEY', order = 'NONE', limit = 0, ...fields } = options;
   for (const name in fields) {
     const revision = name as 'revision';
@@ -94,10 +127,8 @@ export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
   });
 }
 
-/** Builds a put request. */
-export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutRequest {
-  // JavaScript callers may pass null.
-  if (options !== undefined && options !== null) checkWrite('put', options, putNames);
+/** Like {@link putRequest}, for parsed options. */
+export function parsedPutRequest(key: Bytes, value: Bytes, options: PutOptions): PutRequest {
   const request = PutRequest.create(options);
   if (typeof request.lease !== 'bigint') request.lease = idOf('lease', request.lease);
   request.key = toBuffer(key);
@@ -105,18 +136,10 @@ export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutR
   return request;
 }
 
-/** Builds a delete request. */
-export function deleteRequest(key: Bytes, options?: DeleteOptions): DeleteRangeRequest {
-  if (options === undefined) return DeleteRangeRequest.create({ key: toBuffer(key) });
-  checkWrite('delete', options, deleteNames);
-  const { prevKv, ...range } = options;
-  return DeleteRangeRequest.create({ ...keyRange(key, range), prevKv: prevKv === true });
-}
-
-function checkWrite(what: string, options: object, known: typeof putNames | typeof deleteNames): void {
-  // A write must never lose its condition, so this option gets more than a warning.
-  if (options) rejectCondition(what, options);
-  checkOperation(what, options, known, operationNames);
+/** Like {@link deleteRequest}, for parsed options. */
+export function parsedDeleteRequest(key: Bytes, options: DeleteOptions): DeleteRangeRequest {
+  if (options === noOptions) return DeleteRangeRequest.create({ key: toBuffer(key) });
+  return DeleteRangeRequest.create({ ...keyRange(key, options), prevKv: options.prevKv === true });
 }
 
 export const rangeNames: OptionTable<KeyRange> = { prefix: 'flag', fromKey: 'flag', end: true };

@@ -1,7 +1,7 @@
 /** Builders for the comparisons and operations of a transaction. */
 import { Compare, CompareCompareResult, CompareCompareTarget, RequestOp, TxnRequest } from '@quorate/proto';
-import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import {
   type DeleteOptions,
   deleteRequest,
@@ -90,14 +90,13 @@ export const op: {
   /** Runs a nested transaction. */
   readonly txn: (txn: Transaction) => RequestOp;
 } = {
-  get: (key, options) => RequestOp.create({ requestRange: rangeRequest(copyBytes(key), copyByteFields(options)) }),
+  get: (key, options) => RequestOp.create({ requestRange: rangeRequest(copyBytes(key), options) }),
   put: (key, value, options) => RequestOp.create({ requestPut: putRequest(copyBytes(key), copyBytes(value), options) }),
-  delete: (key, options) =>
-    RequestOp.create({ requestDeleteRange: deleteRequest(copyBytes(key), copyByteFields(options)) }),
+  delete: (key, options) => RequestOp.create({ requestDeleteRange: deleteRequest(copyBytes(key), options) }),
   txn: (txn) => {
     // JavaScript callers may pass nothing. Only a misspelled condition gets more than a warning.
-    if (txn) checkNames('op.txn', txn, conditionNames, undefined, branchNames);
-    return RequestOp.create({ requestTxn: TxnRequest.create(txn as Partial<TxnRequest>) });
+    const parsed = parseOptions('op.txn', txn || {}, conditionNames, undefined, branchNames);
+    return RequestOp.create({ requestTxn: TxnRequest.create(parsed as Partial<TxnRequest>) });
   },
 };
 

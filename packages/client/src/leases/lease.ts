@@ -9,17 +9,18 @@ import {
   leaseService,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, checkOperation, resolveCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { SharedLeases, warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { withStack } from '../common/caller-stack.ts';
 import {
   checkArgumentCount,
-  checkNames,
   checkNumber,
   type Id,
   idOf,
+  noOptions,
   type OptionTable,
+  parseOptions,
   toInt64,
 } from '../common/check-options.ts';
 import { withDefaultTimeout, within } from '../common/time-limits.ts';
@@ -68,12 +69,12 @@ export class Lease {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<LeaseGrantResponse>> {
     checkNumber('ttl', ttl);
-    checkOperation('grant', options, { id: true });
+    const parsed = parseOperation('grant', options, { id: true });
     // Sessions, values and tools pass `call`, and have checked or computed their TTL. The larger
     // step accepts the round numbers that stand for a long lease, such as 1000.
     if (call === undefined) warnOfMilliseconds('a lease', ttl, 'ttl', 5_000);
-    const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
-    return invoke(this.#caller, leaseGrant, { ...id, ttl: toInt64(ttl) }, resolveCallOptions(options, call));
+    const id = parsed.id === undefined ? {} : { id: idOf('id', parsed.id) };
+    return invoke(this.#caller, leaseGrant, { ...id, ttl: toInt64(ttl) }, resolveCallOptions(parsed, call));
   }
 
   /** Revokes a lease, which deletes its keys. */
@@ -91,8 +92,8 @@ export class Lease {
     options: { readonly keys?: boolean } = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<LeaseTimeToLiveResponse>> {
-    checkOperation('timeToLive', options, { keys: 'flag' });
-    return invoke(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, resolveCallOptions(options, call));
+    const parsed = parseOperation('timeToLive', options, { keys: 'flag' });
+    return invoke(this.#caller, leaseTimeToLive, { ...parsed, id: idOf('id', id) }, resolveCallOptions(parsed, call));
   }
 
   /** Lists the ids of all leases. */
@@ -105,19 +106,20 @@ export class Lease {
    * idempotent, so it is retried on other endpoints unless `retry` is `never`.
    */
   async keepAliveOnce(id: Id, call?: CallOptions): Promise<LeaseKeepAliveResponse> {
-    const retry = call?.retry === 'never' ? 'never' : 'always';
+    const parsed = parseCallOptions(call);
+    const retry = parsed.retry === 'never' ? 'never' : 'always';
     const renew = (signal: AbortSignal | undefined): Promise<LeaseKeepAliveResponse> =>
-      this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...call, signal, retry });
-    const response = await (call?.timeoutMs !== undefined || retry === 'never'
-      ? renew(call?.signal)
-      : within(this.#caller, withDefaultTimeout({ signal: call?.signal }), renew));
+      this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...parsed, signal, retry });
+    const response = await (parsed.timeoutMs !== undefined || retry === 'never'
+      ? renew(parsed.signal)
+      : within(this.#caller, withDefaultTimeout({ signal: parsed.signal }), renew));
     if (response.ttl <= 0) throw withStack(new KvError('leaseNotFound'));
     return response;
   }
 
   /** Renews a lease every third of its TTL until it is stopped, lost, or the client is closed. */
-  keepAlive(id: Id, options?: KeepAliveOptions): KeepAlive {
-    if (options !== undefined) checkNames('keepAlive', options, keepAliveNames);
-    return this.#renewals.keep(idOf('id', id), options);
+  keepAlive(id: Id, options: KeepAliveOptions = noOptions): KeepAlive {
+    const parsed = parseOptions('keepAlive', options, keepAliveNames);
+    return this.#renewals.keep(idOf('id', id), parsed);
   }
 }

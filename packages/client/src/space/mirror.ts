@@ -1,9 +1,10 @@
 /** Replicates a range of keys to another destination, like clientv3/mirror. */
 import type { KeyValue, RangeResponse } from '@quorate/proto';
 import type { ResponseWithHeader } from '../calls/api.ts';
-import type { CallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions } from '../calls/call-options.ts';
 import { type Bytes, copyBytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
+import { eagerGenerator } from '../common/eager-generator.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import type { Space } from './space.ts';
@@ -32,8 +33,7 @@ export class Mirror {
   #revision: number;
 
   constructor(space: Space, options: MirrorOptions = {}) {
-    checkNames('Mirror', options, mirrorNames);
-    const { prefix = '', revision = 0, pageKeys = 1_000 } = options;
+    const { prefix = '', revision = 0, pageKeys = 1_000 } = parseOptions('Mirror', options, mirrorNames);
     this.#space = space;
     this.#prefix = toBuffer(copyBytes(prefix));
     this.#revision = revision;
@@ -46,7 +46,11 @@ export class Mirror {
   }
 
   /** Yields all keys at one revision, in pages and in key order. */
-  async *base(call: CallOptions = {}): AsyncGenerator<readonly KeyValue[], void, undefined> {
+  base(call: CallOptions = {}): AsyncGenerator<readonly KeyValue[], void, undefined> {
+    return eagerGenerator(() => this.#base(parseCallOptions(call)));
+  }
+
+  async *#base(call: CallOptions): AsyncGenerator<readonly KeyValue[], void, undefined> {
     const range = { prefix: this.#prefix, revision: this.#revision, pageKeys: this.#pageKeys };
     for await (const { kvs, header } of pagesOf(this.#space, range, call)) {
       if (this.#revision === 0) this.#revision = header.revision;

@@ -1,4 +1,5 @@
 /** Connection options: TLS, keepalive pings and the maximum response size. */
+import { normalizeOptions, type OptionTable } from '../common/check-options.ts';
 import type { Endpoint } from './endpoint.ts';
 
 /**
@@ -37,6 +38,15 @@ export interface GrpcOptions {
   readonly responseBytesMax?: number;
 }
 
+export const transportNames: OptionTable<GrpcOptions> = {
+  responseBytesMax: 'number',
+  keepaliveTimeMs: 'number',
+  keepaliveTimeoutMs: 'number',
+  tls: true,
+};
+
+const tlsNames: OptionTable<TlsOptions> = { ca: true, cert: true, key: true, skipVerify: true, serverName: true };
+
 /** Maximum size of a gRPC message. */
 export const grpcBytesMax: number = 2 ** 31 - 1;
 
@@ -51,10 +61,12 @@ export interface TransportSettings extends Required<Omit<GrpcOptions, 'tls'>> {
  * Fills in the defaults, and throws TypeError for invalid certificates. It copies only the
  * transport's options, because the client's options also contain the password.
  */
-export function settingsOf(options: GrpcOptions): TransportSettings {
-  checkPem(options.tls);
+export function settingsOf(given: GrpcOptions): TransportSettings {
+  const options = normalizeOptions(given, transportNames);
+  const tls = options.tls === undefined ? undefined : normalizeOptions(options.tls, tlsNames);
+  checkPem(tls);
   return {
-    tls: options.tls,
+    tls,
     keepaliveTimeMs: Math.max(options.keepaliveTimeMs ?? keepaliveTimeMinMs, keepaliveTimeMinMs),
     keepaliveTimeoutMs: options.keepaliveTimeoutMs ?? 6_000,
     responseBytesMax: options.responseBytesMax ?? grpcBytesMax,

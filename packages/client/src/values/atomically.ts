@@ -10,9 +10,9 @@ import type { RetryMode } from '../calls/call-retry.ts';
 import type { Turn } from '../calls/conflict-turns.ts';
 import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import { type Limits, limitNames, within } from '../common/time-limits.ts';
-import type { PutOptions } from '../kv/ranges.ts';
+import { type PutOptions, parsePutOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
 import { isCompacted } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
@@ -106,8 +106,8 @@ export async function atomically<T>(
   body: (atomic: Atomic) => Promise<T>,
   options: AtomicOptions = {},
 ): Promise<T> {
-  checkNames('atomically', options, atomicNames);
-  const { isolation = 'serializableSnapshot', prefetch = [], retry = 'safe', timeoutMs } = options;
+  const parsed = parseOptions('atomically', options, atomicNames);
+  const { isolation = 'serializableSnapshot', prefetch = [], retry = 'safe', timeoutMs } = parsed;
   if (!isolations.includes(isolation))
     throw new TypeError(`isolation must be one of ${isolations.join(', ')}, not ${JSON.stringify(isolation)}`);
   const run = async (signal: AbortSignal): Promise<T> => {
@@ -137,7 +137,7 @@ export async function atomically<T>(
   };
   // The callback may be blocked on something that ignores the signal. Its writes are then
   // discarded.
-  return within(space, { timeoutMs, signal: options.signal }, (signal) => unlessAborted(run(signal), signal));
+  return within(space, { timeoutMs, signal: parsed.signal }, (signal) => unlessAborted(run(signal), signal));
 }
 
 const atomicNames: OptionTable<AtomicOptions> = {
@@ -146,6 +146,8 @@ const atomicNames: OptionTable<AtomicOptions> = {
   retry: callNames.retry,
   ...limitNames,
 };
+
+const ttlNames: OptionTable<CallOptions & Pick<AtomicPutOptions, 'ttl'>> = { ...callNames, ttl: true };
 
 /** Keys read at a single revision. */
 interface Snapshot {
@@ -242,9 +244,9 @@ class Attempt implements Atomic {
     return (await this.#read(keyFromBytes(toBuffer(key))))?.modRevision ?? 0;
   }
 
-  put(key: Bytes, value: Bytes, options: AtomicPutOptions = {}): void {
+  put(key: Bytes, value: Bytes, options?: AtomicPutOptions): void {
     this.#checkActive();
-    const { ttl, ...rest } = options;
+    const { ttl, ...rest } = parsePutOptions(options, ttlNames);
     if (ttl !== undefined) checkValueTtl(ttl);
     if (ttl !== undefined && (rest.lease !== undefined || rest.ignoreLease === true))
       throw new TypeError('ttl makes a lease of its own: leave out lease and ignoreLease');

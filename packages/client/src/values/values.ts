@@ -8,7 +8,8 @@ import { type CallOptions, callNames } from '../calls/call-options.ts';
 import { checkTtl, checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
 import { valuesOnly } from '../calls/values-only.ts';
 import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
-import { checkArgumentCount, checkOnly, type OptionTable } from '../common/check-options.ts';
+import { checkArgumentCount, noOptions, type OptionTable, parseStrictOptions } from '../common/check-options.ts';
+import { eagerGenerator } from '../common/eager-generator.ts';
 import { callListener } from '../common/listener.ts';
 import { limitNames } from '../common/time-limits.ts';
 import type { PutOptions } from '../kv/ranges.ts';
@@ -89,8 +90,10 @@ type Unchecked<Base> = unknown extends Base ? any : Base;
 
 const ttlAttemptsMax = 3;
 
-const ifRevisionNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'number' };
-const putNames: OptionTable<PutValueOptions & IfRevision> = { ...ifRevisionNames, ttl: true };
+const deleteNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'verbatim' };
+const saveNames: OptionTable<PutValueOptions & IfRevision> = { ...deleteNames, ttl: true };
+/** `create` and `touch` have conditions of their own, and accept an unset `ifRevision`. */
+const createNames: typeof saveNames = { ...saveNames, ifRevision: 'number' };
 const updateNames: OptionTable<UpdateOptions> = { ...limitNames, ttl: true };
 const watchNames: OptionTable<ValueWatchOptions> = {
   exact: 'flag',
@@ -140,10 +143,14 @@ export class Values<Base> {
   }
 
   /** Returns the value of a key, or undefined if it does not exist. */
-  async get<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Value | undefined> {
+  async get<Value extends Base = Base>(
+    key: Bytes,
+    call: CallOptions = noOptions,
+    ...extra: never[]
+  ): Promise<Value | undefined> {
     checkArgumentCount('get(key, options)', extra);
-    if (call !== undefined) checkOnly('get', call, callNames);
-    const { kvs } = await this.#space.kv.get(key, undefined, valuesOnly(call));
+    const parsed = parseStrictOptions('get', call, callNames);
+    const { kvs } = await this.#space.kv.get(key, undefined, valuesOnly(parsed));
     return kvs[0] === undefined ? undefined : this.#read<Value>(kvs[0]);
   }
 
@@ -156,10 +163,14 @@ export class Values<Base> {
    * const saved = await client.json.save('page/1', edit(value), { ifRevision: revision });
    * ```
    */
-  async entry<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Entry<Value>> {
+  async entry<Value extends Base = Base>(
+    key: Bytes,
+    call: CallOptions = noOptions,
+    ...extra: never[]
+  ): Promise<Entry<Value>> {
     checkArgumentCount('entry(key, options)', extra);
-    if (call !== undefined) checkOnly('entry', call, callNames);
-    const { kvs } = await this.#space.kv.get(key, {}, call);
+    const parsed = parseStrictOptions('entry', call, callNames);
+    const { kvs } = await this.#space.kv.get(key, undefined, parsed);
     return kvs[0] === undefined
       ? { value: undefined, revision: 0 }
       : { value: this.#read<Value>(kvs[0]), revision: kvs[0].modRevision };
@@ -169,16 +180,16 @@ export class Values<Base> {
    * Returns the remaining time to live of a key in whole seconds, `Infinity` if the key is
    * permanent, or undefined if it does not exist.
    */
-  async ttl(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<number | undefined> {
+  async ttl(key: Bytes, call: CallOptions = noOptions, ...extra: never[]): Promise<number | undefined> {
     checkArgumentCount('ttl(key, options)', extra);
-    if (call !== undefined) checkOnly('ttl', call, callNames);
+    const parsed = parseStrictOptions('ttl', call, callNames);
     const ownKey = copyBytes(key);
     // A lease that is gone has either deleted the key, or lost it to a concurrent write.
     for (let attempt = 0; attempt < ttlAttemptsMax; attempt++) {
-      const [kv] = (await this.#space.kv.get(ownKey, {}, call)).kvs;
+      const [kv] = (await this.#space.kv.get(ownKey, undefined, parsed)).kvs;
       if (kv === undefined) return undefined;
       if (kv.lease === 0n) return Number.POSITIVE_INFINITY;
-      const { ttl } = await this.#space.lease.timeToLive(kv.lease, {}, call);
+      const { ttl } = await this.#space.lease.timeToLive(kv.lease, {}, parsed);
       if (ttl >= 0) return ttl;
     }
     return 0;
@@ -195,12 +206,13 @@ export class Values<Base> {
   async put(
     key: Bytes,
     value: Base,
-    options: PutValueOptions & Partial<IfRevision> = {},
+    options: PutValueOptions & Partial<IfRevision> = noOptions,
     ...extra: never[]
   ): Promise<unknown> {
     checkArgumentCount('put(key, value, options)', extra);
-    const revision = await this.save(key, value, options);
-    return Object.hasOwn(options, 'ifRevision') ? revision !== undefined : undefined;
+    const parsed = parseConditional('put', options, saveNames);
+    const revision = await this.save(key, value, parsed);
+    return parsed.ifRevision === undefined ? undefined : revision !== undefined;
   }
 
   /**
@@ -215,12 +227,12 @@ export class Values<Base> {
   async save<Value extends Base = Base>(
     key: Bytes,
     value: Value,
-    options: PutValueOptions & Partial<IfRevision> = {},
+    options: PutValueOptions & Partial<IfRevision> = noOptions,
     ...extra: never[]
   ): Promise<number | undefined> {
     checkArgumentCount('save(key, value, options)', extra);
-    checkRevision(options);
-    return this.#write(key, this.#codec.encode(value), options);
+    const parsed = parseConditional('put', options, saveNames);
+    return this.#write(key, this.#codec.encode(value), parsed);
   }
 
   /**
@@ -234,15 +246,16 @@ export class Values<Base> {
    */
   async putAll<Value extends Base = Base>(
     entries: Iterable<readonly [Bytes, Value]> | AsyncIterable<readonly [Bytes, Value]>,
-    options: PutValueOptions = {},
+    options: PutValueOptions = noOptions,
     ...extra: never[]
   ): Promise<void> {
     checkArgumentCount('putAll(entries, options)', extra);
+    const parsed = parseStrictOptions('put', options, saveNames);
     // A generator's entries do not exist yet. Each is encoded before the next one is requested.
     const isComplete = Array.isArray(entries) || entries instanceof Map || entries instanceof Set;
     const copy = ([key, value]: readonly [Bytes, Value]) =>
       [copyBytes(key), this.#codec === jsonCodec ? value : (copyBytes(value as Bytes) as Value)] as const;
-    await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value]) => this.put(key, value, options));
+    await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value]) => this.put(key, value, parsed));
   }
 
   /**
@@ -259,14 +272,14 @@ export class Values<Base> {
   async update<Value extends Base = Unchecked<Base>>(
     key: Bytes,
     change: Change<Value>,
-    options: UpdateOptions = {},
+    options: UpdateOptions = noOptions,
     ...extra: never[]
   ): Promise<Value> {
     checkArgumentCount('update(key, change, options)', extra);
-    checkOnly('update', options, updateNames);
+    const parsed = parseStrictOptions('update', options, updateNames);
     if (typeof change !== 'function') throw new TypeError('update takes a function that returns the new value');
-    if (options.ttl !== undefined) checkValueTtl(options.ttl);
-    const changed = this.#updates.update(key, (value) => change(value as Value | undefined), options);
+    if (parsed.ttl !== undefined) checkValueTtl(parsed.ttl);
+    const changed = this.#updates.update(key, (value) => change(value as Value | undefined), parsed);
     return changed as Promise<Value>;
   }
 
@@ -277,8 +290,9 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<boolean> {
     checkArgumentCount('touch(key, options)', extra);
-    checkTtl(options?.ttl);
-    return (await this.#write(key, keepValue, options, compare.version(key, '>', 0))) !== undefined;
+    const parsed = parseStrictOptions('put', options ?? noOptions, createNames);
+    checkTtl(parsed.ttl);
+    return (await this.#write(key, keepValue, parsed, compare.version(key, '>', 0))) !== undefined;
   }
 
   /**
@@ -288,20 +302,23 @@ export class Values<Base> {
   async create<Value extends Base = Base>(
     key: Bytes,
     value: Value,
-    options: PutValueOptions = {},
+    options: PutValueOptions = noOptions,
     ...extra: never[]
   ): Promise<boolean> {
     checkArgumentCount('create(key, value, options)', extra);
-    return (await this.#write(key, this.#codec.encode(value), options, compare.version(key, '=', 0))) !== undefined;
+    const parsed = parseStrictOptions('put', options, createNames);
+    return (await this.#write(key, this.#codec.encode(value), parsed, compare.version(key, '=', 0))) !== undefined;
   }
 
   /** Deletes a key, conditionally if `ifRevision` is set. Returns whether it was deleted. */
-  async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}, ...extra: never[]): Promise<boolean> {
+  async delete(
+    key: Bytes,
+    options: CallOptions & Partial<IfRevision> = noOptions,
+    ...extra: never[]
+  ): Promise<boolean> {
     checkArgumentCount('delete(key, options)', extra);
-    checkOnly('delete', options, ifRevisionNames);
-    checkRevision(options);
-    const { ifRevision, ...call } = options;
-    if (ifRevision === undefined) return (await this.#space.kv.delete(key, {}, call)).deleted > 0;
+    const { ifRevision, ...call } = parseConditional('delete', options, deleteNames);
+    if (ifRevision === undefined) return (await this.#space.kv.delete(key, undefined, call)).deleted > 0;
     const isSame = [compare.modRevision(key, '=', ifRevision), compare.version(key, '>', 0)];
     return (await this.#space.kv.txn({ compare: isSame, success: [op.delete(key)] }, call)).succeeded;
   }
@@ -327,16 +344,16 @@ export class Values<Base> {
     options: ScanOptions = {},
     ...extra: never[]
   ): AsyncGenerator<[string, Value], void, undefined> {
-    return this.#scan(copyBytes(prefix), copyByteFields(options), extra);
+    return eagerGenerator(() => {
+      checkArgumentCount('scan(prefix, options)', extra);
+      return this.#scan(copyBytes(prefix), copyByteFields(parseStrictOptions('scan', options, scanNames)));
+    });
   }
 
   async *#scan<Value extends Base>(
     prefix: Bytes,
     options: ScanOptions,
-    extra: readonly never[],
   ): AsyncGenerator<[string, Value], void, undefined> {
-    checkArgumentCount('scan(prefix, options)', extra);
-    checkOnly('scan', options, scanNames);
     const { revision = 0, pageKeys = 1_000, after = '', limit = 0, onInvalid, ...call } = options;
     const range = { prefix: toBuffer(prefix), revision, pageKeys, after: toBuffer(after, 'after'), limit };
     // A caller that passes only the suffix of a key would get the first page forever.
@@ -371,10 +388,13 @@ export class Values<Base> {
    */
   pages<Value extends Base = Base>(
     prefix: Bytes,
-    { limit: pageKeys = 1_000, ...options }: PagesOptions = {},
+    options: PagesOptions = {},
     ...extra: never[]
   ): AsyncGenerator<Map<string, Value>, void, undefined> {
-    return inPages(this.scan<Value>(prefix, { ...options, pageKeys }, ...extra), pageKeys);
+    return eagerGenerator(() => {
+      const { limit: pageKeys = 1_000, ...rest } = parseStrictOptions('scan', options, scanNames);
+      return inPages(this.scan<Value>(prefix, { ...rest, pageKeys }, ...extra), pageKeys);
+    });
   }
 
   /**
@@ -394,8 +414,7 @@ export class Values<Base> {
     ...extra: never[]
   ): ValueWatcher<Value> {
     checkArgumentCount('watch(prefix, options)', extra);
-    checkOnly('watch', options, watchNames);
-    const { onInvalid, exact = false, ...rest } = options;
+    const { onInvalid, exact = false, ...rest } = parseStrictOptions('watch', options, watchNames);
     const watcher = this.#space.watch(prefix, { ...rest, prefix: !exact });
     return new ValueWatcher(watcher, (kv) => this.#read<Value>(kv), onInvalid);
   }
@@ -424,8 +443,7 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<LiveMap<unknown>> {
     checkArgumentCount('follow(prefix, options)', extra);
-    checkOnly('follow', options, followNames);
-    const { parse: given, ...rest } = options;
+    const { parse: given, ...rest } = parseStrictOptions('follow', options, followNames);
     const parse = toParser(given);
     const codec = this.#codec;
     const read = (kv: KeyValue): unknown => readValue(codec, kv, parse);
@@ -439,10 +457,8 @@ export class Values<Base> {
     options: PutValueOptions & Partial<IfRevision>,
     ...conditions: Compare[]
   ): Promise<number | undefined> {
-    checkOnly('put', options, putNames);
     const { ttl, ifRevision, ...call } = options;
-    // JavaScript callers may pass null to `create` and `touch`.
-    if (ifRevision !== undefined && ifRevision !== null) conditions.push(compare.modRevision(key, '=', ifRevision));
+    if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', ifRevision));
     const put: Put =
       value === keepValue ? { key, value: '', conditions, ignoreValue: true } : { key, value, conditions };
     if (ttl === undefined) return this.#send(put, call);
@@ -484,12 +500,16 @@ async function* inPages<Value>(
 }
 
 /**
- * Throws TypeError if `ifRevision` is present and invalid. An explicit undefined, such as from a
- * missing HTTP header, is rejected so that the write does not become unconditional.
+ * Parses the options of a write that may be conditional. An explicitly unset `ifRevision`, such as
+ * from a missing HTTP header, is rejected so that the write does not become unconditional.
  */
-function checkRevision(options: Partial<IfRevision>): void {
-  if (!Object.hasOwn(options, 'ifRevision')) return;
+function parseConditional<Options extends Partial<IfRevision>>(
+  what: string,
+  given: Options,
+  names: typeof deleteNames,
+): Options {
+  const options = parseStrictOptions(what, given, names);
   const { ifRevision } = options;
-  if (Number.isSafeInteger(ifRevision) && ifRevision! >= 0) return;
+  if (!('ifRevision' in options) || (Number.isSafeInteger(ifRevision) && ifRevision! >= 0)) return options;
   throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
 }

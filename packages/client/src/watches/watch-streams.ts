@@ -29,7 +29,7 @@ import {
   WatchCanceledError,
 } from '../common/errors.ts';
 import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
-import type { Watcher, WatchOptions } from './watch.ts';
+import { parseWatchOptions, type Watcher, type WatchOptions } from './watch.ts';
 import { type WatchHost, WatchState } from './watch-state.ts';
 
 type Call = BidiCall<WatchRequest, WatchResponse>;
@@ -56,7 +56,8 @@ export class Watches {
     this.#withLeader = new SharedStream(caller, true);
   }
 
-  watch(key: Bytes, options: WatchOptions = {}): Watcher {
+  watch(key: Bytes, given: WatchOptions = {}): Watcher {
+    const options = parseWatchOptions(given);
     const stream = options.requireLeader === true ? this.#withLeader : this.#plain;
     options.signal?.throwIfAborted();
     const watch = new WatchState(key, options, stream);

@@ -2,9 +2,9 @@
 import { type ResponseHeader, WatchCreateRequest, WatchCreateRequestFilterType } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import { type Bytes, copyBytes } from '../common/bytes.ts';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { AsyncReader } from '../common/mailbox.ts';
-import { type KeyRange, operationNames, rangeNames, rangeRequest } from '../kv/ranges.ts';
+import { type KeyRange, keyRange, operationNames, rangeNames } from '../kv/ranges.ts';
 
 /** The range and options of a watch. */
 export interface WatchOptions extends KeyRange {
@@ -88,22 +88,22 @@ export interface Watcher extends AsyncReader<WatchUpdate> {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** Builds the create request, without its start revision. */
-export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefault = true): WatchCreateRequest {
-  checkNames('watch', options, watchNames, operationNames);
+/** Parses the options of a watch. Throws TypeError for an invalid one. */
+export function parseWatchOptions(given: WatchOptions): WatchOptions {
+  const options = parseOptions('watch', given, watchNames, operationNames);
   if (typeof (options.shouldResume ?? Boolean) !== 'function') throw new TypeError('shouldResume must be a function');
-  const { prefix = false, fromKey = false, end } = options;
-  const range = rangeRequest(copyBytes(key), {
-    prefix,
-    fromKey,
-    ...(end === undefined ? {} : { end: copyBytes(end) }),
-  });
+  return options;
+}
+
+/** Builds the create request from parsed options, without its start revision. */
+export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefault = true): WatchCreateRequest {
+  const { prefix, fromKey, end } = options;
+  const range = keyRange(copyBytes(key), { prefix, fromKey, end: end && copyBytes(end) });
   const filters: number[] = [];
   if (options.noPut === true) filters.push(WatchCreateRequestFilterType.NOPUT);
   if (options.noDelete === true) filters.push(WatchCreateRequestFilterType.NODELETE);
   return WatchCreateRequest.create({
-    key: range.key,
-    rangeEnd: range.rangeEnd,
+    ...range,
     filters,
     prevKv: options.prevKv === true,
     progressNotify: options.progressNotify === true,
@@ -121,7 +121,7 @@ const watchNames: OptionTable<WatchOptions> = {
   createdNotify: true,
   requireLeader: true,
   fragment: true,
-  shouldResume: true,
+  shouldResume: 'callback',
   bufferBytesMax: 'number',
   signal: 'signal',
 };

@@ -1,7 +1,7 @@
 /** The options of `simulate`, and their validation. */
 import { inspect } from 'node:util';
 import type { Client } from '@quorate/client';
-import { checkOnly, type OptionTable } from '@quorate/client/internal';
+import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
 
 /** A kind of fault. Those that start with `process` or `connection` hit spawned processes. */
 export type FaultKind =
@@ -127,8 +127,8 @@ const optionNames: OptionTable<SimulateOptions> = {
 };
 
 /** Throws TypeError or RangeError for an invalid option. */
-export function settingsOf(options: SimulateOptions, faultKinds: readonly FaultKind[]): Settings {
-  checkOnly('simulate', options, optionNames);
+export function settingsOf(given: SimulateOptions, faultKinds: readonly FaultKind[]): Settings {
+  const options = parseStrictOptions('simulate', given, optionNames);
   const ignore = (): void => {};
   const { members = 3, seed = 1, seeds = options.seed === undefined ? 50 : 1, faults = faultKinds } = options;
   const { longestFaultMs = 30_000, timeLimitMs = 600_000, setup = ignore, run, check = ignore } = options;
@@ -139,7 +139,7 @@ export function settingsOf(options: SimulateOptions, faultKinds: readonly FaultK
   checkInteger('longestFaultMs', longestFaultMs, 1, 1e9);
   checkInteger('clockSkewMs', clockSkewMs, 0, 1e12);
   checkInteger('timeLimitMs', timeLimitMs, 1, 1e12);
-  if (typeof signal?.throwIfAborted !== 'function') {
+  if (typeof signal.throwIfAborted !== 'function') {
     throw new TypeError(`signal must be an AbortSignal, not ${inspect(signal)}`);
   }
   for (const [name, value] of Object.entries({ setup, run, check })) {
@@ -148,7 +148,19 @@ export function settingsOf(options: SimulateOptions, faultKinds: readonly FaultK
   if (!Array.isArray(faults) || [...faults].some((kind) => !faultKinds.includes(kind))) {
     throw new TypeError(`faults must be a list of ${faultKinds.join(', ')}; got ${inspect(faults)}`);
   }
-  return { members, seeds, seed, faults, longestFaultMs, clockSkewMs, timeLimitMs, signal, setup, run, check };
+  return {
+    members,
+    seeds,
+    seed,
+    faults: [...faults],
+    longestFaultMs,
+    clockSkewMs,
+    timeLimitMs,
+    signal,
+    setup,
+    run,
+    check,
+  };
 }
 
 export function checkInteger(name: string, value: number, min: number, max: number): void {
