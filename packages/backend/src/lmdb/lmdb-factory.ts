@@ -31,6 +31,7 @@ import { LmdbCopies } from './lmdb-copies.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
 import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
+import { assertSupportedPlatform } from './platform.ts';
 import {
   attempt,
   fileExists,
@@ -121,6 +122,7 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   async open(name: string, reading: OpenScan = {}): Promise<Backend> {
+    assertSupportedPlatform();
     this.#assertClosed(name);
     this.#open.add(name);
     try {

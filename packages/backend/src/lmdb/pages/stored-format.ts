@@ -6,19 +6,24 @@
 import { keyFromBytes } from '@quorate/base';
 import { assertKnownFormat, formatBucket, formatKey } from '../../format.ts';
 import { valueIn } from '../../row-checksum.ts';
+import { assertSupportedPlatform } from '../platform.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
 import { childAt, compareBytes, findFault, isLarge, keyAt, nodeOffset } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
-/** Throws UnsupportedError if a later version wrote the store in `file`. Checks nothing else. */
+/**
+ * Throws UnsupportedError if a later version wrote the store in `file`, and StorageError if it is
+ * unreadable on a system whose lmdb writes another layout. Checks nothing else.
+ */
 export async function assertKnownFileFormat(file: ReadableFile): Promise<void> {
-  assertKnownFormat(await readFormatRow(file));
+  const meta = await readNewestMeta(file);
+  if (meta === undefined) assertSupportedPlatform();
+  else assertKnownFormat(await readFormatRow(file, meta));
 }
 
 /** Returns the format row, or undefined if it is missing or corrupt. */
-async function readFormatRow(file: ReadableFile): Promise<string | undefined> {
-  const meta = await readNewestMeta(file);
-  const leaf = meta === undefined ? undefined : await readFirstLeaf(file, meta);
+async function readFormatRow(file: ReadableFile, meta: LmdbMeta): Promise<string | undefined> {
+  const leaf = await readFirstLeaf(file, meta);
   if (leaf === undefined) return undefined;
   const node = nodeOffset(leaf, 0);
   const key = keyAt(leaf, node);
