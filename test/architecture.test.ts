@@ -113,7 +113,7 @@ function problemsOf(source: Source, found: Import): string[] {
   if (from.startsWith('node:')) {
     return isPure(source) ? [`${source.path}: a pure package imports ${from}`] : [];
   }
-  if (/^@quorate\/(?:base|client|server)\/testing$/.test(from))
+  if (/^@quorate\/(?:base|client|rpc|server)\/testing$/.test(from))
     return source.isTest ? [] : [`${source.path}: only tests may import ${from}`];
   const own = ownPackage.exec(from)?.[1];
   if (own !== undefined) {

@@ -37,16 +37,20 @@ export async function grpcChannel(endpoint: Endpoint, settings: TransportSetting
 class GrpcChannel implements Channel {
   readonly #grpc: typeof GrpcJs;
   readonly #endpoint: Endpoint;
-  readonly #connections: GrpcConnections;
+  readonly #currentCredentials: () => GrpcJs.ChannelCredentials;
+  readonly #open: (credentials: GrpcJs.ChannelCredentials) => GrpcConnections;
   readonly #proxy: ProxyAddress | undefined;
   readonly #isSecure: boolean;
+  /** The credentials of `#connections`, which grpc-js cannot change. */
+  #credentials: GrpcJs.ChannelCredentials;
+  #connections: GrpcConnections;
   #isClosed = false;
 
   constructor(
     grpc: typeof GrpcJs,
     endpoint: Endpoint,
     settings: TransportSettings,
-    credentials: GrpcJs.ChannelCredentials,
+    currentCredentials: () => GrpcJs.ChannelCredentials,
   ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
@@ -57,7 +61,11 @@ class GrpcChannel implements Channel {
       ...channelOptions(endpoint, settings),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
-    this.#connections = new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
+    this.#open = (credentials) =>
+      new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
+    this.#currentCredentials = currentCredentials;
+    this.#credentials = currentCredentials();
+    this.#connections = this.#open(this.#credentials);
   }
 
   /** The connection used for everything except unary calls. */
@@ -70,13 +78,14 @@ class GrpcChannel implements Channel {
   }
 
   connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const channel = this.#client.getChannel();
+    this.#renewCredentials();
     const { connectivityState } = this.#grpc;
     const deadline = Date.now() + timeoutMs;
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(signal?.reason);
       const poll = (error?: Error): void => {
         if (signal?.aborted === true) return;
+        const channel = this.#client.getChannel();
         // A closed channel would still connect if asked to.
         const state = error === undefined ? channel.getConnectivityState(!this.#isClosed) : undefined;
         if (state === connectivityState.CONNECTING || state === connectivityState.IDLE) {
@@ -159,6 +168,16 @@ class GrpcChannel implements Channel {
   close(): void {
     this.#isClosed = true;
     this.#connections.close();
+  }
+
+  /** Replaces broken connections if a trust anchor has expired or become valid. */
+  #renewCredentials(): void {
+    const credentials = this.#currentCredentials();
+    if (credentials === this.#credentials || this.#isClosed || this.isConnected) return;
+    const previous = this.#connections;
+    this.#credentials = credentials;
+    this.#connections = this.#open(credentials);
+    previous.close();
   }
 
   #failure(error: ServiceError, attempt: Attempt): unknown {
@@ -266,13 +285,17 @@ function bytesOf(pem: string | Buffer | undefined): Buffer | null {
   return pem === undefined ? null : Buffer.from(pem);
 }
 
+/** Returns a getter for the credentials, which change with the validity of the trust anchors. */
 async function credentialsFor(
   { credentials }: typeof GrpcJs,
   endpoint: Endpoint,
   settings: TransportSettings,
-): Promise<GrpcJs.ChannelCredentials> {
-  if (!isSecure(endpoint, settings)) return credentials.createInsecure();
-  const [{ checkServerIdentity, createSecureContext }, { clientTrust }] = await Promise.all([
+): Promise<() => GrpcJs.ChannelCredentials> {
+  if (!isSecure(endpoint, settings)) {
+    const insecure = credentials.createInsecure();
+    return () => insecure;
+  }
+  const [{ checkServerIdentity, createSecureContext }, { clientTrust, perTrustPeriod }] = await Promise.all([
     import('node:tls'),
     import('@quorate/rpc/client'),
   ]);
@@ -283,11 +306,13 @@ async function credentialsFor(
     checkServerIdentity: (name, certificate) =>
       isVerified ? checkServerIdentity(name === placeholderServerName ? endpoint.host : name, certificate) : undefined,
   };
-  const trust = clientTrust({ ca, cert });
-  // Older versions of grpc-js cannot combine a secure context with verification options.
-  if (trust === undefined || (credentials.createFromSecureContext?.length ?? 0) < 2) {
-    return credentials.createSsl(bytesOf(ca), bytesOf(key), bytesOf(cert), verification);
-  }
-  const ciphers = systemEnvironment['GRPC_SSL_CIPHER_SUITES'];
-  return credentials.createFromSecureContext(createSecureContext({ cert, key, ciphers, ...trust }), verification);
+  return perTrustPeriod({ ca }, (wallMs) => {
+    const trust = clientTrust({ ca, cert }, wallMs);
+    // Older versions of grpc-js cannot combine a secure context with verification options.
+    if (trust === undefined || (credentials.createFromSecureContext?.length ?? 0) < 2) {
+      return credentials.createSsl(trust?.ca ?? bytesOf(ca), bytesOf(key), bytesOf(cert), verification);
+    }
+    const ciphers = systemEnvironment['GRPC_SSL_CIPHER_SUITES'];
+    return credentials.createFromSecureContext(createSecureContext({ cert, key, ciphers, ...trust }), verification);
+  });
 }

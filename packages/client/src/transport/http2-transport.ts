@@ -1,7 +1,7 @@
 /** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
-import { connectH2, h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
+import { connectH2, h2ClientContexts, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
 import { systemClock } from '../common/system.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
@@ -36,8 +36,9 @@ export function http2Channel(endpoint: Endpoint, settings: TransportSettings): H
 }
 
 function secureOptions({ ca, cert, key, skipVerify = false, serverName }: TlsOptions = {}): SecureOptions {
-  const terms = { secureContext: h2ClientContext({ ca, cert, key }), verifies: !skipVerify, serverName };
-  return { connectOptions: (host) => h2ConnectOptions(host, terms) };
+  const currentContext = h2ClientContexts({ ca, cert, key });
+  const terms = { verifies: !skipVerify, serverName };
+  return { connectOptions: (host) => h2ConnectOptions(host, { ...terms, secureContext: currentContext() }) };
 }
 
 function explain(endpoint: Endpoint, secure: boolean, reason: string, error: Error | undefined): string {

@@ -18,9 +18,10 @@ export function commonNameOf(socket: unknown): string | undefined {
   return lastCommonName(socket);
 }
 
-/** Explains the verification errors that OpenSSL also reports for certificates that Go accepts. */
+/** Explains the verification errors whose code does not suggest the cause. */
 const verificationHints: Readonly<Record<string, string>> = {
   DEPTH_ZERO_SELF_SIGNED_CERT: ' (it is self-signed, or has the same subject as its CA)',
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: ' (its issuer is not in the CA file, or has expired)',
   INVALID_PURPOSE: ' (it needs the key usage digitalSignature and the extended key usage clientAuth)',
 };
 

@@ -11,13 +11,19 @@ import {
   type SecureContext,
   type SecureContextOptions,
 } from 'node:tls';
-import { clientTrust, type PemFiles } from './trust-anchors.ts';
+import { clientTrust, type PemFiles, perTrustPeriod } from './trust-anchors.ts';
 
-/** Creates a client's secure context. Throws if the certificates are unusable. */
-export function h2ClientContext(options: SecureContextOptions & PemFiles): SecureContext {
+/**
+ * Returns a getter for a client's secure context, which changes when an intermediate CA expires or
+ * becomes valid. Throws if the certificates are unusable.
+ */
+export function h2ClientContexts(options: SecureContextOptions & PemFiles): () => SecureContext {
   // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1). `disableRenegotiation` has no effect on client
   // sockets.
-  return createSecureContext({ ...options, ...clientTrust(options), secureOptions: constants.SSL_OP_NO_RENEGOTIATION });
+  const secureOptions = constants.SSL_OP_NO_RENEGOTIATION;
+  return perTrustPeriod(options, (wallMs) =>
+    createSecureContext({ ...options, ...clientTrust(options, wallMs), secureOptions }),
+  );
 }
 
 /** TLS options of a client connection, other than the host. */

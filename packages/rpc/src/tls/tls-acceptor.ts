@@ -5,14 +5,14 @@
  */
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { createSecureContext, createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
+import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
 import { clientRejection, verificationFailure } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
 import { FileReloader } from './reload-files.ts';
 import { revokedSerials } from './revocation.ts';
 import { checkTlsSettings, type TlsSettings, wantsClientCertificate } from './settings.ts';
-import { type PemFiles, type ServerTrust, serverTrust } from './trust-anchors.ts';
+import { type PemFiles, perTrustPeriod, type ServerTrust, serverTrust } from './trust-anchors.ts';
 
 export interface TlsAcceptorOptions {
   readonly settings: TlsSettings;
@@ -24,19 +24,11 @@ export interface TlsAcceptorOptions {
 
 type ContextOptions = SecureContextOptions & PemFiles;
 
-/** A server that performs handshakes, with the files and trust anchors that it was built from. */
-interface Handshaker {
-  readonly server: Server;
-  readonly context: ContextOptions;
-  readonly trust: ServerTrust;
-}
-
 export class TlsAcceptor {
   readonly #options: TlsAcceptorOptions;
-  readonly #contexts: FileReloader<ContextOptions>;
+  /** The server that performs handshakes. It changes with the files and their trust anchors. */
+  readonly #servers: FileReloader<() => Server>;
   readonly #revoked: FileReloader<ReadonlySet<string>>;
-  /** Replaced when the files change, or a trust anchor expires or becomes valid. */
-  #handshaker: Handshaker;
   /** Connections in the handshake or certificate check, by remote address. */
   readonly #pending = new Map<string, Socket>();
 
@@ -45,9 +37,12 @@ export class TlsAcceptor {
     this.#options = options;
     const { settings } = options;
     checkTlsSettings(settings);
-    this.#contexts = new FileReloader({
+    this.#servers = new FileReloader({
       paths: [settings.certFile, settings.keyFile, settings.trustedCaFile],
-      make: (contents) => acceptorOptions(settings, contents),
+      make: (contents) => {
+        const context = acceptorOptions(settings, contents);
+        return perTrustPeriod(context, (wallMs) => this.#createServer(context, wallMs));
+      },
       onFailure: (error) => this.#logReloadFailure(error),
     });
     this.#revoked = new FileReloader({
@@ -55,18 +50,11 @@ export class TlsAcceptor {
       make: ([list]) => (list === undefined ? new Set<string>() : revokedSerials(list)),
       onFailure: (error) => this.#logReloadFailure(error),
     });
-    this.#handshaker = this.#createHandshaker(this.#contexts.current, Date.now());
   }
 
   /** Starts the handshake on a new connection, from which nothing may have been read. */
   accept(socket: Socket): void {
-    const context = this.#contexts.current;
-    // OpenSSL uses the system clock, so the trust anchors must use it too.
-    const wallMs = Date.now();
-    const { fromMs, untilMs } = this.#handshaker.trust;
-    if (context !== this.#handshaker.context || wallMs < fromMs || wallMs >= untilMs) {
-      this.#handshaker = this.#createHandshaker(context, wallMs);
-    }
+    const server = this.#servers.current();
     const remote = remoteOf(socket);
     this.#pending.set(remote, socket);
     socket.once('close', () => {
@@ -75,7 +63,7 @@ export class TlsAcceptor {
     // Close immediately if the client rejects our certificate and disconnects.
     const { allowHalfOpen } = socket;
     socket.allowHalfOpen = false;
-    this.#handshaker.server.emit('connection', socket);
+    server.emit('connection', socket);
     socket.allowHalfOpen = allowHalfOpen;
   }
 
@@ -84,7 +72,8 @@ export class TlsAcceptor {
     for (const socket of [...this.#pending.values()]) socket.destroy();
   }
 
-  #createHandshaker(context: ContextOptions, wallMs: number): Handshaker {
+  /** Throws if the files are unusable, for example if the key does not match the certificate. */
+  #createServer(context: ContextOptions, wallMs: number): Server {
     const { settings, handshakeTimeoutMs } = this.#options;
     const trust = serverTrust(context, wallMs);
     const server = createServer({
@@ -102,7 +91,7 @@ export class TlsAcceptor {
       if (reason === undefined) socket.destroy();
       else this.#reject(socket, reason);
     });
-    return { server, context, trust };
+    return server;
   }
 
   async #admit(socket: TLSSocket, { pinned }: ServerTrust): Promise<void> {
@@ -153,14 +142,11 @@ function remoteOf({ remoteAddress, remotePort }: Socket): string {
 }
 
 function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | undefined)[]): ContextOptions {
-  const options: ContextOptions = {
+  return {
     ...contextOptionsOf(settings, contents),
     // A resumed session skips the certificate check, which would let a revoked client in.
     ...(wantsClientCertificate(settings) ? { secureOptions: constants.SSL_OP_NO_TICKET } : {}),
   };
-  // Throws on a key mismatch before the options are put into use.
-  createSecureContext({ ...options, ...serverTrust(options, Date.now()).options });
-  return options;
 }
 
 /**

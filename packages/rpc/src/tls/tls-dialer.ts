@@ -2,13 +2,13 @@
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import type { Logger } from '@quorate/base';
 import { contextOptionsOf } from './context-options.ts';
-import { h2ClientContext, h2ConnectOptions } from './h2-client.ts';
+import { h2ClientContexts, h2ConnectOptions } from './h2-client.ts';
 import { FileReloader } from './reload-files.ts';
 import { checkTlsSettings, type TlsSettings } from './settings.ts';
 
 export class TlsDialer {
   readonly #settings: TlsSettings;
-  readonly #contexts: FileReloader<SecureContext>;
+  readonly #contexts: FileReloader<() => SecureContext>;
 
   /** Throws TlsError if the settings or files are invalid. */
   constructor(settings: TlsSettings, logger: Logger) {
@@ -21,7 +21,7 @@ export class TlsDialer {
         hasOwn ? settings.clientKeyFile : settings.keyFile,
         settings.trustedCaFile,
       ],
-      make: (contents) => h2ClientContext(contextOptionsOf(settings, contents)),
+      make: (contents) => h2ClientContexts(contextOptionsOf(settings, contents)),
       onFailure: (error) => {
         logger.error('changed TLS files are invalid; the previous ones stay in use', { error: error.message });
       },
@@ -38,7 +38,7 @@ export class TlsDialer {
 
   /** The secure context for the current certificate, key and CA files. */
   get secureContext(): SecureContext {
-    return this.#contexts.current;
+    return this.#contexts.current();
   }
 
   /** Returns the `tls.connect` options for `host`, which the peer's certificate must match. */

@@ -5,15 +5,17 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { connect } from 'node:tls';
+import { type ConnectionOptions, connect } from 'node:tls';
 import { silentLogger } from '@quorate/base';
+import { nodeClock } from '@quorate/base/node';
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { commonNameOf } from './client-rules.ts';
 import { haveCommonCa } from './common-ca.ts';
-import { h2ClientContext, h2ConnectOptions } from './h2-client.ts';
+import { h2ClientContexts, h2ConnectOptions } from './h2-client.ts';
 import { type TlsSettings, tlsDefaults } from './settings.ts';
 import { certificateLayouts, issueCa, issueLeaf } from './testing/certificate-layouts.ts';
 import { TlsAcceptor } from './tls-acceptor.ts';
+import { TlsDialer } from './tls-dialer.ts';
 import { clientTrust, type PemFiles } from './trust-anchors.ts';
 import { clientCertificateProblem, serverCertificateProblem } from './unsupported-certificate.ts';
 
@@ -52,7 +54,11 @@ async function listen(files: PemFiles): Promise<number> {
 
 /** Returns the server's greeting, or undefined if either side rejects the connection. */
 function greeting(port: number, files: PemFiles): Promise<string | undefined> {
-  const options = h2ConnectOptions('127.0.0.1', { secureContext: h2ClientContext(files), verifies: true });
+  const secureContext = h2ClientContexts(files)();
+  return greetingWith(port, h2ConnectOptions('127.0.0.1', { secureContext, verifies: true }));
+}
+
+function greetingWith(port: number, options: ConnectionOptions): Promise<string | undefined> {
   const socket = connect({ ...options, port }).on('error', () => {});
   return new Promise<string | undefined>((resolve) => {
     socket.once('data', (data) => resolve(String(data))).once('close', () => resolve(undefined));
@@ -80,7 +86,7 @@ test('a running server trusts an intermediate CA only during its validity period
   const anchor = issueCa(issueCa(), { notBefore: new Date(nowMs - 60_000), notAfter: new Date(nowMs + 600_000) });
   const { pem: cert, key } = issueLeaf(anchor, { subject: { commonName: 'app' } });
   const port = await listen({ ca: anchor.pem, ...ownPair });
-  const now = vi.spyOn(Date, 'now');
+  const now = vi.spyOn(nodeClock, 'wallMs');
   onTestFinished(() => now.mockRestore());
   const greetings = [];
   for (const offsetMs of [0, 601_000, 0, -61_000]) {
@@ -88,6 +94,37 @@ test('a running server trusts an intermediate CA only during its validity period
     greetings.push(await greeting(port, { ca: own.pem, cert, key }));
   }
   expect(greetings).toEqual(['hello app', undefined, 'hello app', undefined]);
+});
+
+test('running peers accept a renewed intermediate CA after the version in their CA file expires', async () => {
+  const root = issueCa();
+  const old = issueCa(root, { notAfter: new Date(Date.now() - 60_000) });
+  const renewed = issueCa(root, { subject: old.name, keys: old.keys });
+  const { pem, key } = issueLeaf(renewed, { subject: { commonName: 'peer' } });
+  const files = { ca: old.pem + root.pem, cert: pem + renewed.pem, key };
+  const earlier = vi.spyOn(nodeClock, 'wallMs').mockReturnValue(Date.now() - 120_000);
+  onTestFinished(() => earlier.mockRestore());
+  const port = await listen(files);
+  const dialer = new TlsDialer(settingsOf(files), silentLogger);
+  // OpenSSL already sees the later time, so this shows that the old version is in the trust store.
+  expect(await greetingWith(port, dialer.connectOptions('127.0.0.1'))).toBeUndefined();
+  earlier.mockRestore();
+  expect(await greetingWith(port, dialer.connectOptions('127.0.0.1'))).toBe('hello peer');
+});
+
+test('a fake Date does not change which CAs are trusted', async () => {
+  const root = issueCa();
+  const issuing = issueCa(root, { notAfter: new Date(Date.now() + 600_000) });
+  const { pem: cert, key } = issueLeaf(issuing, { subject: { commonName: 'app' } });
+  const now = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 3_600_000);
+  onTestFinished(() => now.mockRestore());
+  const files = { ca: issuing.pem + root.pem, cert, key };
+  expect(await greeting(await listen(files), files)).toBe('hello app');
+});
+
+test('a CA file with nothing but an expired intermediate is kept, so that the error names the expiry', () => {
+  const { pem } = issueCa(issueCa(), { notAfter: new Date(Date.now() - 60_000) });
+  expect(String(clientTrust({ ca: pem })?.ca)).toBe(pem);
 });
 
 test('a pinned certificate identifies its user, and other clients still need a valid chain', async () => {

@@ -8,18 +8,21 @@
  */
 import type { X509Certificate } from 'node:crypto';
 import type { SecureContextOptions } from 'node:tls';
+import { nodeClock } from '@quorate/base/node';
 import { oid, sequence } from './der.ts';
 import {
   certificatesIn,
   ExtensionId,
   extensionOf,
   hasUnknownCriticalExtension,
-  isIssuedBy,
+  intermediatesOf,
   isSelfSigned,
+  isValidAt,
   replaceCertificates,
   textOf,
   toPem,
   UsageId,
+  validityOf,
 } from './x509.ts';
 
 /** The PEM contents of a CA file, a certificate and its key. */
@@ -29,7 +32,7 @@ export interface PemFiles {
   readonly key?: string | Buffer | undefined;
 }
 
-/** What a server trusts during a period in which none of its anchors expires or becomes valid. */
+/** What a server trusts at one time. */
 export interface ServerTrust {
   /** Replacements for the secure context options. */
   readonly options: Pick<SecureContextOptions, 'ca' | 'cert'>;
@@ -38,33 +41,47 @@ export interface ServerTrust {
    * so the server compares them with the certificate that a client presents.
    */
   readonly pinned: readonly X509Certificate[];
-  /** The period, as Unix times: [fromMs, untilMs). */
-  readonly fromMs: number;
-  readonly untilMs: number;
 }
 
 /**
- * The last CA file that a client could use as it is. Clients create a context per endpoint, and
- * checking a bundle of public roots takes tens of milliseconds.
+ * The last CA file that could be used as it is. Clients create a context per endpoint, and checking
+ * a bundle of public roots takes tens of milliseconds.
  */
 let lastRootsOnly: string | undefined;
 
 /**
- * Returns the secure context options that a client needs in addition to `files`, or undefined if
- * it needs none.
+ * Calls `build` now, and returns a getter for its result. The getter calls `build` again whenever a
+ * certificate in `ca` other than a root has expired or become valid.
  */
-export function clientTrust({ ca, cert }: PemFiles): SecureContextOptions | undefined {
-  const text = textOf(ca);
-  if (ca === undefined || text === lastRootsOnly) return undefined;
-  const certificates = certificatesIn(ca);
-  if (certificates.every(isSelfSigned)) {
-    lastRootsOnly = text;
-    return undefined;
-  }
+export function perTrustPeriod<T>({ ca }: PemFiles, build: (wallMs: number) => T): () => T {
+  const changes = (certificatesUnlessRootsOnly(ca) ?? []).filter((one) => !isSelfSigned(one)).flatMap(validityOf);
+  const periodAt = (wallMs: number): number => changes.filter((ms) => ms <= wallMs).length;
+  // OpenSSL uses the system clock, so neither a member's clock nor a fake Date may decide this.
+  let builtMs = nodeClock.wallMs();
+  let value = build(builtMs);
+  return () => {
+    const wallMs = nodeClock.wallMs();
+    if (periodAt(wallMs) !== periodAt(builtMs)) [value, builtMs] = [build(wallMs), wallMs];
+    return value;
+  };
+}
+
+/**
+ * Returns the secure context options that a client needs in addition to `files` at `wallMs`, or
+ * undefined if it needs none.
+ */
+export function clientTrust(
+  { ca, cert }: PemFiles,
+  wallMs: number = nodeClock.wallMs(),
+): (SecureContextOptions & { readonly ca: Buffer }) | undefined {
+  const certificates = certificatesUnlessRootsOnly(ca);
+  if (ca === undefined || certificates === undefined) return undefined;
+  const isOmitted = (one: X509Certificate): boolean =>
+    (signsWithoutBeingCa(one) && !isSelfSigned(one)) || hidesValidChains(one, certificates, wallMs);
   return {
     allowPartialTrustChain: true,
-    ca: replaceCertificates(ca, (one) => (signsWithoutBeingCa(one) && !isSelfSigned(one) ? '' : undefined)),
-    ...withChain(cert, certificates, Date.now()),
+    ca: replaceCertificates(ca, (one) => (isOmitted(one) ? '' : undefined)),
+    ...withChain(cert, certificates, wallMs),
   };
 }
 
@@ -73,24 +90,38 @@ export function clientTrust({ ca, cert }: PemFiles): SecureContextOptions | unde
  * settings, so only certificates that pass both checks at `wallMs` get them.
  */
 export function serverTrust({ ca, cert }: PemFiles, wallMs: number): ServerTrust {
-  const certificates = certificatesIn(ca);
-  const issued = certificates.filter((one) => !isSelfSigned(one));
-  const changes = issued.flatMap(validityOf);
-  const period = {
-    fromMs: Math.max(...changes.filter((ms) => ms <= wallMs)),
-    untilMs: Math.min(...changes.filter((ms) => ms > wallMs)),
-  };
-  if (ca === undefined || issued.length === 0) return { options: {}, pinned: [], ...period };
-  const anchors = issued.filter((one) => isValidAt(one, wallMs) && allowsClientAuth(one));
+  const certificates = certificatesUnlessRootsOnly(ca);
+  if (ca === undefined || certificates === undefined) return { options: {}, pinned: [] };
+  const anchors = certificates.filter((one) => !isSelfSigned(one) && isValidAt(one, wallMs) && allowsClientAuth(one));
   const cas = new Set(anchors.filter((one) => one.ca).map((one) => one.fingerprint256));
-  return {
-    options: {
-      ca: replaceCertificates(ca, (one) => (cas.has(one.fingerprint256) ? trustedForClientAuth(one) : undefined)),
-      ...withChain(cert, certificates, wallMs),
-    },
-    pinned: anchors.filter((one) => !one.ca && !hasUnknownCriticalExtension(one)),
-    ...period,
+  const replace = (one: X509Certificate): string | undefined => {
+    if (hidesValidChains(one, certificates, wallMs)) return '';
+    return cas.has(one.fingerprint256) ? trustedForClientAuth(one) : undefined;
   };
+  return {
+    options: { ca: replaceCertificates(ca, replace), ...withChain(cert, certificates, wallMs) },
+    pinned: anchors.filter((one) => !one.ca && !hasUnknownCriticalExtension(one)),
+  };
+}
+
+/** Returns undefined if there is no CA file, or it has only self-signed certificates. */
+function certificatesUnlessRootsOnly(ca: PemFiles['ca']): X509Certificate[] | undefined {
+  const text = textOf(ca);
+  if (ca === undefined || text === lastRootsOnly) return undefined;
+  const certificates = certificatesIn(ca);
+  if (!certificates.every(isSelfSigned)) return certificates;
+  lastRootsOnly = text;
+  return undefined;
+}
+
+/**
+ * Returns whether an intermediate CA must be omitted because it is not valid at `wallMs`. OpenSSL
+ * would prefer it to a valid version that the other side presents, and then reject the chain. If
+ * nothing in the file is valid, no chain can be either, and keeping it yields the clearer error.
+ */
+function hidesValidChains(certificate: X509Certificate, all: readonly X509Certificate[], wallMs: number): boolean {
+  if (!certificate.ca || isValidAt(certificate, wallMs) || isSelfSigned(certificate)) return false;
+  return all.some((one) => isValidAt(one, wallMs));
 }
 
 /**
@@ -113,30 +144,10 @@ function withChain(
   cas: readonly X509Certificate[],
   wallMs: number,
 ): Pick<SecureContextOptions, 'cert'> {
-  const chain = certificatesIn(cert);
-  if (chain.length !== 1) return {};
-  // A renewed CA can be in the file before it becomes valid.
-  const validFirst = [...cas].sort(
-    (a, b) => Number(isValidAt(b, wallMs)) - Number(isValidAt(a, wallMs)) || validityOf(b)[1] - validityOf(a)[1],
-  );
-  for (let last = chain[0]!; !isSelfSigned(last); last = chain.at(-1)!) {
-    const issuer = validFirst.find((one) => !chain.includes(one) && isIssuedBy(last, one));
-    if (issuer === undefined) break;
-    chain.push(issuer);
-  }
-  // The other side can use a root only if it already has it.
-  const issuers = chain.slice(1).filter((one) => !isSelfSigned(one));
-  return issuers.length === 0 ? {} : { cert: [chain[0], ...issuers].join('') };
-}
-
-/** Returns the validity period as Unix times: [fromMs, untilMs). */
-function validityOf({ validFrom, validTo }: X509Certificate): [fromMs: number, untilMs: number] {
-  return [Date.parse(validFrom), Date.parse(validTo)];
-}
-
-function isValidAt(certificate: X509Certificate, wallMs: number): boolean {
-  const [fromMs, untilMs] = validityOf(certificate);
-  return fromMs <= wallMs && wallMs < untilMs;
+  const [leaf, ...sent] = certificatesIn(cert);
+  if (leaf === undefined || sent.length > 0) return {};
+  const issuers = intermediatesOf(leaf, cas, wallMs);
+  return issuers.length === 0 ? {} : { cert: [leaf, ...issuers].join('') };
 }
 
 function allowsClientAuth(certificate: X509Certificate): boolean {

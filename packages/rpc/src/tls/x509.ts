@@ -59,6 +59,38 @@ export function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
+/**
+ * Returns the intermediate CAs above `leaf` that are among `candidates`, starting with its issuer.
+ * Of several versions of a CA, it picks one that is valid at `wallMs`, and then the last to expire.
+ */
+export function intermediatesOf(
+  leaf: X509Certificate,
+  candidates: readonly X509Certificate[],
+  wallMs: number,
+): X509Certificate[] {
+  const validFirst = [...candidates].sort(
+    (a, b) => Number(isValidAt(b, wallMs)) - Number(isValidAt(a, wallMs)) || validityOf(b)[1] - validityOf(a)[1],
+  );
+  const chain = [leaf];
+  for (let last = leaf; !isSelfSigned(last); last = chain.at(-1)!) {
+    const issuer = validFirst.find((one) => !chain.includes(one) && isIssuedBy(last, one));
+    if (issuer === undefined) break;
+    chain.push(issuer);
+  }
+  // The other side can use a root only if it already has it.
+  return chain.slice(1).filter((one) => !isSelfSigned(one));
+}
+
+/** Returns the validity period as Unix times: [fromMs, untilMs). */
+export function validityOf({ validFrom, validTo }: X509Certificate): [fromMs: number, untilMs: number] {
+  return [Date.parse(validFrom), Date.parse(validTo)];
+}
+
+export function isValidAt(certificate: X509Certificate, wallMs: number): boolean {
+  const [fromMs, untilMs] = validityOf(certificate);
+  return fromMs <= wallMs && wallMs < untilMs;
+}
+
 /** Returns the decoded value of an extension, or undefined if the certificate lacks it. */
 export function extensionOf(certificate: X509Certificate, id: string): DerValue | undefined {
   const encodedId = oid(id);

@@ -4,8 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
+import { issueCa, issueLeaf, type TestCertificate } from '@quorate/rpc/testing';
 import { writeCertificate } from '@quorate/rpc/tls';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { watchCertificateDates } from './certificate-dates.ts';
 
 const dayMs = 86_400_000;
@@ -57,4 +58,33 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
   expect(problems.current).toEqual([]);
   stop();
   expect(clock.timerCount).toBe(0);
+});
+
+describe('a file with a chain', () => {
+  const clock = new ManualClock();
+  const nowMs = Math.floor(clock.wallMs() / 1_000) * 1_000;
+  const until = (days: number) => ({
+    notBefore: new Date(nowMs - 100 * dayMs),
+    notAfter: new Date(nowMs + days * dayMs),
+  });
+  const root = issueCa(undefined, until(-1));
+  const expired = issueCa(root, { subject: { commonName: 'issuing' }, ...until(-2) });
+  const version = (days: number) => issueCa(root, { subject: expired.name, keys: expired.keys, ...until(days) });
+  const leaf = issueLeaf(expired, until(90));
+
+  test.each<[string, TestCertificate[], number, string[]]>([
+    ['an expired intermediate', [expired], -2, ['error CN=issuing']],
+    ['an intermediate that expires soon', [version(3)], 3, ['warn CN=issuing']],
+    ['an expired intermediate and its renewal', [expired, version(30)], 30, []],
+    ['an expired root and an unrelated CA', [version(200), root, issueCa(root, until(-3))], 90, []],
+  ])('reports the first expiration that matters with %s', (_name, issuers, days, reported) => {
+    const file = join(directory, 'chain.pem');
+    writeFileSync(file, [leaf, ...issuers].map(({ pem }) => pem).join(''));
+    const expirations: number[] = [];
+    const meter = { ...silentMeter, gauge: () => ({ set: (value: number) => void expirations.push(value) }) };
+    const problems = new Problems({ clock, logger: silentLogger });
+    watchCertificateDates([file], { clock, meter, problems })();
+    expect(expirations).toEqual([(nowMs + days * dayMs) / 1_000]);
+    expect(problems.current.map(({ level, facts }) => `${level} ${facts?.['subject']}`)).toEqual(reported);
+  });
 });

@@ -2,9 +2,9 @@
  * Warns when this member's certificates have expired or soon will. Peers and clients reject them,
  * and the member itself sees only closed connections.
  */
-import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import type { X509Certificate } from 'node:crypto';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
+import { certificatesInFile, intermediatesOf, validityOf } from '@quorate/rpc/tls';
 
 const hourMs = 3_600_000;
 /** Interval for rereading the files, which may be renewed at any time. */
@@ -31,12 +31,13 @@ export function watchCertificateDates(paths: readonly string[], options: Certifi
     const nowMs = clock.wallMs();
     let nextMs = pollIntervalMs;
     for (const file of files) {
-      const certificate = certificateIn(file);
-      const problem = certificate && problemOf(certificate, file, nowMs);
+      const chain = chainIn(file, nowMs);
+      const found = chain.flatMap((certificate) => problemOf(certificate, file, nowMs) ?? []);
+      const problem = found.find(({ level }) => level === 'error') ?? found[0];
       problems.report(`certificate ${file}`, problem);
-      if (certificate === undefined) continue;
+      if (chain[0] === undefined) continue;
       if (problem !== undefined) nextMs = Math.min(nextMs, retryIntervalMs);
-      const endsMs = Date.parse(certificate.validTo);
+      const [, endsMs] = validityOf(chain[0]);
       meter.gauge({ ...expirationMetric, labels: { file } }).set(endsMs / 1_000);
       if (endsMs >= nowMs) nextMs = Math.min(nextMs, endsMs - nowMs + 1);
     }
@@ -48,21 +49,24 @@ export function watchCertificateDates(paths: readonly string[], options: Certifi
 
 const expirationMetric = {
   name: 'quorate_certificate_expiration_timestamp_seconds',
-  help: 'Expiration time of a member certificate, in seconds since the Unix epoch.',
+  help: 'Earliest expiration time in a member certificate chain, in seconds since the Unix epoch.',
 };
 
-/** Returns undefined if the file is unreadable or invalid, which the TLS listener reports. */
-function certificateIn(path: string): X509Certificate | undefined {
-  try {
-    return new X509Certificate(readFileSync(path));
-  } catch {
-    return undefined;
-  }
+/**
+ * Returns the file's certificate and the intermediate CAs that it depends on, ordered by expiration.
+ * Returns none if the file is unreadable or invalid, which the TLS listener reports.
+ */
+function chainIn(path: string, nowMs: number): X509Certificate[] {
+  const [leaf, ...others] = certificatesInFile(path);
+  if (leaf === undefined) return [];
+  return [leaf, ...intermediatesOf(leaf, others, nowMs)].sort((a, b) => validityOf(a)[1] - validityOf(b)[1]);
 }
 
-function problemOf({ validFrom, validTo }: X509Certificate, file: string, nowMs: number): Problem | undefined {
-  const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)];
-  const facts = { file, validFrom, validTo };
+function problemOf(certificate: X509Certificate, file: string, nowMs: number): Problem | undefined {
+  const { subject, validFrom, validTo } = certificate;
+  const [fromMs, toMs] = validityOf(certificate);
+  // Node.js returns undefined for an empty subject, and one line per attribute otherwise.
+  const facts = { file, subject: subject?.replaceAll('\n', ', ') ?? '', validFrom, validTo };
   if (nowMs < fromMs) {
     const message = 'member certificate is not valid yet: check the system clock';
     return { level: 'error', message, facts };

@@ -85,6 +85,7 @@ export function certificateLayouts(): { layouts: CertificateLayout[]; crl: Buffe
     layouts: [
       ...toolLayouts(),
       ...anchorLayouts(),
+      ...renewalLayouts(),
       ...constraintLayouts(),
       ...pinnedLayouts(),
       ...unsupportedLayouts(),
@@ -147,6 +148,24 @@ function anchorLayouts(): CertificateLayout[] {
     layout('a server certificate', [issuing], [issueLeaf(issuing, { usages: ['server'] })], serverOnly),
     layout('a client certificate', [issuing], [issueLeaf(issuing, { usages: ['client'] })], clientOnly),
   ];
+}
+
+/** The CA file holds a version of an intermediate CA that is not valid now. */
+function renewalLayouts(): CertificateLayout[] {
+  const periods = { expired: expired(), future: { notBefore: new Date(Date.now() + dayMs / 2) } };
+  return Object.entries(periods).flatMap(([kind, period]) => {
+    const [root, otherRoot] = [issueCa(), issueCa()];
+    const invalid = issueCa(root, period);
+    const renew = (issuer: TestCertificate): TestCertificate =>
+      issueCa(issuer, { subject: invalid.name, keys: invalid.keys });
+    const [file, leaf, name] = [[invalid, root], issueLeaf(invalid), `a root and its ${kind} intermediate`];
+    return [
+      layout(`${name}, with a valid version sent`, file, [leaf, renew(root)], accepted),
+      layout(`${name}, with that version sent`, file, [leaf, invalid], rejected),
+      layout(`${name}, with no version sent`, file, [leaf], rejected),
+      layout(`${name}, with another root's version sent`, file, [leaf, renew(otherRoot), otherRoot], rejected),
+    ];
+  });
 }
 
 /** The restrictions in an intermediate CA still apply when it is the trust anchor. */
