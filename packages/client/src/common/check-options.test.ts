@@ -14,7 +14,7 @@ import { grpcTransport } from '../transport/grpc-channel.ts';
 import { atomically } from '../values/atomically.ts';
 import { parseWatchOptions } from '../watches/watch.ts';
 import { toBuffer } from './bytes.ts';
-import { checkArgumentCount, idOf, parseOptions, requestOf } from './check-options.ts';
+import { checkArgumentCount, idOf, noOptions, normalizeOptions, parseOptions, requestOf } from './check-options.ts';
 
 describe('request validation', () => {
   test('rejects a string in a numeric field', () => {
@@ -60,6 +60,62 @@ test('suggests the correct name for a misspelled option', () => {
   expect(() => parseOptions('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
     'a call has no option "timeout"; it is called timeoutMs',
   );
+});
+
+describe('parseOptions', () => {
+  const names = { limit: 'number', label: true, onEvent: 'callback', guard: 'verbatim' };
+  const parse = (options: object | null): object => parseOptions('a test', options!, names);
+
+  test.each([
+    ['5', { limit: 5 }],
+    [' 1e3\n', { limit: 1_000 }],
+    [5n, { limit: 5 }],
+    ['Infinity', { limit: Number.POSITIVE_INFINITY }],
+    ['0', { limit: 0 }],
+    ['', {}],
+    [' ', {}],
+    [null, {}],
+    [undefined, {}],
+    [new Date(5), { limit: new Date(5) }],
+  ])('normalizes the number %o', (limit, parsed) => {
+    expect(parse({ limit })).toStrictEqual(parsed);
+  });
+
+  test('keeps empty strings, and the unset values of verbatim options', () => {
+    expect(parse({ label: '', guard: undefined })).toStrictEqual({ label: '', guard: undefined });
+  });
+
+  test('allocates nothing if no option is set', () => {
+    for (const options of [{}, { limit: undefined, label: null }, null]) expect(parse(options)).toBe(noOptions);
+  });
+
+  test('reads the getters of a class, and calls its methods on the instance', () => {
+    class Options {
+      readonly #limit = '7';
+      get limit(): string {
+        return this.#limit;
+      }
+      onEvent(): string {
+        return this.#limit;
+      }
+    }
+    const parsed = parse(new Options()) as Options;
+    expect([parsed.limit, parsed.onEvent()]).toEqual([7, '7']);
+  });
+
+  test('copies unknown options, and normalizes those that are passed on', async () => {
+    const given = { color: 'red', size: null, timeoutMs: '5' };
+    const parsed: object[] = [];
+    const warnings = await warningsOf(async () =>
+      parsed.push(parseOptions('a test', given, names, undefined, { timeoutMs: 'number' })),
+    );
+    expect(parsed).toStrictEqual([{ color: 'red', timeoutMs: 5 }]);
+    expect(warnings).toEqual([expect.stringContaining('a test has no option "color"')]);
+  });
+
+  test('normalizeOptions rejects nothing', () => {
+    expect(normalizeOptions({ limit: 'many', Label: 'a', label: null }, names)).toStrictEqual({ limit: 'many' });
+  });
 });
 
 /** Calls as untyped JavaScript would make them. */
