@@ -81,6 +81,32 @@ export const client: readonly Mutant[] = [
       to: 'isFirst: owner === undefined || owner.createRevision <= revision,',
     },
   ]),
+  ...faultsIn('packages/server/src/services/lock-acquirer.ts', 'packages/server/src/services/lock-acquirer.test.ts', [
+    {
+      id: 'retried-lock-call-has-two-holders',
+      fault: 'A retry returns a key without claiming it, so the cleanup of the canceled call deletes it.',
+      from: '[isCurrent ? claim(key) : replace(found, value)]',
+      to: 'isCurrent ? [] : [replace(found, value)]',
+    },
+    {
+      id: 'late-lock-call-deletes-returned-key',
+      fault: 'A canceled call whose writes commit after those of its retry deletes the key that the retry returned.',
+      from: 'if (entry.found === undefined || !entry.isFirst) await',
+      to: 'await',
+    },
+    {
+      id: 'lock-waiter-ignores-later-claim',
+      fault: 'A waiter returns a key that another call has claimed since, and that call then deletes it.',
+      from: 'if (kvs[0].modRevision === entry.header.revision) return header;',
+      to: 'if (kvs[0].modRevision > 0) return header;',
+    },
+    {
+      id: 'canceled-lock-call-keeps-its-key',
+      fault: 'A canceled call that waited leaves its key, which blocks the queue for as long as its lease lives.',
+      from: 'entry.found === undefined || !entry.isFirst',
+      to: 'entry.found === undefined && entry.isFirst',
+    },
+  ]),
   ...faultsIn('packages/client/src/locks/lock-ticket.ts', ticketTest, [
     {
       id: 'callers-share-a-lock-key',

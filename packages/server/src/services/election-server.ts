@@ -14,11 +14,13 @@ import {
   ResignResponse,
 } from '@quorate/proto';
 import type { ServerCall, ServerStream } from '@quorate/rpc';
+import { LockAcquirer } from './lock-acquirer.ts';
 import type { RecipeClient } from './recipe-client.ts';
 import { recipeError } from './recipe-error.ts';
 
 export class ElectionServer {
   readonly #client: RecipeClient;
+  readonly #acquirer = new LockAcquirer();
 
   constructor(client: RecipeClient) {
     this.#client = client;
@@ -31,12 +33,9 @@ export class ElectionServer {
    */
   campaign({ name, lease, value }: CampaignRequest, call: ServerCall): Promise<CampaignResponse> {
     return this.#client.run(call, lease, async (contender) => {
-      const election = new Election(contender, name);
-      await election.campaign(value);
-      const { header, place } = election;
-      if (contender.done.aborted) await election.resign();
-      const leader = LeaderKey.create({ name, key: place!.key, rev: place!.revision, lease: contender.lease });
-      return CampaignResponse.create({ header, leader });
+      const { key, revision, queuedHeader } = await this.#acquirer.acquire(contender, name, value);
+      const leader = LeaderKey.create({ name, key, rev: revision, lease: contender.lease });
+      return CampaignResponse.create({ header: queuedHeader, leader });
     });
   }
 

@@ -1,24 +1,22 @@
-/** The Lock service (etcd's v3lock), built on the client library's `Mutex`. */
-import { Mutex } from '@quorate/client';
+/** The Lock service (etcd's v3lock). */
 import { type LockRequest, LockResponse, type UnlockRequest, UnlockResponse } from '@quorate/proto';
 import type { ServerCall } from '@quorate/rpc';
+import { LockAcquirer } from './lock-acquirer.ts';
 import type { RecipeClient } from './recipe-client.ts';
 
 export class LockServer {
   readonly #client: RecipeClient;
+  readonly #acquirer = new LockAcquirer();
 
   constructor(client: RecipeClient) {
     this.#client = client;
   }
 
-  /** Resolves when the lock is acquired. A failed or canceled wait leaves no key behind. */
+  /** Resolves when the lock is acquired. A failed or canceled call leaves the queue. */
   lock({ name, lease }: LockRequest, call: ServerCall): Promise<LockResponse> {
     return this.#client.run(call, lease, async (contender) => {
-      const mutex = new Mutex(contender, name);
-      await mutex.lock();
-      // The call was canceled, so release the lock instead of holding it until the lease expires.
-      if (contender.done.aborted) await mutex.unlock();
-      return LockResponse.create({ header: mutex.header, key: mutex.key });
+      const { key, frontHeader } = await this.#acquirer.acquire(contender, name);
+      return LockResponse.create({ header: frontHeader, key });
     });
   }
 
