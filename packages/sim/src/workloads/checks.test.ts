@@ -91,6 +91,13 @@ const saboteurs = {
     for (const id of member?.serving?.state.leases.list() ?? [])
       void requests.send(member!, services.lease.methods.leaseRevoke, { id });
   }),
+  'deleted lock keys': often(({ members: [member], requests }) => {
+    const [key, rangeEnd] = ['app/lock-services/queue/', 'app/lock-services/queue0'].map((text) => Buffer.from(text));
+    void requests.send(member!, kv.deleteRange, { key: key!, rangeEnd: rangeEnd! });
+  }),
+  'a stray lock key': often(({ members: [member], requests }) =>
+    requests.send(member!, kv.put, { key: Buffer.from('app/lock-services/queue/stray') }),
+  ),
   'ignored revocations': breakCalls([services.lease.methods.leaseRevoke.path], () => Promise.resolve({ header: {} })),
 } satisfies Record<string, Saboteur>;
 
@@ -132,6 +139,9 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-locks', 'no retries', 'gave up, but left'],
   ['client-elections', 'stale reads', 'ahead of', 'an earlier leader', ' observed '],
   ['client-elections', 'lost deletes', 'is still in its queue'],
+  ['lock-services', 'deleted lock keys', 'two holders', 'with a live lease'],
+  ['lock-services', 'lost deletes', 'withdrawing queue/'],
+  ['lock-services', 'a stray lock key', 'to be deleted'],
   ['client-queue', 'no events', 'starting job', 'to complete'],
   ['client-queue', 'no conditions', 'has the keys', 'concurrently'],
   ['client-queue', 'fast clocks', 'before its delay'],

@@ -7,6 +7,7 @@ import { electionWorkload } from './client/elections.ts';
 import { exactlyOnceWorkload } from './client/exactly-once.ts';
 import { fullStoreWorkload } from './client/full-store.ts';
 import { jobAdminWorkload } from './client/job-admin.ts';
+import { lockServiceWorkload } from './client/lock-services.ts';
 import { lockWorkload } from './client/locks.ts';
 import { queueWorkload } from './client/queue.ts';
 import { restoreWorkload } from './client/restores.ts';
@@ -74,4 +75,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   deployerWorkload,
   standbyWorkload,
   localReadWorkload,
+  lockServiceWorkload,
 ];
