@@ -7,8 +7,9 @@
 import { EventEmitter } from 'node:events';
 import { inspect } from 'node:util';
 import { compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { valuesOnly, warn } from '@quorate/client/internal';
+import { valuesOnly, warn, warnOnce } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
+import { ttlMax } from './shared/lease-ttl.ts';
 
 /** One entry of a `setMany` call. */
 export interface KeyvEntry {
@@ -57,6 +58,8 @@ export class KeyvStore extends EventEmitter {
     const success = [scope.values + key, scope.cleared, prefix + key].map((one) => op.get(one));
     const { responses } = await this.#db.kv.txn({ success }, valuesOnly());
     const [own, cleared, legacy] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
+    // Another namespace stores its keys as `NAMESPACE:KEY`, so a newer write need not be of 0.9.0.
+    if (String(key).includes(':')) return (own ?? (cleared === undefined ? legacy : undefined))?.value.toString();
     if (legacy === undefined || legacy.modRevision < Math.max(own?.modRevision ?? 0, cleared?.modRevision ?? 0))
       return own?.value.toString();
     if (own !== undefined) await this.#dropSuperseded(own);
@@ -68,12 +71,23 @@ export class KeyvStore extends EventEmitter {
     return Promise.all(keys.map((key) => this.get(key)));
   }
 
-  /** Writes a serialized value. `ttl` is in milliseconds; Keyv itself enforces the exact expiry. */
+  /**
+   * Writes a serialized value. `ttl` is in milliseconds; Keyv itself enforces the exact expiry. A
+   * negative `ttl` deletes the key, and with 0 or `Infinity` it never expires.
+   */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     if (typeof value !== 'string')
       throw new TypeError(`a Keyv must serialize its values for this store, which got ${inspect(value)}`);
+    const seconds = Number(ttl ?? 0) / 1_000;
+    if (Number.isNaN(seconds))
+      warnOnce(`a Keyv value never expires, because its ttl is ${inspect(ttl)} instead of milliseconds`, 'ttl of Keyv');
+    if (seconds < 0) {
+      await this.delete(key);
+      return true;
+    }
     const scope = this.#scopeOf(key);
-    await this.#db.text.put((scope?.values ?? prefix) + key, value, ttl === undefined ? {} : { ttl: ttl / 1_000 });
+    const expiry = seconds > 0 && seconds <= ttlMax ? { ttl: seconds } : {};
+    await this.#db.text.put((scope?.values ?? prefix) + key, value, expiry);
     // A legacy value would reappear when the new one expires.
     if (scope !== undefined) await this.#db.text.delete(prefix + key);
     return true;
@@ -118,7 +132,8 @@ export class KeyvStore extends EventEmitter {
 
   /** Reads all keys of a namespace with their values. */
   async *iterator(namespace?: string): AsyncGenerator<[string, string], void, undefined> {
-    for await (const [key, value] of this.#db.text.scan(prefixOf(namespace))) yield [key.slice(prefix.length), value];
+    for await (const [key, value] of this.#db.text.scan(prefixOf(namespace)))
+      if (!isClearedMarker(key, value)) yield [key.slice(prefix.length), value];
     if (!namespace) return;
     const { values } = unprefixedScope(namespace);
     for await (const [key, value] of this.#db.text.scan(values)) yield [key.slice(values.length), value];
@@ -159,6 +174,10 @@ interface UnprefixedScope {
 function unprefixedScope(namespace: string): UnprefixedScope {
   const cleared = `${prefix}~${encodeURIComponent(namespace)}`;
   return { values: `${cleared}/`, cleared };
+}
+
+function isClearedMarker(key: string, value: string): boolean {
+  return value === '' && key.startsWith(`${prefix}~`);
 }
 
 /** Keyv 5 and 6 both put a colon after the namespace. */

@@ -10,6 +10,7 @@ import { callListener, type OptionTable, parseStrictOptions, valuesOnly } from '
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
+import { ttlMax } from './shared/lease-ttl.ts';
 
 /** Options of the driver. */
 export interface QuorateDriverOptions {
@@ -39,7 +40,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   // Batch writes may pass no options, and the others may include those of other drivers.
   const limits = (item: TransactionOptions | undefined): PutValueOptions => {
     const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: item?.['ttl'] }, optionNames);
-    return ttl ? { ttl } : {};
+    return ttl && ttl <= ttlMax ? { ttl } : {};
   };
   return {
     name: 'quorate',

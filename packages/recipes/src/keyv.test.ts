@@ -1,0 +1,46 @@
+import { MiniCluster } from '@quorate/client/testing';
+import { expect, test } from 'vitest';
+import { KeyvStore } from './keyv.ts';
+import { captureWarnings } from './queue/testing/queue-cluster.ts';
+
+function setUp() {
+  const cluster = new MiniCluster();
+  const store = (namespace?: string) => Object.assign(new KeyvStore(cluster.client()), { namespace });
+  return { cluster, store };
+}
+
+test("another namespace's write does not replace a value stored with useKeyPrefix: false", async () => {
+  const { store } = setUp();
+  const [pages, users] = [store('pages'), store('users')];
+  await pages.set('users:1', 'a page');
+  await users.set('users:1', 'a user');
+  expect([await pages.get('users:1'), await users.get('users:1')]).toEqual(['a page', 'a user']);
+  await users.delete('users:1');
+  expect(await pages.get('users:1')).toBe('a page');
+});
+
+test('reads a key with a colon that 0.9.0 stored with useKeyPrefix: false, until it is cleared', async () => {
+  const { cluster, store } = setUp();
+  const pages = store('pages');
+  cluster.put('keyv/home:de', 'old');
+  expect(await pages.get('home:de')).toBe('old');
+  await pages.clear();
+  expect(await pages.get('home:de')).toBeUndefined();
+});
+
+test('iterating without a namespace skips the marker of a cleared namespace', async () => {
+  const { store } = setUp();
+  await store().set('a', 'value');
+  await store('pages').clear();
+  const entries = [];
+  for await (const entry of store().iterator()) entries.push(entry);
+  expect(entries).toEqual([['a', 'value']]);
+});
+
+test('stores a value whose ttl is not a number without an expiry, and warns', async () => {
+  const { cluster, store } = setUp();
+  const warnings = captureWarnings();
+  await store().set('a', 'value', '1h' as never);
+  expect([cluster.state, cluster.leases.size]).toEqual([{ 'keyv/a': 'value' }, 0]);
+  expect(warnings).toEqual(["a Keyv value never expires, because its ttl is '1h' instead of milliseconds"]);
+});
