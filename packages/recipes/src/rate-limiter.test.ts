@@ -5,7 +5,9 @@ import { RateLimiter } from './rate-limiter.ts';
 function setUp() {
   const cluster = new MiniCluster();
   const limiter = () => new RateLimiter(cluster.client(), 'logins', { points: 5, duration: 60 });
-  return { cluster, limiter };
+  const wallMs = cluster.clock.wallMs.bind(cluster.clock);
+  const setClockError = (errorMs: number) => Object.assign(cluster.clock, { wallMs: () => wallMs() + errorMs });
+  return { cluster, limiter, setClockError };
 }
 
 describe('a rate limiter', () => {
@@ -62,6 +64,43 @@ describe('a rate limiter', () => {
     expect(await one.peek('ada')).toEqual({ isAllowed: true, remaining: 1, retryAfterMs: 0 });
     expect(await one.peek('ada', 2)).toEqual({ isAllowed: false, remaining: 1, retryAfterMs: 12_000 });
     expect(cluster.revision).toBe(revision);
+  });
+
+  test.each(['consume', 'peek'] as const)(
+    '%s is allowed after retryAfterMs when duration was longer',
+    async (method) => {
+      for (const duration of [61, 100, 108, 109, 86_400]) {
+        const { cluster, limiter } = setUp();
+        await new RateLimiter(cluster.client(), 'logins', { points: 1_000, duration }).consume('ada', 1_000);
+        const { retryAfterMs } = await limiter()[method]('ada');
+        expect(retryAfterMs).toBe(duration > 108 ? 12_000 : (duration - 48) * 1_000);
+        cluster.clock.skip(retryAfterMs - 1);
+        expect(await limiter()[method]('ada')).toEqual({ isAllowed: false, remaining: 0, retryAfterMs: 1 });
+        cluster.clock.skip(1);
+        expect(await limiter()[method]('ada')).toMatchObject({ isAllowed: true });
+      }
+    },
+  );
+
+  test('recovers from a time that a wrong clock stored', async () => {
+    const { cluster, limiter, setClockError } = setUp();
+    const one = limiter();
+    setClockError(3_600_000);
+    await one.consume('ada', 5);
+    await one.consume('ada');
+    setClockError(0);
+    expect(await one.consume('ada')).toEqual({ isAllowed: false, remaining: 0, retryAfterMs: 12_000 });
+    cluster.clock.skip(12_000);
+    expect(await one.consume('ada')).toMatchObject({ isAllowed: true });
+  });
+
+  test('a host whose clock lags does not refill the bucket', async () => {
+    const { cluster, limiter, setClockError } = setUp();
+    await limiter().consume('ada', 5);
+    const { state } = cluster;
+    setClockError(-30_000);
+    expect(await limiter().consume('ada')).toEqual({ isAllowed: false, remaining: 0, retryAfterMs: 42_000 });
+    expect(cluster.state).toEqual(state);
   });
 
   test('every call honors its timeout and its signal', async () => {

@@ -102,19 +102,21 @@ export class RateLimiter {
     const limits = this.#parseCall('consume', points, options);
     const stored = this.#storedKey(key);
     const known = this.#refused.get(stored);
-    if (known !== undefined && this.#db.clock.nowMs() < known.untilMs) {
+    if (known !== undefined && this.#db.clock.nowMs() < known.untilMs && !this.#isObsolete(known.fullAtMs)) {
       const limit = this.#limitOf(known.fullAtMs, points);
       if (!limit.isAllowed) return limit;
     }
     let limit: RateLimit | undefined;
     const take = (value: unknown): number => {
       const before = (value ?? 0) as number;
-      limit = this.#limitOf(before, points);
-      if (!limit.isAllowed) throw new Refusal(before);
-      return this.#within(before) + this.#timeOf(points);
+      const fullAtMs = this.#corrected(before);
+      limit = this.#limitOf(fullAtMs, points);
+      if (limit.isAllowed) return Math.max(fullAtMs, this.#db.clock.wallMs()) + this.#timeOf(points);
+      if (fullAtMs === before) throw new Refusal(before);
+      return fullAtMs;
     };
     try {
-      await this.#updates.update(stored, take, { ...limits, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
+      await this.#update(stored, take, limits);
       this.#refused.delete(stored);
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
@@ -130,7 +132,12 @@ export class RateLimiter {
   async peek(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
     checkArgumentCount('peek(key, points, options)', extra);
     const limits = this.#parseCall('peek', points, options);
-    const fullAtMs = (await this.#db.json.get<number>(this.#storedKey(key), limits)) ?? 0;
+    const stored = this.#storedKey(key);
+    const read = (await this.#db.json.get<number>(stored, limits)) ?? 0;
+    // Some callers consume only after `peek` allows it. They may lack the permission to write.
+    const fullAtMs = this.#isObsolete(read)
+      ? await this.#update(stored, (value) => this.#corrected((value ?? 0) as number), limits).catch(() => read)
+      : read;
     return { ...this.#limitOf(fullAtMs, points), remaining: this.#limitOf(fullAtMs, 0).remaining };
   }
 
@@ -143,6 +150,11 @@ export class RateLimiter {
     const stored = this.#storedKey(key);
     this.#refused.delete(stored);
     await this.#db.json.delete(stored, limits);
+  }
+
+  #update(stored: string, change: (value: unknown) => number, limits: Limits): Promise<number> {
+    const ttl = Math.max(ttlMin, this.#durationMs / 1_000);
+    return this.#updates.update(stored, change, { ...limits, ttl }) as Promise<number>;
   }
 
   #parseCall(method: string, points: number, options: Limits): Limits {
@@ -163,7 +175,7 @@ export class RateLimiter {
 
   /** Computes the result of a call from the time at which the bucket would otherwise be full. */
   #limitOf(fullAtMs: number, points: number): RateLimit {
-    const missingMs = this.#within(fullAtMs) - this.#db.clock.wallMs();
+    const missingMs = Math.max(0, fullAtMs - this.#db.clock.wallMs());
     const leftMs = this.#durationMs - missingMs - this.#timeOf(points);
     const isAllowed = leftMs >= -roundingMs;
     const remainingMs = isAllowed ? leftMs : this.#durationMs - missingMs;
@@ -171,10 +183,19 @@ export class RateLimiter {
     return { isAllowed, remaining, retryAfterMs: isAllowed ? 0 : Math.ceil(-leftMs) };
   }
 
-  /** Caps the time at one full refill, so that a wrong clock cannot lock a key out. */
-  #within(fullAtMs: number): number {
-    const nowMs = this.#db.clock.wallMs();
-    return Math.min(Math.max(fullAtMs, nowMs), nowMs + this.#durationMs);
+  /**
+   * Returns true if a key would wait longer than `duration` for one point, so the time comes from a
+   * longer `duration` or a wrong clock. A smaller excess is waited out: it may be clock skew, and a
+   * host that lags would refill the bucket with every correction.
+   */
+  #isObsolete(fullAtMs: number): boolean {
+    const skewMaxMs = Math.max(0, this.#durationMs - this.#timeOf(1));
+    return fullAtMs - this.#db.clock.wallMs() > this.#durationMs + skewMaxMs + roundingMs;
+  }
+
+  /** Replaces an obsolete time with that of an empty bucket, which refills only once it is stored. */
+  #corrected(fullAtMs: number): number {
+    return this.#isObsolete(fullAtMs) ? this.#db.clock.wallMs() + this.#durationMs : fullAtMs;
   }
 
   /** Returns the milliseconds that it takes to regain the points. */
