@@ -37,12 +37,19 @@ export class SessionStore extends Store {
     callBack(this.#sessions.get<SessionData>(id), callback);
   }
 
+  /** Builds `req.session` from stored data. Called by `express-session`. */
+  override createSession(...args: Parameters<Store['createSession']>): ReturnType<Store['createSession']> {
+    const session = super.createSession(...args);
+    this.#sessions.track(session);
+    return session;
+  }
+
   /** Writes a session. */
   set(id: string, session: SessionData, callback?: Callback<void>): void {
     callBack(this.#sessions.set(id, session), callback);
   }
 
-  /** Resets the TTL of a session. */
+  /** Stores the cookie of a session and resets its TTL. */
   override touch(id: string, session: SessionData, callback?: Callback<void>): void {
     callBack(this.#sessions.touch(id, session), callback);
   }

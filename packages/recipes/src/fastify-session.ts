@@ -6,7 +6,8 @@
 
 import type { Limits, ValueSpace } from '@quorate/client';
 import { type Callback, callBack } from './sessions/callbacks.ts';
-import { SessionRecords, type SessionStoreOptions, type WithCookie } from './sessions/session-records.ts';
+import type { WithCookie } from './sessions/session-cookie.ts';
+import { SessionRecords, type SessionStoreOptions } from './sessions/session-records.ts';
 import { isCollectionCallback } from './shared/call-limits.ts';
 
 export type { SessionStoreOptions };

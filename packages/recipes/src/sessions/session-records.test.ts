@@ -136,3 +136,60 @@ test('retries a failed write with retry: always', async () => {
   await cluster.clock.settle(login);
   expect((await sessions.all()).size).toBe(2);
 });
+
+/** A session whose date passed while an earlier release kept renewing its lease. */
+async function setUpStaleDate() {
+  const { cluster, sessions } = setUp();
+  const stale = { cookie: { expires: endingIn(-5).cookie.expires.toISOString(), originalMaxAge: 60_000 } };
+  await cluster.client().json.put('session/a', stale, { ttl: 60 });
+  const leaseOf = async () => (await cluster.client().kv.get('session/a')).kvs[0]?.lease;
+  return { cluster, sessions, stale, leaseOf, lease: (await leaseOf())! };
+}
+
+/** Like `req.session` of Express. */
+const ofRequest = <Session extends object>(session: Session) => ({ ...session, resetMaxAge() {} });
+
+test('saving a session with its stored date keeps its lease, even if the date has passed', async () => {
+  const { sessions, stale, leaseOf, lease } = await setUpStaleDate();
+  const edited = { ...stale, cart: 1 };
+  await sessions.set('a', edited);
+  expect([await sessions.get('a'), await leaseOf()]).toEqual([edited, lease]);
+});
+
+test('a slow request saves a session that a later request has renewed', async () => {
+  const { sessions, stale, leaseOf } = await setUpStaleDate();
+  await sessions.touch('a', endingIn(60));
+  const lease = await leaseOf();
+  await sessions.touch('a', ofRequest(stale));
+  await sessions.set('a', ofRequest({ ...stale, cart: 1 }));
+  expect([await sessions.get('a'), await leaseOf()]).toEqual([{ ...stale, cart: 1 }, lease]);
+});
+
+test('a late save does not revive an expired session', async () => {
+  const { cluster, sessions, stale, lease } = await setUpStaleDate();
+  cluster.endLease(lease);
+  await sessions.set('a', ofRequest(stale));
+  expect(cluster.state).toEqual({});
+});
+
+test('assigning a past date to a stored session destroys it', async () => {
+  const { cluster, sessions, stale } = await setUpStaleDate();
+  await sessions.set('a', { cookie: { ...stale.cookie, expires: new Date(0) } });
+  expect(cluster.state).toEqual({ 'session/a': 'null' });
+});
+
+test('touch keeps the fields that are stored, also by a write between its read and its own write', async () => {
+  const { cluster, sessions } = setUp();
+  await sessions.set('a', loginOf('ada'));
+  await sessions.touch('a', { ...loginOf('unsaved'), ...endingIn(60) });
+  expect(await sessions.get('a')).toMatchObject({ user: 'ada' });
+  cluster.onGrant = () => cluster.put('session/a', '{"cookie":{},"user":"ben"}');
+  await sessions.touch('a', endingIn(600));
+  expect(await sessions.get('a')).toEqual({ cookie: {}, user: 'ben' });
+});
+
+test('limits the lease of a cookie that lasts for centuries to what etcd grants', async () => {
+  const { cluster, sessions } = setUp();
+  await sessions.set('a', endingIn(1e11));
+  expect([...cluster.leases.values()]).toEqual([8e9]);
+});

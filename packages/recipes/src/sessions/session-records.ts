@@ -8,6 +8,10 @@
  *
  * A request that started before a logout may store its session afterwards. Every write therefore
  * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
+ *
+ * The lease decides when a session expires. The date in its stored cookie can be earlier: `touch`
+ * skips some writes, and releases before 0.12.0 renew only the lease. A past date therefore
+ * destroys a session only if the application assigned it.
  */
 import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
@@ -19,11 +23,14 @@ import {
   parseOptions,
   parseStrictOptions,
   putMany,
+  valuesOnly,
   warnOfMilliseconds,
   within,
   withTtlLeases,
 } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
+import { ttlMax } from '../shared/lease-ttl.ts';
+import { expiryMsOf, isRenewedByResponse, maxAgeOf, settingsOf, type WithCookie } from './session-cookie.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
 export type UserId = string | number;
@@ -42,16 +49,15 @@ export interface SessionStoreOptions<Session = any> extends Pick<CallOptions, 'r
   readonly userOf?: (session: Session) => UserId | null | undefined;
 }
 
-/** The part of a session that Express and Fastify have in common. */
-export interface WithCookie {
-  readonly cookie: { readonly expires?: Date | string | null | undefined };
-}
-
 type TxnRequest = Parameters<typeof op.txn>[0];
 
-/** When this process last wrote a session, and with which TTL. */
-interface LastWrite {
+/** The expiry that a `set` or `touch` gives a session. */
+interface Write {
+  /** Seconds until the session expires, or 0 or less if the date of its cookie has passed. */
   readonly ttl: number;
+  /** The TTL plus the time for which `touch` may skip its write. */
+  readonly leaseTtl: number;
+  readonly settings: string;
   readonly atMs: number;
 }
 
@@ -79,7 +85,9 @@ export class SessionRecords {
   readonly #call: CallOptions;
   readonly #userOf: SessionStoreOptions['userOf'];
   /** Ordered from oldest to newest. */
-  readonly #lastWrites = new Map<string, LastWrite>();
+  readonly #lastWrites = new Map<string, Write>();
+  /** The `maxAge` with which a request's session object was loaded or last saved. */
+  readonly #knownMaxAges = new WeakMap<WithCookie, { readonly maxAge: number | undefined }>();
 
   constructor(db: ValueSpace, options: SessionStoreOptions = {}) {
     checkSpace('a session store', db);
@@ -95,45 +103,71 @@ export class SessionRecords {
   }
 
   async get<Session extends WithCookie>(id: string): Promise<Session | undefined> {
-    return (await this.#db.json.get<Session | null>(prefix + id, this.#call)) ?? undefined;
+    const session = (await this.#db.json.get<Session | null>(prefix + id, this.#call)) ?? undefined;
+    const last = this.#lastWrites.get(id);
+    // Another process has changed the cookie, so the last write of this one no longer counts.
+    if (session && last && last.settings !== settingsOf(session)) this.#lastWrites.delete(id);
+    return session;
+  }
+
+  /** Notes the `maxAge` of a request's session, so that `touch` can tell if the request changed it. */
+  track(session: WithCookie): void {
+    this.#knownMaxAges.set(session, { maxAge: maxAgeOf(session) });
   }
 
   /** Stores a session, unless it was destroyed. */
   async set(id: string, session: WithCookie): Promise<void> {
-    const ttl = this.#ttlOf(session);
-    if (ttl <= 0) return this.delete(id);
+    if (this.#knownMaxAges.has(session)) this.track(session);
+    const write = this.#writeOf(session);
+    if (write.ttl <= 0) return this.#setPastDue(id, session);
     const key = prefix + id;
     const userKey = this.#userKeyOf(id, session);
     // The request may keep changing its session while the lease is granted.
     const text = JSON.stringify(session);
     // Comparing the value of a missing key is false, so the write goes into the failure branch.
     const isDestroyed = [compare.value(key, '=', tombstone)];
-    await this.#txn(ttl * (1 + touchSlack), false, (lease) => {
+    await this.#txn(write.leaseTtl, false, (lease) => {
       const put = op.put(key, text, { lease });
       if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
       const isEnded = [compare.value(userKey, '=', ended)];
       const puts = [put, op.put(userKey, '', { lease })];
       return { compare: isDestroyed, failure: [op.txn({ compare: isEnded, failure: puts })] };
     });
-    this.#recordWrite(id, ttl);
+    this.#recordWrite(id, write);
   }
 
-  /** Resets the TTL of a session, if it exists. */
+  /**
+   * Stores the cookie of a session and resets its TTL, if it exists. The other fields stay as they
+   * are stored, because a concurrent request may have changed them.
+   */
   async touch(id: string, session: WithCookie): Promise<void> {
-    const ttl = this.#ttlOf(session);
-    if (ttl <= 0) return;
-    const last = this.#lastWrites.get(id);
-    if (last?.ttl === ttl && Math.abs(this.#db.clock.wallMs() - last.atMs) < ttl * touchSlack * 1_000) return;
+    const write = this.#writeOf(session);
+    const maxAge = maxAgeOf(session);
+    // With a positive `maxAge`, only this response is late, and other requests may have renewed the session.
+    if (write.ttl <= 0) return (maxAge ?? 1) > 0 ? undefined : this.delete(id);
+    if (isRedundant(write, this.#lastWrites.get(id))) return;
     const key = prefix + id;
     const userKey = this.#userKeyOf(id, session);
-    const isTouched = await this.#txn(ttl * (1 + touchSlack), true, (lease) => ({
+    const cookie: unknown = JSON.parse(JSON.stringify(session.cookie));
+    const [stored] = (await this.#db.kv.get(key, {}, valuesOnly(this.#call))).kvs;
+    const fields: WithCookie | null = JSON.parse(stored?.value.toString() ?? tombstone);
+    if (stored === undefined || fields === null) return;
+    // A concurrent request has changed `maxAge`, as for "remember me", and this one has not.
+    const known = this.#knownMaxAges.get(session);
+    if (known !== undefined && known.maxAge === maxAge && maxAgeOf(fields) !== maxAge) return;
+    const isTouched = await this.#txn(write.leaseTtl, true, (lease) => ({
       compare: [compare.value(key, '!=', tombstone)],
       success: [
-        op.put(key, '', { lease, ignoreValue: true }),
+        op.txn({
+          compare: [compare.modRevision(key, '=', stored.modRevision)],
+          success: [op.put(key, JSON.stringify({ ...fields, cookie }), { lease })],
+          // A write since the read has stored a cookie that is as recent as this one.
+          failure: [op.put(key, '', { lease, ignoreValue: true })],
+        }),
         ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
       ],
     }));
-    if (isTouched) this.#recordWrite(id, ttl);
+    if (isTouched) this.#recordWrite(id, write);
   }
 
   /** Replaces a session with a tombstone. */
@@ -193,6 +227,22 @@ export class SessionRecords {
   }
 
   /**
+   * Handles a `set` whose cookie date has passed. Unless the application assigned that date, the
+   * session keeps its lease, so the write neither ends, extends nor revives it. The next `touch`
+   * indexes its user.
+   */
+  async #setPastDue(id: string, session: WithCookie): Promise<void> {
+    const [key, text, expiryMs] = [prefix + id, JSON.stringify(session), expiryMsOf(session)];
+    if (!isRenewedByResponse(session)) {
+      const stored = await this.get(id);
+      if (stored === undefined || expiryMsOf(stored) !== expiryMs) return this.delete(id);
+    }
+    this.#lastWrites.delete(id);
+    const success = [op.put(key, text, { ignoreLease: true })];
+    await this.#db.kv.txn({ compare: [compare.value(key, '!=', tombstone)], success }, this.#call);
+  }
+
+  /**
    * Runs a transaction under a lease of `ttl` seconds. `writesOn` is the outcome of the comparison
    * whose branch uses the lease. Returns whether that branch ran.
    */
@@ -209,18 +259,27 @@ export class SessionRecords {
     return user === '' ? undefined : userKeyPrefix(user) + id;
   }
 
-  /** Rounds to whole seconds, so that sessions with the same `maxAge` get the same TTL. */
-  #ttlOf({ cookie: { expires } }: WithCookie): number {
-    return expires ? Math.ceil((new Date(expires).getTime() - Date.now()) / 1_000) : this.#ttl;
+  #writeOf(session: WithCookie): Write {
+    const expiryMs = expiryMsOf(session);
+    // Rounds to whole seconds, so that sessions with the same `maxAge` get the same TTL.
+    const ttl = expiryMs === undefined ? this.#ttl : Math.ceil((expiryMs - Date.now()) / 1_000);
+    const slack = touchSlack * Math.max(ttl, maxAgeOf(session) ?? 0);
+    const leaseTtl = Math.min(ttl + slack, ttlMax);
+    return { ttl, leaseTtl, settings: settingsOf(session), atMs: this.#db.clock.wallMs() };
   }
 
-  #recordWrite(id: string, ttl: number): void {
+  #recordWrite(id: string, write: Write): void {
     this.#lastWrites.delete(id);
-    this.#lastWrites.set(id, { ttl, atMs: this.#db.clock.wallMs() });
+    this.#lastWrites.set(id, write);
     if (this.#lastWrites.size <= lastWritesMax) return;
     const [oldest] = this.#lastWrites.keys();
     this.#lastWrites.delete(oldest!);
   }
+}
+
+/** Returns true if the last write has the same effect, except for the slack of its lease. */
+function isRedundant({ ttl, settings, atMs }: Write, last: Write | undefined): boolean {
+  return last?.ttl === ttl && last.settings === settings && Math.abs(atMs - last.atMs) < ttl * touchSlack * 1_000;
 }
 
 /** Throws TypeError for an invalid user id: all objects, for example, would map to one user. */
