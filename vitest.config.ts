@@ -92,7 +92,7 @@ const unit = {
   name: 'unit',
   // Reloading the imported modules for each file would take as long as the tests themselves.
   isolate: false,
-  include: ['packages/*/src/**/*.test.ts'],
+  include: ['packages/*/src/**/*.test.ts', 'test/adapters/*.test.ts'],
   exclude: [simulatorUnitTests],
 };
 

@@ -1,0 +1,87 @@
+/**
+ * Sends random calls through unstorage, once to its memory driver and once to two replicas of
+ * `quorateDriver`. docs/recipes.md lists the intended differences.
+ */
+import type { Timer } from '@quorate/base';
+import { fuzz, fuzzing } from '@quorate/base/testing';
+import { quorateDriver } from '@quorate/recipes/unstorage';
+import fc from 'fast-check';
+import { createStorage, type Driver, type Storage, type StorageValue, snapshot } from 'unstorage';
+import memoryDriver from 'unstorage/drivers/memory';
+import { expect, test } from 'vitest';
+import { TimedCluster, useFakeDate } from './timed-cluster.ts';
+
+useFakeDate();
+
+const key = fc.constantFrom('a', 'a:b', 'a/b/ü', 'ab', 'mount:a', 'mount:a:b');
+const base = fc.constantFrom('', 'a', 'a:b', 'mount', 'mount:a');
+const value = fc.constantFrom<StorageValue>('text', '', '1', 0, false, null, { list: [1] });
+// Below 20 seconds, keys share no leases and expire on time.
+const options = fc.record({ ttl: fc.constantFrom(undefined, 0, 2, 15, 1e10 + 1, Number.POSITIVE_INFINITY) });
+const items = fc.uniqueArray(fc.record({ key, value, options }), { selector: (item) => item.key });
+const bytes = fc.uint8Array({ max: 127, maxLength: 3 }).map((array) => Buffer.from(array));
+const callOf = (method: keyof Storage, ...args: fc.Arbitrary<unknown>[]) =>
+  fc.record({ method: fc.constant(method), args: fc.tuple(...args) });
+const call = fc.oneof(
+  { weight: 3, arbitrary: callOf('setItem', key, value, options) },
+  callOf('setItems', items),
+  callOf('setItemRaw', key, bytes, options),
+  callOf('setMeta', key, fc.constant({ owner: 'ada' })),
+  callOf('getItem', key),
+  callOf('getItems', fc.array(key, { maxLength: 3 })),
+  callOf('getItemRaw', key),
+  callOf('getMeta', key),
+  callOf('hasItem', key),
+  callOf('getKeys', base, fc.record({ maxDepth: fc.constantFrom(undefined, 0, 1) })),
+  callOf('removeItem', key, fc.record({ removeMeta: fc.boolean() })),
+  callOf('clear', base),
+);
+const step = fc.record({ waitMs: fc.constantFrom(0, 0, 2_000, 2_001, 15_000), replica: fc.nat(1), call });
+
+test('quorateDriver behaves like the memory driver with TTLs', fuzzing, async () => {
+  await fuzz(
+    fc.tuple(fc.constantFrom(0, 5), fc.array(step, { maxLength: 30, size: 'max' })),
+    60,
+    async ([ttl, steps]) => {
+      const cluster = new TimedCluster();
+      const reference = storageOf(() => expiringMemoryDriver(cluster, ttl));
+      const replicas = [cluster.client(), cluster.client()].map((db) =>
+        storageOf((base) => quorateDriver(db, { base, ttl })),
+      );
+      for (const { waitMs, replica, call } of steps) {
+        cluster.wait(waitMs);
+        const send = async (storage: Storage): Promise<unknown> => {
+          const result = await Reflect.apply(storage[call.method], storage, call.args);
+          return call.method === 'getKeys' ? result.sort() : result;
+        };
+        const expected = await send(reference);
+        expect(await send(replicas[replica]!)).toEqual(expected);
+      }
+      expect(await snapshot(replicas[0]!, '')).toEqual(await snapshot(reference, ''));
+    },
+  );
+});
+
+function storageOf(driver: (base: string) => Driver): Storage {
+  return createStorage({ driver: driver('root') }).mount('mount', driver('mounted'));
+}
+
+/** The memory driver ignores `ttl`, and returns the type that was written instead of the one asked for. */
+function expiringMemoryDriver(cluster: TimedCluster, ttlDefault: number): Driver {
+  const driver = memoryDriver();
+  const timers = new Map<string, Timer>();
+  const setItem: Driver['setItem'] = (name, item, { ttl = ttlDefault } = {}) => {
+    timers.get(name)?.cancel();
+    if (ttl > 0)
+      timers.set(
+        name,
+        cluster.after(ttl, () => driver.removeItem!(name, {})),
+      );
+    return driver.setItem!(name, String(item), {});
+  };
+  const getItemRaw = (name: string): Buffer | null => {
+    const text = driver.getItem(name) as string | null;
+    return text === null ? null : Buffer.from(text);
+  };
+  return { ...driver, setItem, setItemRaw: setItem, getItemRaw };
+}
