@@ -24,6 +24,7 @@ export {
   parseOptions,
   parseStrictOptions,
 } from './common/check-options.ts';
+export { eagerGenerator } from './common/eager-generator.ts';
 export { isLeaseNotFound, isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
 export { callListener, warn, warnOnce } from './common/listener.ts';

@@ -21,7 +21,10 @@ const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
 
 /** Returns parsed call options with the mark. */
 export function valuesOnly(call: CallOptions = noOptions): CallOptions {
-  return call === noOptions ? onlyMark : ({ ...call, [mark]: true } as MarkedOptions);
+  if (call === noOptions) return onlyMark;
+  // A spread with a symbol key takes 2 µs.
+  const { timeoutMs, signal, retry, endpoint, requireLeader } = call;
+  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
 }
 
 export function isValuesOnly(call: MarkedOptions): boolean {
