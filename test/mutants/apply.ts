@@ -103,9 +103,9 @@ export const apply: readonly Mutant[] = [
     {
       id: 'lease-revoked-in-many-revisions',
       fault: 'The keys of a lease are deleted in separate revisions, so a reader can see a partial deletion.',
-      from: 'yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax), keysMax);',
+      from: 'yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax));',
       to: `for (const key of sorted) {
-        yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, [key], keysMax), keysMax);
+        yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, [key], keysMax));
       }`,
     },
     {

@@ -123,7 +123,7 @@ export const store: readonly Mutant[] = [
     {
       id: 'rows-vanish-during-commit',
       fault: 'Changes are invisible to readers while their commit is in progress.',
-      from: 'return this.#committing.of(bucket)?.get(key);',
+      from: 'return this.#committing.get(bucket, key);',
       to: 'return undefined;',
     },
   ]),

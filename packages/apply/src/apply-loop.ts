@@ -106,6 +106,13 @@ export interface ApplySlice {
   readonly keys: number;
 }
 
+/**
+ * One {@link ApplyLoop.apply} call stops between entries once it has staged this much, so that its
+ * caller can wait for a commit. Small entries can stage a lot, as when many leases expire together.
+ */
+const callRowsMax = 10_000;
+const callBytesMax = 8 * 1024 * 1024;
+
 /** An entry that is being applied. */
 interface OpenEntry {
   readonly entry: Entry;
@@ -172,9 +179,9 @@ export class ApplyLoop {
 
   /**
    * Applies committed entries, skipping those covered by the consistent index. The rest must follow
-   * it without a gap. Returns false if a long entry is unfinished; call again with the same entries
-   * on a later event loop iteration. Throws only FatalError and its subclasses, after which the
-   * loop is unusable.
+   * it without a gap. Returns false if it stopped early, within a long entry or after staging many
+   * rows; call again with the same entries on a later event loop iteration. Throws only FatalError
+   * and its subclasses, after which the loop is unusable.
    */
   apply(entries: readonly Entry[]): boolean {
     if (this.#open === undefined) this.#chain.begin();
@@ -186,9 +193,13 @@ export class ApplyLoop {
   }
 
   #applyAll(entries: readonly Entry[]): boolean {
+    const backend = this.#backend;
+    const rowsMax = backend.stagedCount + callRowsMax;
+    const bytesMax = backend.stagedBytes + callBytesMax;
     if (this.#open !== undefined && !this.#resume(this.#open)) return false;
     for (const entry of entries) {
       if (entry.index <= this.#index.index) continue;
+      if (backend.stagedCount >= rowsMax || backend.stagedBytes >= bytesMax) return false;
       this.#applyEntry(entry);
       if (this.#open !== undefined && !this.#resume(this.#open)) return false;
     }

@@ -133,11 +133,7 @@ export class BackendApplier implements Applier {
     mustHaveKey(request.key);
     const keysMax = this.#keysMax;
     const limit = new ResponseLimit(responseBytesMax);
-    const parts = yield* inLongWriteTxn(
-      this.#store,
-      (txn) => executeDeleteRange(txn, request, limit, keysMax),
-      keysMax,
-    );
+    const parts = yield* inLongWriteTxn(this.#store, (txn) => executeDeleteRange(txn, request, limit, keysMax));
     return limit.outcomeOf(parts);
   }
 
@@ -191,7 +187,7 @@ export class BackendApplier implements Applier {
     if (keys.length > 0) {
       const keysMax = this.#keysMax;
       const sorted = yield* inOrder(keys, keysMax);
-      yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax), keysMax);
+      yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax));
     }
     this.#leases.revoke(id);
     return this.#done();
@@ -235,11 +231,14 @@ function begin(steps: Steps<Outcome>): Outcome | Unfinished {
 }
 
 function* deleteKeys(txn: WriteTxn, keys: Iterable<Key>, keysMax: number): Steps<void> {
-  let count = 0;
+  let step: Key[] = [];
   for (const key of keys) {
-    txn.deleteRange(key, undefined);
-    if (++count % keysMax === 0) yield;
+    if (step.push(key) < keysMax) continue;
+    txn.deleteKeys(step);
+    step = [];
+    yield;
   }
+  txn.deleteKeys(step);
 }
 
 /** Sorts keys in byte order, in steps. */

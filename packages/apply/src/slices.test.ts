@@ -49,7 +49,7 @@ test.each([
     const restarted = await Machine.open({ backend: machine.backend.afterCrash() });
     expect(restarted.describe()).toBe(before);
   }
-  expect(slices).toBeGreaterThan(10);
+  expect(slices).toBeGreaterThan(8);
   expect(machine.loop).toMatchObject({ appliedIndex: 14, isWithinEntry: false });
   expect([...machine.results.keys()].slice(-2)).toEqual([50, 51]);
 

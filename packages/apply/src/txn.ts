@@ -55,7 +55,7 @@ export function* applyTxn(
     const responses = yield* readBranch(view, branch, limit, keysMax);
     return limit.outcomeOf({ op: 'txn', revision: view.revision, succeeded: branch.succeeded, responses });
   }
-  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, limit, keysMax), keysMax);
+  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, limit, keysMax));
   return limit.outcomeOf({ op: 'txn', revision: store.currentRevision, succeeded: branch.succeeded, responses });
 }
 

@@ -42,16 +42,12 @@ export function inWriteTxn<Request, Parts>(
   }
 }
 
-/** Like {@link inWriteTxn}, but for long writes that run in steps of about `keysMax` keys. */
-export function* inLongWriteTxn<Parts>(
-  store: ReplicatedStore,
-  write: (txn: WriteTxn) => Steps<Parts>,
-  keysMax: number,
-): Steps<Parts> {
+/** Like {@link inWriteTxn}, but for long writes that run in steps. */
+export function* inLongWriteTxn<Parts>(store: ReplicatedStore, write: (txn: WriteTxn) => Steps<Parts>): Steps<Parts> {
   const txn = store.write();
   try {
     const parts = yield* write(txn);
-    yield* txn.endInSteps(keysMax);
+    txn.end();
     return parts;
   } catch (error) {
     throw new FatalError('write failed after validation', { revision: store.currentRevision }, { cause: error });

@@ -33,11 +33,15 @@ export interface RowRange {
   readonly reverse?: boolean;
 }
 
-/** A batch of puts to one bucket, as parallel arrays. */
+/**
+ * A batch of puts to one bucket. The backend retains it until it is committed, and reads its rows
+ * on demand, so they must not change.
+ */
 export interface ManyPuts {
-  /** Keys in ascending order, within the length limit of {@link Backend.put}. */
-  readonly keys: readonly Key[];
-  readonly values: readonly Buffer[];
+  readonly count: number;
+  /** Keys ascend, and are within the length limit of {@link Backend.put}. */
+  keyAt(index: number): Key;
+  valueAt(index: number): Buffer;
   /** Total size of all keys and values. */
   readonly bytes: number;
 }
@@ -163,7 +167,7 @@ export interface Backend {
    * than 1977 bytes.
    */
   put(bucket: Bucket, key: Key, value: Buffer): void;
-  /** Stages many puts. This is fastest when their keys sort after all staged keys. */
+  /** Stages many puts in constant time and memory. Each batch slows down reads until its commit. */
   putAll(bucket: Bucket, puts: ManyPuts): void;
   /** Stages a removal. The key does not have to exist. */
   remove(bucket: Bucket, key: Key): void;
@@ -183,7 +187,10 @@ export interface Backend {
    * which caller started the commit.
    */
   onWriteFailure(report: (error: unknown) => void): void;
-  /** Number of distinct keys with staged changes that no commit has picked up yet. */
+  /**
+   * Number of keys with staged changes that no commit has picked up yet. A key counts again if it
+   * changes in or after a later {@link putAll}.
+   */
   readonly stagedCount: number;
   /** Total size of the staged keys and values. */
   readonly stagedBytes: number;

@@ -21,7 +21,7 @@ class ScriptedEngine implements Engine {
   }
   write(changes: Parameters<Engine['write']>[0]): Commit {
     const write = {
-      keys: [...changes.of(buckets.key)!.keys()],
+      keys: [...changes.all()].filter(([id]) => id === buckets.key.id).map(([, key]) => key),
       done: new Deferred<void>(),
       durable: new Deferred<void>(),
     };

@@ -22,6 +22,13 @@ const cachedBytesMax = 2 * 1024 * 1024;
  * its deadline.
  */
 const behindBatches = 4;
+/**
+ * Under a memory limit, writers must also wait while the staged and committing rows together take
+ * the memory of this many batches. A large write is thus committed before the next one is applied.
+ */
+const uncommittedBatches = 8;
+/** The memory of an uncommitted row beyond its key and value. */
+const rowOverheadBytes = 128;
 
 export interface CommitScheduleOptions {
   readonly backend: Backend;
@@ -56,6 +63,8 @@ export class CommitSchedule {
   #durableMark: number;
   /** When the disk will have been idle for as long as the last commit took. */
   #diskIdleAtMs = 0;
+  /** The memory of the rows in the running commit. */
+  #committingBytes = 0;
   #timer: Timer | undefined;
   #deadline: Timer | undefined;
   /** The commit in progress. `#next` is the one queued behind it. */
@@ -87,7 +96,9 @@ export class CommitSchedule {
 
   /** Whether the store is falling behind, so that writers must wait for a commit to finish. */
   get isBehind(): boolean {
-    return this.#options.backend.stagedBytes >= behindBatches * this.#bytesMax;
+    const { backend, bytesMax = Number.POSITIVE_INFINITY } = this.#options;
+    if (backend.stagedBytes >= behindBatches * this.#bytesMax) return true;
+    return this.#committingBytes + stagedMemoryBytes(backend) >= uncommittedBatches * bytesMax;
   }
 
   /**
@@ -173,12 +184,14 @@ export class CommitSchedule {
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
     this.#watch(2);
+    this.#committingBytes = stagedMemoryBytes(this.#options.backend);
     try {
       await this.#options.backend.commit().durable;
     } catch (error) {
       this.#fail(error);
       throw error;
     } finally {
+      this.#committingBytes = 0;
       this.#deadline?.cancel();
       this.#deadline = undefined;
     }
@@ -219,4 +232,8 @@ export class CommitSchedule {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
+}
+
+function stagedMemoryBytes({ stagedBytes, stagedCount }: Backend): number {
+  return stagedBytes + rowOverheadBytes * stagedCount;
 }

@@ -1,7 +1,7 @@
 /** Cursors over committed rows, staged rows, and both merged, in key order. */
 import type { Key } from '@quorate/base';
 import type { Row, RowRange, RowVisit } from './backend.ts';
-import { lowerBound, type SortedMap } from './sorted-map.ts';
+import type { SortedEntries, SortedMap } from './sorted-map.ts';
 
 /** Iterates over the rows of a range. The caller must exhaust or close it synchronously. */
 export interface RowCursor {
@@ -18,18 +18,16 @@ export type Change = Buffer | null;
 export class MapCursor<V> {
   /** The current key, or undefined past the end. */
   key: Key | undefined;
-  readonly #map: SortedMap<V>;
-  readonly #keys: readonly Key[];
+  readonly #map: SortedEntries<V>;
   readonly #low: number;
   readonly #high: number;
   readonly #step: number;
   #at: number;
 
-  constructor(map: SortedMap<V>, range: RowRange) {
+  constructor(map: SortedEntries<V>, range: RowRange) {
     this.#map = map;
-    this.#keys = map.keys();
-    this.#low = lowerBound(this.#keys, range.from);
-    this.#high = range.to === undefined ? this.#keys.length : lowerBound(this.#keys, range.to);
+    this.#low = map.rankOf(range.from);
+    this.#high = map.rankOf(range.to);
     this.#step = range.reverse === true ? -1 : 1;
     this.#at = range.reverse === true ? this.#high - 1 : this.#low;
     this.key = this.#keyHere();
@@ -46,7 +44,7 @@ export class MapCursor<V> {
   }
 
   #keyHere(): Key | undefined {
-    return this.#at >= this.#low && this.#at < this.#high ? this.#keys[this.#at] : undefined;
+    return this.#at >= this.#low && this.#at < this.#high ? this.#map.keyAt(this.#at) : undefined;
   }
 }
 

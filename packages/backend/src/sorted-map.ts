@@ -6,8 +6,18 @@
  */
 import type { Key } from '@quorate/base';
 
+/** Read access to entries in key order. Ranks are valid until the next change. */
+export interface SortedEntries<V> {
+  get(key: Key): V | undefined;
+  /** Returns the number of keys before `key`, or of all keys if it is undefined. */
+  rankOf(key: Key | undefined): number;
+  keyAt(rank: number): Key;
+  /** Visits all entries, in no particular order. */
+  forEach(visit: (key: Key, value: V) => void): void;
+}
+
 /** A sorted map whose values must not be undefined. */
-export class SortedMap<V> {
+export class SortedMap<V> implements SortedEntries<V> {
   /** Keys in ascending order. */
   #keys: Key[] = [];
   /** The value of each key in #keys, or undefined if it was deleted. */
@@ -53,18 +63,6 @@ export class SortedMap<V> {
     return former;
   }
 
-  /**
-   * Appends ascending `keys` and their values. Returns false, without changing anything, unless
-   * they all sort after the last key.
-   */
-  append(keys: readonly Key[], values: readonly V[]): boolean {
-    if (keys.length === 0) return true;
-    if (this.#keys.length > 0 && keys[0]! <= this.#keys[this.#keys.length - 1]!) return false;
-    this.#keys = this.#keys.concat(keys);
-    this.#values = this.#values.concat(values);
-    return true;
-  }
-
   /** Deletes a key and returns whether it existed. */
   delete(key: Key): boolean {
     const at = this.#find(key);
@@ -79,6 +77,15 @@ export class SortedMap<V> {
   keys(): readonly Key[] {
     if (this.#tail.size > 0 || this.#deletedCount > 0) this.#tidy();
     return this.#keys;
+  }
+
+  rankOf(key: Key | undefined): number {
+    const keys = this.keys();
+    return key === undefined ? keys.length : lowerBound(keys, key);
+  }
+
+  keyAt(rank: number): Key {
+    return this.keys()[rank]!;
   }
 
   /** Iterates over the live entries in no particular order. */

@@ -57,7 +57,7 @@ class Harness {
   }
 
   #settle(): void {
-    for (const [key, change] of this.#taken?.of(buckets.key)?.entries() ?? []) {
+    for (const [, key, change] of this.#taken?.all() ?? []) {
       if (change === null) this.store.delete(key);
       else this.store.set(key, change);
     }

@@ -1,40 +1,59 @@
 /**
  * Holds changes that are staged or being committed. Readers check here first, so a change is
- * continuously visible from the moment it is staged. Within a layer, only the last change to each
- * key is kept.
+ * continuously visible from the moment it is staged. The newest change to a key takes precedence.
  */
 import { invariant, type Key } from '@quorate/base';
 import type { ManyPuts, RowRange } from './backend.ts';
 import { type Bucket, bucketIdMax } from './buckets.ts';
+import { PutBatch } from './put-batch.ts';
 import { type Change, MapCursor, MergedCursor, type RowCursor } from './row-cursor.ts';
-import { SortedMap } from './sorted-map.ts';
+import { type SortedEntries, SortedMap } from './sorted-map.ts';
 
-/** The changes that one commit writes. */
+const noSegments: readonly SortedEntries<Change>[] = [];
+
+/**
+ * The changes that one commit writes. A bucket's changes are a sequence of segments: its batches of
+ * puts, and maps with the individual changes between them.
+ */
 export class ChangeSet {
-  /** Changes, indexed by bucket id. */
-  readonly #buckets: (SortedMap<Change> | undefined)[] = new Array(bucketIdMax + 1).fill(undefined);
+  /** Each bucket's segments, oldest first, indexed by bucket id. */
+  readonly #segments: (SortedEntries<Change>[] | undefined)[] = new Array(bucketIdMax + 1).fill(undefined);
+  /** Each bucket's last segment, if that is a map. */
+  readonly #maps: (SortedMap<Change> | undefined)[] = new Array(bucketIdMax + 1).fill(undefined);
   /** Number of changed keys. */
   count = 0;
   /** Total size of the changed keys and their values. */
   bytes = 0;
 
-  /** Returns the changes to one bucket, or undefined if there are none. */
-  of(bucket: Bucket): SortedMap<Change> | undefined {
-    return this.#buckets[bucket.id];
+  /** Returns the segments of one bucket, oldest first. */
+  of(bucket: Bucket): readonly SortedEntries<Change>[] {
+    return this.#segments[bucket.id] ?? noSegments;
   }
 
-  /** Yields each changed bucket with its changes, in id order. */
-  *perBucket(): Generator<[bucketId: number, changes: SortedMap<Change>]> {
-    for (let id = 0; id < this.#buckets.length; id++) {
-      const changes = this.#buckets[id];
-      if (changes !== undefined) yield [id, changes];
+  /** Returns the newest change to `key`, or undefined if there is none. */
+  get(bucket: Bucket, key: Key): Change | undefined {
+    const segments = this.of(bucket);
+    for (let at = segments.length - 1; at >= 0; at--) {
+      const change = segments[at]!.get(key);
+      if (change !== undefined) return change;
+    }
+    return undefined;
+  }
+
+  /** Yields each segment with its bucket, in id order and then oldest first. */
+  *perBucket(): Generator<[bucketId: number, changes: SortedEntries<Change>]> {
+    for (let id = 0; id < this.#segments.length; id++) {
+      for (const segment of this.#segments[id] ?? noSegments) yield [id, segment];
     }
   }
 
-  /** Yields every change, grouped by bucket. */
+  /** Yields every change, in the order of {@link perBucket}. */
   *all(): Generator<[bucketId: number, key: Key, change: Change]> {
     for (const [bucketId, changes] of this.perBucket()) {
-      for (const [key, change] of changes.entries()) yield [bucketId, key, change];
+      for (let rank = 0, end = changes.rankOf(undefined); rank < end; rank++) {
+        const key = changes.keyAt(rank);
+        yield [bucketId, key, changes.get(key) as Change];
+      }
     }
   }
 
@@ -42,18 +61,16 @@ export class ChangeSet {
     this.setIn(bucket.id, key, change);
   }
 
-  setAll(bucket: Bucket, { keys, values, bytes }: ManyPuts): void {
-    const changes = this.#buckets[bucket.id] ?? this.#begin(bucket.id);
-    if (changes.append(keys, values)) {
-      this.count += keys.length;
-      this.bytes += bytes;
-    } else {
-      for (let i = 0; i < keys.length; i++) this.set(bucket, keys[i]!, values[i]!);
-    }
+  setAll(bucket: Bucket, puts: ManyPuts): void {
+    if (puts.count === 0) return;
+    this.#addSegment(bucket.id, new PutBatch(puts));
+    this.#maps[bucket.id] = undefined;
+    this.count += puts.count;
+    this.bytes += puts.bytes;
   }
 
   setIn(bucketId: number, key: Key, change: Change): void {
-    const changes = this.#buckets[bucketId] ?? this.#begin(bucketId);
+    const changes = this.#maps[bucketId] ?? this.#begin(bucketId);
     const former = changes.exchange(key, change);
     if (former === undefined) {
       this.count++;
@@ -66,8 +83,14 @@ export class ChangeSet {
 
   #begin(bucketId: number): SortedMap<Change> {
     const changes = new SortedMap<Change>();
-    this.#buckets[bucketId] = changes;
+    this.#addSegment(bucketId, changes);
+    this.#maps[bucketId] = changes;
     return changes;
+  }
+
+  #addSegment(bucketId: number, segment: SortedEntries<Change>): void {
+    this.#segments[bucketId] ??= [];
+    this.#segments[bucketId].push(segment);
   }
 }
 
@@ -99,9 +122,9 @@ export class WriteBuffer {
 
   /** Returns the latest buffered change to `key`, or undefined if the store must be consulted. */
   get(bucket: Bucket, key: Key): Change | undefined {
-    const staged = this.#staged.of(bucket)?.get(key);
+    const staged = this.#staged.get(bucket, key);
     if (staged !== undefined || this.#committing === undefined) return staged;
-    return this.#committing.of(bucket)?.get(key);
+    return this.#committing.get(bucket, key);
   }
 
   /**
@@ -110,8 +133,7 @@ export class WriteBuffer {
    */
   cursor(bucket: Bucket, range: RowRange, committed: () => RowCursor): RowCursor {
     const overlays: MapCursor<Change>[] = [];
-    for (const changes of [this.#staged.of(bucket), this.#committing?.of(bucket)]) {
-      if (changes === undefined) continue;
+    for (const changes of [...(this.#committing?.of(bucket) ?? noSegments), ...this.#staged.of(bucket)].reverse()) {
       const cursor = new MapCursor(changes, range);
       if (cursor.key !== undefined) overlays.push(cursor);
     }

@@ -19,6 +19,7 @@ import type {
   RangeOptions,
   RangeResult,
   ReadTxn,
+  SizeVisit,
   StoredVersion,
 } from './types.ts';
 
@@ -72,6 +73,10 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
     return versionsOf(this, key, end, options);
   }
 
+  sizes(key: Key, end: Key | undefined, visit: SizeVisit, revision = 0): void {
+    visitSizes(this, key, end, visit, revision);
+  }
+
   recordOf(id: number, revision: number): Buffer {
     return recordAt(this, id, revision);
   }
@@ -121,6 +126,20 @@ export function versionsOf(
   options: RangeOptions,
 ): RangeResult<StoredVersion> {
   return collect(source, key, end, options, readVersion);
+}
+
+/** Implements {@link ReadTxn.sizes}. */
+export function visitSizes(source: RangeSource, key: Key, end: Key | undefined, visit: SizeVisit, asked: number): void {
+  const at = revisionOf(source, asked);
+  const { index } = source;
+  if (end === undefined || end === '') {
+    const id = index.find(key, at);
+    if (id !== none) visit(key.length, index.versions.sizeBytes(id) - checksumBytes);
+    return;
+  }
+  index.ascend({ from: key, to: end === '\0' ? undefined : end, at }, (id, position) =>
+    visit(position.leaf.keyLengthAt(position.index), index.versions.sizeBytes(id) - checksumBytes),
+  );
 }
 
 /** Implements {@link ReadTxn.recordOf}. */

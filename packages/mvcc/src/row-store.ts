@@ -6,6 +6,7 @@ import {
   encodeKeyValue,
   type KeyValueFields,
   longLivedSlab,
+  Slab,
   sizeKeyValue,
   Writer,
   writeKeyValue,
@@ -13,9 +14,6 @@ import {
 import { revisionKeyLength, rowKey, writeRowKey } from './revision.ts';
 import { checksumBytes, RowReader, type StoredRow } from './row-checksum.ts';
 import type { Checksum } from './types.ts';
-
-/** The fields of a tombstone other than its key. */
-const deleted = { createRevision: 0, modRevision: 0, version: 0, value: emptyBytes, lease: 0n };
 
 /** Limits of one scan chunk, which ends with the row that reaches either of them. */
 export interface ScanLimits {
@@ -64,7 +62,18 @@ export class RowStore {
 
   /** Builds the row of a tombstone. */
   encodeTombstone(main: number, sub: number, key: Key): Buffer {
-    return this.#encode(main, sub, true, { ...deleted, key });
+    return this.#encode(main, sub, true, tombstoneOf(key));
+  }
+
+  /**
+   * Builds the rows of tombstones whose sub revisions count up from `firstSub`. They are adjacent,
+   * and fill an ArrayBuffer of their own.
+   */
+  encodeTombstones(main: number, firstSub: number, keys: readonly Key[]): Buffer[] {
+    const records = keys.map(tombstoneOf);
+    const sizeBytes = records.reduce((sum, record) => sum + checksumBytes + sizeKeyValue(record), 0);
+    const slab = new Slab(sizeBytes, sizeBytes);
+    return records.map((record, at) => this.#encode(main, firstSub + at, true, record, slab));
   }
 
   /** Stages a row. */
@@ -113,8 +122,8 @@ export class RowStore {
    * Encodes a row. The checksum field temporarily holds the last four bytes of the row key, so that
    * the row can be checksummed in place after the rest of the key.
    */
-  #encode(main: number, sub: number, tombstone: boolean, kv: KeyValueFields): Buffer {
-    const writer = new Writer(checksumBytes + sizeKeyValue(kv), this.#slab);
+  #encode(main: number, sub: number, tombstone: boolean, kv: KeyValueFields, slab = this.#slab): Buffer {
+    const writer = new Writer(checksumBytes + sizeKeyValue(kv), slab);
     const { buffer } = writer;
     const keyBytes = this.#keyBytes;
     const keyEnd = writeRowKey(keyBytes, main, sub, tombstone);
@@ -135,5 +144,9 @@ export class RowStore {
 
 /** Encodes the record of a delete event, which has only the key and mod revision. */
 export function encodeDeleted(key: Key, modRevision: number): Buffer {
-  return encodeKeyValue({ ...deleted, key, modRevision });
+  return encodeKeyValue({ key, createRevision: 0, modRevision, version: 0, value: emptyBytes, lease: 0n });
+}
+
+function tombstoneOf(key: Key): KeyValueFields {
+  return { key, createRevision: 0, modRevision: 0, version: 0, value: emptyBytes, lease: 0n };
 }

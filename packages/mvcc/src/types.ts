@@ -65,6 +65,9 @@ export interface StoredVersion extends KeyVersion {
   readonly sizeBytes: number;
 }
 
+/** Receives the sizes of a key and of its record. Returns false to stop the scan. */
+export type SizeVisit = (keyBytes: number, recordBytes: number) => boolean;
+
 /**
  * A read view at one revision. It stays valid across event loop iterations: later writes are
  * invisible, and once its revision is compacted, reads throw KvError `compacted`.
@@ -92,6 +95,11 @@ export interface ReadTxn {
    * changed since then must be scanned. Any step may throw the errors of {@link range}.
    */
   countInSteps(key: Key, end: Key, revision: number, keysMax: number): Steps<number>;
+  /**
+   * Passes the key length and record size of each key of a range at `revision` to `visit`, in key
+   * order, until it returns false. Reads only the index. Throws the errors of {@link range}.
+   */
+  sizes(key: Key, end: Key | undefined, visit: SizeVisit, revision?: number): void;
   /**
    * Returns a key's metadata without reading its row, or undefined if the key does not exist.
    * Throws KvError `compacted`.
@@ -130,6 +138,8 @@ export interface WriteTxn extends ReadTxn {
    * read and compacted, and readers see the previous state.
    */
   deleteInSteps(key: Key, end: Key | undefined, keysMax: number): Steps<number>;
+  /** Deletes distinct live keys in the given order, in less memory than individual deletes. */
+  deleteKeys(keys: readonly Key[]): void;
   /** Whether anything was written or deleted. */
   readonly changed: boolean;
   /** The changes so far, in order. */
@@ -139,8 +149,6 @@ export interface WriteTxn extends ReadTxn {
    * Call it once.
    */
   end(): void;
-  /** Like {@link end}, in steps of `rowsMax` rows. The last step makes the transaction visible. */
-  endInSteps(rowsMax: number): Steps<void>;
 }
 
 /** A read of the oldest or newest keys of a range. */

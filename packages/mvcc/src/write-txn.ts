@@ -4,9 +4,11 @@
  * their revision. Rows are buffered until end() stages them all, so a partial transaction never
  * reaches the backend.
  */
+import type { ManyPuts } from '@quorate/backend';
 import { finishSteps, invariant, type Key, type LeaseId, noLease, type Steps } from '@quorate/base';
 import type { Position } from './index/btree.ts';
 import type { TreeIndex } from './index/tree-index.ts';
+import { packTombstones } from './packed-tombstones.ts';
 import {
   countInSteps,
   type RangeSource,
@@ -15,8 +17,9 @@ import {
   type StoreParts,
   versionOf,
   versionsOf,
+  visitSizes,
 } from './read-txn.ts';
-import { rowKey } from './revision.ts';
+import { revisionKeyLength, rowKey } from './revision.ts';
 import { recordOf } from './row-checksum.ts';
 import { encodeDeleted } from './row-store.ts';
 import type {
@@ -27,14 +30,25 @@ import type {
   LeaseAttachments,
   RangeOptions,
   RangeResult,
+  SizeVisit,
   StoredVersion,
   WriteTxn,
 } from './types.ts';
 
 const noOptions: RangeOptions = {};
 
-/** A change and its row. The record is built lazily, because most changes have no watcher. */
-class StagedChange implements Change {
+/** Fewer tombstones than this take less memory individually than packed. */
+const packedKeysMin = 8;
+/** A transaction with this many changes is staged as one batch, whose rows are built on demand. */
+const batchChangesMin = 256;
+
+/** A change and its row. */
+interface RowChange extends Change {
+  readonly row: Buffer;
+}
+
+/** A single change. The record is built lazily, because most changes have no watcher. */
+class StagedChange implements RowChange {
   readonly type: 'put' | 'delete';
   readonly key: Key;
   readonly row: Buffer;
@@ -58,7 +72,7 @@ class StagedChange implements Change {
  * Shared initial list of changes. Most transactions have one change, and V8 would allocate 17 slots
  * on the first push to an empty array.
  */
-const noChanges: StagedChange[] = [];
+const noChanges: RowChange[] = [];
 
 /**
  * Created only by Store.write(). One is allocated per write, so it uses the `private` keyword
@@ -66,7 +80,7 @@ const noChanges: StagedChange[] = [];
  */
 export class StoreWriteTxn implements WriteTxn, RangeSource {
   readonly index: TreeIndex;
-  changes: StagedChange[] = noChanges;
+  changes: RowChange[] = noChanges;
   private readonly parts: StoreParts;
   private readonly leases: LeaseAttachments;
   /** Notifies the store that the transaction has ended. */
@@ -74,6 +88,8 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
   private readonly main: number;
   private open = true;
   private operations = 0;
+  /** Total size of the rows and their row keys. */
+  private stagedBytes = 0;
 
   constructor(parts: StoreParts, leases: LeaseAttachments, finish: (txn: StoreWriteTxn) => void) {
     this.index = parts.index;
@@ -107,6 +123,11 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     this.operations++;
     this.parts.metrics.ranges.add();
     return versionsOf(this, key, end, options);
+  }
+
+  sizes(key: Key, end: Key | undefined, visit: SizeVisit, revision = 0): void {
+    invariant(this.open, 'write transaction used after its end');
+    visitSizes(this, key, end, visit, revision);
   }
 
   recordOf(id: number, revision: number): Buffer {
@@ -179,32 +200,21 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     return this.deleteAll(key, end === undefined || end === '' ? `${key}\0` : end, keysMax);
   }
 
+  deleteKeys(keys: readonly Key[]): void {
+    invariant(this.open, 'write transaction used after its end');
+    // These count as individual deletes, as in etcd.
+    this.operations += keys.length;
+    this.parts.metrics.deletes.add(keys.length);
+    this.deleteEach(keys);
+  }
+
   end(): void {
     invariant(this.open, 'write transaction ended twice');
     this.open = false;
+    const { changes, main } = this;
     const { rows } = this.parts;
-    for (const { type, sub, row } of this.changes) rows.put(this.main, sub, type === 'delete', row);
-    this.complete();
-  }
-
-  *endInSteps(rowsMax: number): Steps<void> {
-    invariant(this.open, 'write transaction ended twice');
-    this.open = false;
-    const keys: Key[] = [];
-    const values: Buffer[] = [];
-    let bytes = 0;
-    for (const { type, sub, row } of this.changes) {
-      const key = rowKey(this.main, sub, type === 'delete');
-      keys.push(key);
-      values.push(row);
-      bytes += key.length + row.length;
-      if (sub % rowsMax === rowsMax - 1) yield;
-    }
-    this.parts.rows.putAll({ keys, values, bytes });
-    this.complete();
-  }
-
-  private complete(): void {
+    if (changes.length >= batchChangesMin) rows.putAll(batchOf(changes, main, this.stagedBytes));
+    else for (const { type, sub, row } of changes) rows.put(main, sub, type === 'delete', row);
     // etcd only counts transactions with more than one operation.
     if (this.operations > 1) this.parts.metrics.transactions.add();
     this.finish(this);
@@ -220,11 +230,25 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
       const keys: Key[] = [];
       const visit = (_id: number, position: Position): boolean => keys.push(position.key) > 0;
       from = this.index.ascend({ from, to, at: this.main }, visit, keysMax);
-      for (const found of keys) this.delete(found);
+      this.deleteEach(keys);
       count += keys.length;
       if (from !== undefined) yield;
     }
     return count;
+  }
+
+  private deleteEach(keys: readonly Key[]): void {
+    if (keys.length < packedKeysMin) {
+      for (const key of keys) this.delete(key);
+      return;
+    }
+    const { index, rows } = this.parts;
+    for (const [at, change] of packTombstones(rows, this.main, this.changes.length, keys).entries()) {
+      const key = keys[at]!;
+      index.setSizeBytes(index.tombstone(key, this.main, change.sub, change), change.row.length);
+      this.stage(change);
+      this.moveLease(key, noLease);
+    }
   }
 
   private delete(key: Key): void {
@@ -238,7 +262,8 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     this.moveLease(key, noLease);
   }
 
-  private stage(change: StagedChange): void {
+  private stage(change: RowChange): void {
+    this.stagedBytes += revisionKeyLength + Number(change.type === 'delete') + change.row.length;
     if (this.changes === noChanges) this.changes = [change];
     else this.changes.push(change);
   }
@@ -249,4 +274,13 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     if (before !== noLease) this.leases.detach(before, key);
     if (lease !== noLease) this.leases.attach(lease, key);
   }
+}
+
+function batchOf(changes: readonly RowChange[], main: number, bytes: number): ManyPuts {
+  return {
+    count: changes.length,
+    keyAt: (sub) => rowKey(main, sub, changes[sub]!.type === 'delete'),
+    valueAt: (sub) => changes[sub]!.row,
+    bytes,
+  };
 }

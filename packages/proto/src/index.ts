@@ -69,4 +69,4 @@ export { encodeHeaderPrefix, type HeaderPrefix, noPrefix } from './splice-pieces
 export { formatRpcError, goStatusName, Status, type StatusCode, type StatusName } from './status.ts';
 export { decodeWhole, UnknownFieldError } from './unknown-field.ts';
 export { emptyBytes, sizeBigint, sizeDelimited, sizeInt32, sizeInt64, sizeString, sizeUint32 } from './wire.ts';
-export { longLivedSlab, type Slab, Writer } from './writer.ts';
+export { longLivedSlab, Slab, Writer } from './writer.ts';

@@ -61,8 +61,8 @@ export class TestBackend implements Backend {
     this.#rows(bucket).set(key, value);
   }
 
-  putAll(bucket: Bucket, { keys, values }: ManyPuts): void {
-    for (const [i, key] of keys.entries()) this.put(bucket, key, values[i]!);
+  putAll(bucket: Bucket, puts: ManyPuts): void {
+    for (let i = 0; i < puts.count; i++) this.put(bucket, puts.keyAt(i), puts.valueAt(i));
   }
 
   remove(bucket: Bucket, key: Key): void {

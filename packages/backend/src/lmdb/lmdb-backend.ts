@@ -23,6 +23,7 @@ import type { BackendView, Commit, PinnedRows, Row, RowRange, RowSize, RowVisit 
 import { type Bucket, buckets } from '../buckets.ts';
 import { keyLengthMax } from '../buffered-backend.ts';
 import type { Engine } from '../engine.ts';
+import { PutBatch } from '../put-batch.ts';
 import { openValue, sealValue } from '../row-checksum.ts';
 import { type RowCursor, takeRows, visitRows } from '../row-cursor.ts';
 import type { ChangeSet } from '../write-buffer.ts';
@@ -147,8 +148,10 @@ export class LmdbEngine implements Engine {
     const describe = (): void => {
       for (const [bucketId, changed] of changes.perBucket()) {
         codec.bucketId = bucketId;
+        const spans = changed instanceof PutBatch ? new ValueSpans() : undefined;
         changed.forEach((key, value) => {
           if (value === null) database.remove(key);
+          else if (spans !== undefined) database.put(key, spans.of(sealValue(bucketId, key, value)));
           else database.put(key, sealValue(bucketId, key, value));
         });
       }
@@ -291,6 +294,23 @@ class KeyCodec {
   };
 
   readonly readKey = (source: Buffer, start: number, end: number): Key => source.toString('latin1', start + 1, end);
+}
+
+/**
+ * Passes values to lmdb in the form that its own encoders use: a buffer with `start` and `end`
+ * offsets, which lmdb reads during the call. It retains each value object until the commit, so the
+ * values of one buffer share an object instead of costing 100 bytes each.
+ */
+class ValueSpans {
+  #span: (Buffer & { start?: number; end?: number }) | undefined;
+
+  of(value: Buffer): Buffer {
+    if (value.length === 0) return value;
+    if (this.#span?.buffer !== value.buffer) this.#span = Buffer.from(value.buffer);
+    this.#span.start = value.byteOffset;
+    this.#span.end = value.byteOffset + value.length;
+    return this.#span;
+  }
 }
 
 /** Copies values out of lmdb's shared buffer, or returns views of it. */

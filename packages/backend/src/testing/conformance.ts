@@ -84,17 +84,36 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.stagedBytes).toBe(2 + 2 + 3);
       });
 
-      test('from putAll are equivalent to individual puts, whether appended or interleaved', () => {
-        const stage = (text: string): void => {
-          const keys = [...text];
-          backend.putAll(buckets.key, { keys, values: keys.map((key) => bytes(`${key}!`)), bytes: 3 * keys.length });
+      test('from putAll are equivalent to individual puts, before and after their commit', async () => {
+        const stage = (keys: string, mark: string): void => {
+          const values = bytes([...keys].map((key) => key + mark).join(''));
+          const valueAt = (at: number): Buffer => values.subarray(2 * at, 2 * at + 2);
+          backend.putAll(buckets.key, {
+            count: keys.length,
+            keyAt: (at) => keys[at]!,
+            valueAt,
+            bytes: 3 * keys.length,
+          });
         };
         backend.put(buckets.key, 'b', bytes('old'));
-        stage('cde');
-        stage('abc');
-        stage('');
-        expect(show(backend.range(buckets.key, { from: '' }))).toEqual(['a=a!', 'b=b!', 'c=c!', 'd=d!', 'e=e!']);
-        expect([backend.stagedCount, backend.stagedBytes]).toEqual([5, 15]);
+        stage('cdefh', '1');
+        stage('abc', '2');
+        stage('', '3');
+        backend.remove(buckets.key, 'e');
+        backend.put(buckets.key, 'f', bytes('new'));
+        expect([backend.stagedCount, backend.stagedBytes]).toEqual([11, 33]);
+        const check = (): void => {
+          const range = (more: RowRange): string[] => show(backend.range(buckets.key, more));
+          expect(range({ from: '' })).toEqual(['a=a2', 'b=b2', 'c=c2', 'd=d1', 'f=new', 'h=h1']);
+          expect(range({ from: 'b', to: 'h', reverse: true })).toEqual(['f=new', 'd=d1', 'c=c2', 'b=b2']);
+          const values = [...'bcdefgi'].map((key) => backend.get(buckets.key, key)?.toString());
+          expect(values).toEqual(['b2', 'c2', 'd1', undefined, 'new', undefined, undefined]);
+        };
+        check();
+        const { done } = backend.commit();
+        check();
+        await done;
+        check();
       });
 
       test('are isolated per bucket', async () => {

@@ -104,6 +104,11 @@ export class PackedKeys {
     return this.skip === 0 ? own : this.#bytes.toString('latin1', at, at + this.skip) + own;
   }
 
+  keyLengthAt(index: number): number {
+    const long = this.#long.length > 0 ? this.#long[index] : undefined;
+    return long?.length ?? this.skip + this.#end(index) - this.#start(index);
+  }
+
   valueAt(index: number): number {
     return this.#words[this.#first + valuesAt + index]!;
   }

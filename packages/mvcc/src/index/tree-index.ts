@@ -77,13 +77,18 @@ export class TreeIndex {
     return id;
   }
 
-  /** Adds a tombstone and returns its id. The key must be alive. */
-  tombstone(key: Key, main: number, sub: number): number {
+  /**
+   * Adds a tombstone and returns its id. The key must be alive. `entry` is an existing object with
+   * this key and revision, which receives the id and is retained instead of a new one.
+   */
+  tombstone(key: Key, main: number, sub: number, entry?: Tombstone & { id: number }): number {
     const id = this.versions.take();
     const older = this.#setNewest(key, id, ~id, main);
     this.versions.setTombstone(id, main, sub, older);
+    if (entry !== undefined) entry.id = id;
     // A long key that is deleted again and again is kept once.
-    this.#tombstones.push({ key: key.length > packedMax ? this.#tree.seek(key).key : key, id, main });
+    if (key.length > packedMax) this.#tombstones.push({ key: this.#tree.seek(key).key, id, main });
+    else this.#tombstones.push(entry ?? { key, id, main });
     invariant(older !== none && !this.versions.isTombstone(older), 'tombstone for a key that is not live');
     return id;
   }

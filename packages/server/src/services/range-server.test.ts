@@ -72,6 +72,7 @@ function counting(view: ReadTxn): ReadTxn {
     countInSteps: (key, end, revision, keysMax) => view.countInSteps(key, end, revision, keysMax),
     rangeByCreation: () => undefined,
     versionOf: (key) => view.versionOf(key),
+    sizes: (key, end, visit, revision) => view.sizes(key, end, visit, revision),
   };
 }
 

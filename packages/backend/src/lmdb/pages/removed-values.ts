@@ -9,6 +9,7 @@
  */
 import { CorruptionError, type Key } from '@quorate/base';
 import { buckets } from '../../buckets.ts';
+import { PutBatch } from '../../put-batch.ts';
 import type { ChangeSet } from '../../write-buffer.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
@@ -59,9 +60,12 @@ export class RemovedValues {
   /** Returns the keys that `changes` removes from the key bucket. */
   in(changes: ChangeSet): Key[] {
     const keys: Key[] = [];
-    changes.of(buckets.key)?.forEach((key, value) => {
-      if (value === null) keys.push(key);
-    });
+    for (const segment of changes.of(buckets.key)) {
+      if (segment instanceof PutBatch) continue;
+      segment.forEach((key, value) => {
+        if (value === null) keys.push(key);
+      });
+    }
     return keys;
   }
 
