@@ -2,8 +2,9 @@
 import { inspect } from 'node:util';
 import type { Compare, ResponseHeader } from '@quorate/proto';
 import type { Bytes } from '../common/bytes.ts';
+import { parseOptions } from '../common/check-options.ts';
 import { deadlineError } from '../common/errors.ts';
-import { type Limits, withDefaultTimeout, within } from '../common/time-limits.ts';
+import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { traceLock } from '../common/tracing.ts';
 import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
@@ -62,11 +63,12 @@ export class Mutex {
    * it acquires a free lock and rejects for a held one.
    */
   async lock(limits: Limits = {}): Promise<void> {
-    if (limits?.timeoutMs === 0) {
-      if (await this.tryLock({ signal: limits.signal })) return;
+    const parsed = parseOptions('a call', limits, limitNames);
+    if (parsed.timeoutMs === 0) {
+      if (await this.tryLock({ signal: parsed.signal })) return;
       throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(this.#queue.name) });
     }
-    await traceLock(this.#queue.name, () => this.acquire(limits));
+    await traceLock(this.#queue.name, () => this.acquire(parsed));
   }
 
   /** Acquires the lock if it is free, and returns whether it did. Rejects without a quorum. */

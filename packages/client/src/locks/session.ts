@@ -1,7 +1,8 @@
 /** A session is a lease that is kept alive. Locks and election candidacies end with it. */
 import { KvError, type KvErrorCode } from '@quorate/proto';
+import { callNames } from '../calls/call-options.ts';
 import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
-import { checkNames, type OptionTable } from '../common/check-options.ts';
+import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import { newLeaseId, programName } from '../common/system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
@@ -96,8 +97,7 @@ export class Session implements Contender {
   static async open(space: Space, options: SessionOptions = {}): Promise<Session> {
     if (typeof space?.lease?.grant !== 'function')
       throw new TypeError('a session needs a client: Session.open(client)');
-    checkNames('a session', options, sessionNames);
-    const { ttl = ttlDefault, lease, ...call } = options;
+    const { ttl = ttlDefault, lease, ...call } = parseOptions('a session', options, sessionNames);
     warnOfMilliseconds('a session', ttl);
     const known = lease === undefined ? await grantLease(space, ttl, call) : await renewLease(space, lease, call);
     const keepAlive = space.lease.keepAlive(known.id, { validUntilMs: known.validUntilMs });
@@ -130,12 +130,13 @@ export class Session implements Contender {
    */
   async close(limits: Limits = {}): Promise<void> {
     this.orphan();
+    const parsed = parseOptions('a call', limits, limitNames, undefined, callNames);
     try {
       // Revoking is idempotent.
       const revoke = (call: Limits) => this.space.lease.revoke(this.lease, { ...call, retry: 'always' });
       // Passing the default as the call's timeout would override the client's own.
-      if (limits.timeoutMs !== undefined) await revoke(limits);
-      else await within(this.space, withDefaultTimeout(limits), (signal) => revoke({ signal }));
+      if (parsed.timeoutMs !== undefined) await revoke(parsed);
+      else await within(this.space, withDefaultTimeout(parsed), (signal) => revoke({ signal }));
     } catch (error) {
       if (!hasCode(error, 'leaseNotFound')) throw error;
     }

@@ -3,7 +3,7 @@ import { unlessAborted } from '@quorate/base';
 import type { Compare } from '@quorate/proto';
 import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
-import { checkArgumentCount, checkNames, type OptionTable } from '../common/check-options.ts';
+import { checkArgumentCount, type OptionTable, parseOptions } from '../common/check-options.ts';
 import { deadlineError } from '../common/errors.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { traceLock } from '../common/tracing.ts';
@@ -82,9 +82,9 @@ export async function withLock<Result>(
   options: LockOptions = {},
   ...extra: never[]
 ): Promise<Result> {
-  checkArguments('withLock', body, options, extra);
+  const parsed = parseArguments('withLock', body, options, extra);
   const ownName = copyBytes(name);
-  const acquired = await acquire(space, ownName, options, options.timeoutMs === 0 ? 'try' : 'wait');
+  const acquired = await acquire(space, ownName, parsed, parsed.timeoutMs === 0 ? 'try' : 'wait');
   if (acquired !== undefined) return run(acquired, body);
   throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(toBuffer(ownName).toString()) });
 }
@@ -105,15 +105,16 @@ export async function tryWithLock<Result>(
   options: LockOptions = {},
   ...extra: never[]
 ): Promise<TryLockResult<Result>> {
-  checkArguments('tryWithLock', body, options, extra);
-  const acquired = await acquire(space, name, options, 'try');
+  const parsed = parseArguments('tryWithLock', body, options, extra);
+  const acquired = await acquire(space, name, parsed, 'try');
   return acquired === undefined ? { isAcquired: false } : { isAcquired: true, value: await run(acquired, body) };
 }
 
-function checkArguments(what: string, body: unknown, options: LockOptions, extra: readonly unknown[]): void {
+function parseArguments(what: string, body: unknown, options: LockOptions, extra: readonly unknown[]): LockOptions {
   if (typeof body !== 'function') throw new TypeError(`${what} takes a function after the name of the lock`);
-  checkNames(what, options, lockNames);
+  const parsed = parseOptions(what, options, lockNames);
   checkArgumentCount(`${what}(name, body, options)`, extra);
+  return parsed;
 }
 
 /** Acquires the lock within the limits of `options`. Returns undefined when a try finds it held. */
