@@ -8,6 +8,7 @@ import { saveSnapshot } from './admin/snapshot-file.ts';
 import { type CallOptions, parseCallOptions } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
 import { callerAccess } from './calls/caller-access.ts';
+import { embeddedEndpoint } from './calls/calls.ts';
 import { PrefixingCaller } from './calls/prefixing-caller.ts';
 import { type Stubs, stubsOf } from './calls/stubs.ts';
 import { type Bytes, toBuffer } from './common/bytes.ts';
@@ -40,6 +41,7 @@ export class KeyServices extends ValueSpace {
 
   static {
     callerAccess.callerOf = (services) => (services as KeyServices).#caller;
+    callerAccess.isEmbedded = (services) => #caller in services && services.#caller.endpoints[0] === embeddedEndpoint;
   }
 
   /**

@@ -1,8 +1,12 @@
 /**
- * Gives the simulator the `Caller` of a client or an embedded member. A member of their class would
- * appear in the published declarations.
+ * Gives the simulator and the locks access to the `Caller` of a client or an embedded member. A
+ * member of their class would appear in the published declarations.
  */
 import type { Caller } from './caller.ts';
 
-/** `KeyServices` sets `callerOf` when it is loaded. */
-export const callerAccess = {} as { callerOf: (services: object) => Caller };
+/** `KeyServices` sets these when it is loaded. */
+export const callerAccess = {} as {
+  callerOf: (services: object) => Caller;
+  /** Returns true for a handle from `open()`, or a namespace of one. */
+  isEmbedded: (services: object) => boolean;
+};

@@ -9,6 +9,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { type Backoff, backoffDelayMs, unlessAborted } from '@quorate/base';
 import { RangeRequest, RequestOp } from '@quorate/proto';
+import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isLeaseNotFound, isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
@@ -57,6 +58,8 @@ const joinsMax = 2_000;
 /** Both grow with each failure, so that retries do not add to the load of a slow cluster. */
 const retryPause: Backoff = { initialMs: 100, maxMs: 1_000 };
 const joinTimeout: Backoff = { initialMs: 5_000, maxMs: 20_000 };
+/** Timeout of the read that confirms a lock whose lease may have run out. */
+const confirmTimeoutMs = 1_000;
 /** Up to this many keys of others are loaded without checking first that they are lock keys. */
 const uncheckedKeysMax = 8;
 /** A client copies a queue only if that costs each of its tickets at most this many keys. */
@@ -202,6 +205,28 @@ export class Ticket implements LeaseUser {
     this.#context ??= new AsyncResource('QuorateLock');
     if (this.#aborted !== undefined) this.#controller.abort(this.#aborted.reason);
     return this.#controller.signal;
+  }
+
+  /** True if the lease is certainly alive now. */
+  get hasLiveLease(): boolean {
+    return this.#lease.isAlive;
+  }
+
+  /**
+   * Rejects unless the lock is still held, although its lease has run out by this process's clock.
+   * Synchronous work also blocks an embedded member, which then cannot expire the lease. A key that
+   * still exists proves that the lock has had no other holder.
+   */
+  async confirmHeld(): Promise<void> {
+    const { space } = this.#locks;
+    const { key, revision } = this.position!;
+    if (callerAccess.isEmbedded(space)) {
+      // Not batched, so that the read starts before the member's overdue timers fire.
+      const read = await space.kv.get(key, { keysOnly: true }, { timeoutMs: confirmTimeoutMs }).catch(() => undefined);
+      if (read?.kvs[0]?.createRevision === revision) return;
+    }
+    this.abort(new LeaseLostError(this.#lease.id, 'expired'));
+    this.throwIfAborted();
   }
 
   /** Aborts the ticket if its lease ran out while synchronous work kept the timers from firing. */

@@ -248,3 +248,16 @@ test("runs the listeners of a lock's signal in the async context of its own call
   user.disable();
   expect(seen).toEqual(['ann', 'bob']);
 });
+
+test('unset options select the defaults, and a timeout of 0 may be a string', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const unset = { ttl: null, timeoutMs: null, signal: null } as never;
+  const session = await Session.open(client, { ttl: null, lease: null } as never);
+  const once = { timeoutMs: '0' } as never;
+  await client.withLock('lock', () => expect([...cluster.leases.values()]).toEqual([60, 10]), unset);
+  expect(await client.withLock('lock', () => 'held', once)).toBe('held');
+  const mutex = new Mutex(session, 'lock');
+  await mutex.lock(once);
+  expect(mutex.isHeld).toBe(true);
+});

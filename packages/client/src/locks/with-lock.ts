@@ -153,8 +153,8 @@ async function run<Result>(ticket: Ticket, body: (lock: AcquiredLock) => Result 
       token: position.revision,
       isOwner: () => isHeld(position),
     });
-    ticket.checkLease();
     ticket.throwIfAborted();
+    if (!ticket.hasLiveLease) await ticket.confirmHeld();
     return result;
   } catch (error) {
     throw isAbortBy(ticket.signal, error) ? ticket.signal.reason : error;
