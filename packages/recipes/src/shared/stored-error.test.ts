@@ -25,3 +25,28 @@ test('describes values that are not errors, and errors whose getters throw', () 
   const broken = Object.defineProperty(new Error(), 'message', { get: () => JSON.parse('{') });
   expect(storedError(broken)).toEqual({ message: 'the thrown value could not be converted to text' });
 });
+
+const refused = (address: string): Error => new Error(`connect ECONNREFUSED ${address}`);
+class QuotaError extends Error {}
+const circular = new AggregateError([]);
+circular.errors.push(circular);
+
+test.each([
+  [
+    Object.assign(new AggregateError([refused('::1'), refused('127.0.0.1')]), { code: 'ECONNREFUSED' }),
+    'AggregateError [ECONNREFUSED]: connect ECONNREFUSED ::1; connect ECONNREFUSED 127.0.0.1',
+  ],
+  [new Error('', { cause: refused('::1') }), 'Error: connect ECONNREFUSED ::1'],
+  [new QuotaError(), 'QuotaError'],
+  [Object.assign(new TypeError(), { message: undefined }), 'TypeError'],
+  [circular, 'AggregateError: AggregateError: AggregateError: AggregateError'],
+  ['', "'' was thrown instead of an error"],
+  [undefined, 'undefined was thrown instead of an error'],
+])('describes a thrown value that has no message: %#', (error, message) => {
+  expect(storedError(error).message).toBe(message);
+});
+
+test('describes a cause that has no message', () => {
+  const error = new Error('fetch failed', { cause: new AggregateError([refused('::1')]) });
+  expect(storedError(error).cause).toEqual({ message: 'AggregateError: connect ECONNREFUSED ::1' });
+});

@@ -15,8 +15,10 @@ const messageLengthMax = 16_000;
 const summaryLengthMax = 1_000;
 const stackLengthMax = 4_000;
 const causeDepthMax = 3;
+/** How many errors of an AggregateError its message lists. */
+const listedErrorsMax = 5;
 
-/** Never throws. The result holds at most about 23,000 characters. */
+/** Never throws, and never returns an empty message. The result holds at most about 23,000 characters. */
 export function storedError(error: unknown): StoredError {
   try {
     const record = withCauses(error, causeDepthMax);
@@ -30,11 +32,24 @@ export function storedError(error: unknown): StoredError {
 }
 
 function withCauses(error: unknown, depth: number): StoredError {
-  const value = error instanceof Error ? error.message : error;
   const lengthMax = depth === causeDepthMax ? messageLengthMax : summaryLengthMax;
-  const message = truncate(typeof value === 'string' ? value : inspect(value), lengthMax);
+  const message = truncate(messageOf(error, depth), lengthMax);
   if (!(error instanceof Error) || error.cause === undefined || depth === 0) return { message };
   return { message, cause: withCauses(error.cause, depth - 1) };
+}
+
+/** Describes an error without a message by its type, its code and the errors that it wraps. */
+function messageOf(error: unknown, depth: number): string {
+  const value = error instanceof Error ? error.message : error;
+  const text = typeof value === 'string' ? value : inspect(value);
+  if (value !== undefined && value !== null && text.trim() !== '') return text;
+  if (!(error instanceof Error)) return `${inspect(error)} was thrown instead of an error`;
+  const { name, code, errors, cause } = error as Error & { code?: unknown; errors?: unknown };
+  const type = (name === 'Error' ? error.constructor.name : name) || 'Error';
+  const label = typeof code === 'string' || typeof code === 'number' ? `${type} [${code}]` : type;
+  const wrapped = Array.isArray(errors) ? errors.slice(0, listedErrorsMax) : cause === undefined ? [] : [cause];
+  if (wrapped.length === 0 || depth === 0) return label;
+  return `${label}: ${wrapped.map((one) => messageOf(one, depth - 1)).join('; ')}`;
 }
 
 function truncate(text: string, lengthMax: number): string {
