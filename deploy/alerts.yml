@@ -132,7 +132,7 @@ groups:
           or max by (job, schedule) (quorate_schedule_waiting_seconds) > 300
         labels: { severity: warning }
         annotations:
-          summary: "schedule {{ $labels.schedule }} failed its last run, or a run cannot start"
+          summary: "schedule {{ $labels.schedule }} failed its last run, or a run is overdue"
           runbook: docs/monitoring.md#queue-and-schedule-metrics
 
   # These rules use the metrics of `kvctl standby run --listen-metrics`.

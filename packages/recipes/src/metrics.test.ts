@@ -53,7 +53,7 @@ test('exports the outcomes of a schedule, with each family once and names escape
 test('shows a schedule that is blocked by a handler that timed out', async () => {
   const { clock, db } = new QueueCluster();
   const options = { cron: '*/10 * * * * *', attemptTimeoutMs: 1_000, backoffMs: 0, onProblem() {} };
-  const stuck = schedule(db, 'a', options, () => new Promise(() => {}));
+  const stuck = schedule(db, 'a', { ...options, waitForTimedOutHandlers: true }, () => new Promise(() => {}));
   await clock.run(stuck.next!.getTime() - clock.wallMs() + 61_000);
   const samples = samplesOf(await exportMetrics([stuck]));
   expect(samples).toContain('quorate_schedule_failed_runs{schedule="a"} 0');

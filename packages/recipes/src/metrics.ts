@@ -22,7 +22,7 @@ const helpTexts = {
   quorate_queue_attempts_total: 'Attempts that have ended in this process, by outcome.',
   quorate_schedule_failed_runs: 'Runs that have failed their last attempt since a run completed.',
   quorate_schedule_last_success_timestamp_seconds: 'When a run last completed; 0 if none has.',
-  quorate_schedule_waiting_seconds: 'How long a run that is due has been waiting for a free handler.',
+  quorate_schedule_waiting_seconds: 'How long a run has been overdue, for any reason.',
   quorate_schedule_attempts_total: 'Attempts that have ended in this process, by outcome.',
 } as const;
 

@@ -268,6 +268,16 @@ describe('prepare', () => {
 });
 
 describe('ordering', () => {
+  test('computes delays from the corrected time after the clock was a year ahead', async () => {
+    const { clock, queue } = setUp();
+    const nowMs = clock.wallMs();
+    const wrongClock = vi.spyOn(clock, 'wallMs').mockReturnValue(nowMs + 365 * 86_400_000);
+    await queue.add('a');
+    wrongClock.mockRestore();
+    await queue.add('b', { id: 'b', delayMs: 1_000 });
+    expect(await queue.get('b')).toMatchObject({ readyAtMs: nowMs + 1_000 });
+  });
+
   test('does not let a delay of centuries block other delayed jobs', async () => {
     const { cluster, clock, queue, done, record, ids } = setUp();
     const place = 'queue/tasks/delayed/11160800000000000-4999-old';
@@ -349,16 +359,99 @@ describe('failures', () => {
     expect(await queue.counts()).toEqual({ ...empty, dead: 2 });
   });
 
-  test('keeps the slot of a handler that timed out, and reports one that stays stuck', async () => {
+  test.each([
+    [undefined, 10_100, 'is still running'],
+    [true, 15_000, 'still holds its slot'],
+  ])('with waitForTimedOutHandlers %s, frees the slot of a stuck handler at %i ms', async (wait, freedMs, text) => {
     const { cluster, clock, queue } = setUp();
-    await queue.addAll(['a', 'b'], { attempts: 1 });
+    await queue.addAll(['stuck', 'next'], { attempts: 1 });
     const startsMs: number[] = [];
-    cluster.work(() => startsMs.push(clock.nowMs()) && cluster.sleep(15_000), { attemptTimeoutMs: 100 });
+    const handler = ({ data }: Job<string>): unknown =>
+      startsMs.push(clock.nowMs()) && data === 'stuck' && cluster.sleep(15_000);
+    cluster.work(handler, { attemptTimeoutMs: 100, waitForTimedOutHandlers: wait });
     await clock.run(14_000);
-    expect(await queue.counts()).toEqual({ ...empty, ready: 1, dead: 1 });
+    expect(cluster.problems).toMatchObject([{ message: expect.stringContaining(text) }]);
     await clock.run(2_000);
-    expect(startsMs).toEqual([0, 15_000]);
-    expect(cluster.problems).toMatchObject([{ message: expect.stringContaining('still holds its slot') }, undefined]);
+    expect([startsMs, cluster.problems.slice(1)]).toEqual([[0, freedMs], [undefined]]);
+  });
+
+  test('does not report recovery from one problem while another remains', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { attempts: 1 });
+    cluster.work(() => cluster.sleep(60_000), { attemptTimeoutMs: 100 });
+    await clock.run(20_000);
+    for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    await clock.run(20_000);
+    const stuck = { message: expect.stringContaining('timed out') };
+    expect(cluster.problems).toMatchObject([stuck, { message: expect.stringContaining('expired') }, stuck]);
+    await clock.run(21_000);
+    expect(cluster.problems.slice(3)).toEqual([undefined]);
+  });
+
+  test.each(['throws', 'snoozes', 'throws in a full store'])(
+    'gives each attempt the data that was added, if the handler modifies it and %s',
+    async (how) => {
+      const cluster = new QueueCluster<{ amount: unknown }>();
+      const { clock, queue } = cluster;
+      await queue.add({ amount: 25 }, { id: 'a', attempts: 3, backoffMs: 100 });
+      cluster.isFull = how.endsWith('full store');
+      const amounts: unknown[] = [];
+      cluster.work((job) => {
+        amounts.push(job.data.amount);
+        job.data.amount = 2_500n;
+        job.isOwner().key.fill(0);
+        if (how !== 'snoozes') fail();
+        if (amounts.length === 3) throw new UnrecoverableError('failed');
+        job.snooze(100);
+      });
+      await clock.run(1_000);
+      cluster.isFull = false;
+      await clock.run(2_000);
+      expect(amounts).toEqual([25, 25, 25]);
+      expect(await queue.get('a')).toMatchObject({ state: 'dead', data: { amount: 25 }, error: { message: 'failed' } });
+    },
+  );
+
+  test('reports a failure once if the response is lost and another worker has completed the job', async () => {
+    const { cluster, clock, queue, done, record, failNextWrite } = setUp();
+    await queue.add('a', { backoffMs: 1 });
+    const handler = (job: Job<string>): unknown => {
+      if (job.attempt > 1) return record(job);
+      failNextWrite('after');
+      return fail();
+    };
+    cluster.work(handler);
+    await clock.run(0);
+    cluster.work(handler);
+    await clock.run(2_000);
+    expect([done, cluster.failures]).toMatchObject([['a'], [{ isDead: false }]]);
+  });
+
+  test.each([false, true])('does not report a failure after the claim is lost; response lost: %s', async (isLost) => {
+    const { cluster, clock, queue, failNextWrite } = setUp();
+    await queue.add('a', { attempts: 1 });
+    cluster.work(async () => {
+      await cluster.sleep(20_000);
+      if (isLost) failNextWrite('after');
+      fail();
+    });
+    await clock.run(100);
+    for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    await clock.run(30_000);
+    expect(cluster.failures).toMatchObject([{ isDead: true, error: { message: expect.stringMatching(/died$/) } }]);
+  });
+
+  test('honors a backoff of more than an hour, without doubling it', async () => {
+    const { cluster, clock, db, queue } = setUp();
+    const backoffMs = 6 * 3_600_000;
+    await queue.add('a', { id: 'a', backoffMs });
+    await db.json.put('queue/tasks/job/a', { ...(await db.json.get<object>('queue/tasks/job/a')), failed: 2 });
+    const failedMs = clock.wallMs();
+    cluster.work(fail);
+    await clock.run(100);
+    const delayMs = (await queue.get('a'))!.readyAtMs! - failedMs;
+    expect(delayMs).toBeGreaterThanOrEqual(backoffMs);
+    expect(delayMs).toBeLessThanOrEqual(1.25 * backoffMs);
   });
 
   test.each([false, true])('does not retry after an UnrecoverableError; store full: %s', async (isFull) => {
@@ -484,6 +577,50 @@ describe('onCompleted', () => {
     },
   );
 
+  test.each([
+    ['returns', false],
+    ['commits', false],
+    ['commits and throws', false],
+    ['commits', true],
+  ])('is not called for a cleared job whose handler %s; lease lost: %s', async (how, isLeaseLost) => {
+    const { cluster, clock, db, queue } = setUp();
+    await queue.add('a');
+    const events: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<void> => {
+      events.push(await queue.clear({ state: 'active' }));
+      if (isLeaseLost) for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+      if (how !== 'returns') await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps() });
+      if (how.endsWith('throws')) fail();
+    };
+    const report = (): unknown => events.push('reported');
+    const worker = queue.work(handler, { onCompleted: report, onFailed: report, onProblem() {} });
+    await clock.run(5_000);
+    await cluster.settle(worker.close());
+    expect([events, queue.attemptCounts, cluster.queueKeys]).toEqual([[1], { completed: 0, failed: 0 }, []]);
+  });
+
+  test.each([
+    ['the worker', true],
+    ['the handler', true],
+    ['the handler', false],
+  ])('is called once if %s loses the response to its commit; lease lost: %s', async (who, isLeaseLost) => {
+    const { cluster, clock, db, queue, failNextWrite } = setUp();
+    await queue.add('a');
+    const results: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<string> => {
+      await cluster.sleep(1_000);
+      failNextWrite('after');
+      const commit = () => db.kv.txn({ compare: [job.isOwner()], success: job.finishOps(who) }, { retry: 'always' });
+      if (who === 'the handler') await commit();
+      return who;
+    };
+    queue.work(handler, { onCompleted: ({ result }) => results.push(result), onProblem() {} });
+    await clock.run(1_001);
+    if (isLeaseLost) for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    await clock.run(5_000);
+    expect([results, queue.attemptCounts]).toEqual([[who], { completed: 1, failed: 0 }]);
+  });
+
   test.each([false, true])('is not called by a worker that has lost its claim; finishOps: %s', async (commits) => {
     const { cluster, clock, db, queue } = setUp();
     await queue.add('a', { backoffMs: 1 });
@@ -513,6 +650,19 @@ describe('close', () => {
     const error = await cluster.settle(worker.close({ timeoutMs }).catch((error: unknown) => error));
     expect([clock.nowMs(), error instanceof Error]).toEqual([expectedMs, timeoutMs !== undefined]);
     expect(await queue.get((await queue.list('delayed').next()).value!.id)).toMatchObject({ attempts: 1 });
+  });
+
+  test.each([
+    [undefined, 10_500],
+    [true, 20_000],
+  ])('with waitForTimedOutHandlers %s, waits until %i ms for a stuck handler', async (wait, expectedMs) => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a');
+    const options = { attemptTimeoutMs: 500, waitForTimedOutHandlers: wait };
+    const { worker } = cluster.work(() => cluster.sleep(20_000), options);
+    await clock.run(100);
+    await cluster.settle(worker.close());
+    expect(clock.nowMs()).toBe(expectedMs);
   });
 
   test('waits for running jobs', async () => {

@@ -133,7 +133,7 @@ const clientSide: readonly PlantedBug[] = [
     kind: 'safety',
     origin: 'the duplicate jobs that 0.10.0 fixed',
     fault: 'Two processes that read the schedule concurrently both start the run that is due.',
-    file: 'packages/recipes/src/scheduler.ts',
+    file: 'packages/recipes/src/scheduler/run-dispatcher.ts',
     from: "compare: [compare.modRevision(key, '=', revision), ...isFinished],",
     to: 'compare: isFinished,',
   },

@@ -60,7 +60,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A process registers its expression without a compare-and-swap, so a delayed registration rewinds the last-run record and a scheduled time runs twice.',
-    file: 'packages/recipes/src/scheduler.ts',
+    file: 'packages/recipes/src/scheduler/run-dispatcher.ts',
     from: 'if (await json.put(key, plan.record, { ifRevision: revision, signal })) this.#planner.registered();',
     to: 'await json.put(key, plan.record, { signal });\n      this.#planner.registered();',
   },

@@ -13,12 +13,12 @@ import {
 } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
+import { type Claim, storedJobOf } from './claim.ts';
 import { UnrecoverableError } from './errors.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
-import type { Claim, ClaimResult, FailureResult } from './job-store.ts';
+import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
-import { ProblemReports } from './problem-reports.ts';
-import { invalidRecordMessage, type StoredJob } from './stored-job.ts';
+import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
 import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
@@ -36,6 +36,8 @@ interface Attempt<Data> {
   readonly outcome: Deferred<Outcome>;
   /** Set when the attempt times out, and resolved when its handler no longer needs a slot. */
   overrun?: Deferred<void>;
+  /** Set when the handler is reported as stuck, and called when it returns. */
+  onReturn?: () => void;
 }
 
 /** What a handler has asked for through its job. */
@@ -47,7 +49,7 @@ interface Requests {
 
 /** A worker stops claiming jobs while this many outcomes are waiting to be recorded. */
 const unrecordedMax = 1_000;
-/** A handler that is still running this long after its timeout is reported as a problem. */
+/** A handler that is still running this long after its timeout is reported, and loses its slot. */
 const overrunGraceMs = 10_000;
 
 export class Executor<Data> {
@@ -66,7 +68,7 @@ export class Executor<Data> {
   /** Local retries that are waiting for a slot. They take precedence over new claims. */
   #waitingRetries = 0;
   #isInterrupted = false;
-  readonly #stuckReports: ProblemReports;
+  /** Handlers that have outlasted their grace period and have not returned. */
   #stuckCount = 0;
 
   constructor(
@@ -81,7 +83,6 @@ export class Executor<Data> {
     this.#options = options;
     this.#concurrency = Math.floor(options.concurrency ?? 1);
     this.#closing = closing;
-    this.#stuckReports = new ProblemReports(`a worker of queue ${context.keys.name} is impaired`, options.onProblem);
   }
 
   get freeSlots(): number {
@@ -95,7 +96,7 @@ export class Executor<Data> {
     this.#track(this.#process(session, claiming));
   }
 
-  /** Resolves when all handlers have returned and their outcomes are recorded. */
+  /** Resolves when no handler holds a slot and all outcomes are recorded. */
   async idle(): Promise<void> {
     while (this.#tasks.size > 0) await Promise.all(this.#tasks);
   }
@@ -119,7 +120,7 @@ export class Executor<Data> {
   /** Reports a failed attempt that this worker recorded without running the handler. */
   reportRecovered(claim: Claim<Data>, error: Error, isDead: boolean): void {
     const job = this.#toJob(claim, AbortSignal.abort(error), {});
-    this.#report(job, error, isDead);
+    this.#reportFailed(job, error, isDead);
   }
 
   #track(work: Promise<void>): void {
@@ -140,7 +141,7 @@ export class Executor<Data> {
       for (let next: Claim<Data> | undefined = claim; next !== undefined; ) next = await this.#runOnce(session, next);
     } catch (error) {
       // The outcome cannot be recorded. Giving up the lease lets another worker recover the job.
-      if (!(error instanceof ClosedError || session.done.aborted)) this.#context.problems.report(error);
+      if (!(error instanceof ClosedError || session.done.aborted)) this.#context.problems.report('request', error);
       session.abort(error);
     } finally {
       session.forget(claim);
@@ -153,24 +154,25 @@ export class Executor<Data> {
     const { job, outcome } = await this.#attempt(session, claim, requests);
     this.#usedSlots--;
     this.wakeup.notify();
+    const { store } = this.#context;
+    const wasCompleted = (): Promise<boolean> => store.wasCompleted(claim, !session.done.aborted);
     if (outcome.kind === 'completed') {
-      const isFinished = await this.#finish(claim, outcome.value);
-      // Once the session is lost, another worker may have completed the job.
-      if (!isFinished && session.done.aborted) return undefined;
-      this.#context.attemptCounts.completed++;
-      // The claim is also gone if the handler completed the job, or if a response was lost.
-      if (isFinished) this.#reportCompleted(job, outcome.value);
-      else await this.#reportIfGone(claim, job, requests.finish ?? outcome);
+      const result = await this.#finish(claim, outcome.value);
+      if (result === 'finished') this.#reportCompleted(job, outcome.value);
+      else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
+        this.#reportCompleted(job, (requests.finish ?? outcome).value);
       return undefined;
     }
     const endedMs = this.#context.db.clock.wallMs();
     for (let current = outcome; ; ) {
       try {
-        if (current.kind === 'released') await this.#context.store.release(claim, current.delayMs);
-        else if ((await this.#fail(claim, job, current.error, endedMs)) === 'stale') {
-          // The handler may have completed the job before it failed.
-          if (requests.finish && !session.done.aborted) await this.#reportIfGone(claim, job, requests.finish);
-        }
+        if (current.kind === 'released') await store.release(claim, current.delayMs);
+        else if ((await this.#fail(claim, job, current.error, endedMs)) !== 'stale') return undefined;
+        if (!requests.finish || !(await wasCompleted())) return undefined;
+        // The handler committed its job first. Only `onFailed` can show the error that followed.
+        if (current.kind === 'failed')
+          callListener(this.#options.onFailed, { job, error: current.error, isDead: false });
+        this.#reportCompleted(job, requests.finish.value);
         return undefined;
       } catch (error) {
         if (!isNoSpace(error)) throw error;
@@ -178,16 +180,16 @@ export class Executor<Data> {
       }
       // A handler that only failed because the store is full keeps its attempts.
       if (current.kind === 'failed' && isNoSpace(current.error)) {
-        this.#report(job, current.error, false);
+        this.#reportFailed(job, current.error, false);
         current = { kind: 'released' };
       }
       // The outcome needs space. Retrying the job here, when it is due, may free that space.
       const stored = current.kind === 'failed' ? { ...claim.stored, failed: claim.stored.failed + 1 } : claim.stored;
       const delayMs = current.kind === 'failed' ? retryDelayOf(stored, current.error) : current.delayMs;
       if (await session.waitForSpace(this.#closing, delayMs)) continue;
-      if (current.kind === 'failed') this.#report(job, current.error, false);
-      if (await this.#acquireSlot(session)) return { ...claim, stored };
-      await this.#context.store.abandon(claim);
+      if (current.kind === 'failed' && !session.done.aborted) this.#reportFailed(job, current.error, false);
+      if (await this.#acquireSlot(session)) return { ...claim, stored, data: storedJobOf(claim).data };
+      await store.abandon(claim);
       return undefined;
     }
   }
@@ -207,7 +209,7 @@ export class Executor<Data> {
     const timeOut = (): void => {
       const error = new DOMException(`the attempt timed out after ${timeoutMs} ms`, 'TimeoutError');
       attempt.overrun = new Deferred();
-      this.#track(this.#holdSlot(attempt, attempt.overrun.promise));
+      this.#track(this.#holdSlot(attempt, attempt.overrun));
       outcome.resolve({ kind: 'failed', error });
       controller.abort(error);
     };
@@ -217,6 +219,7 @@ export class Executor<Data> {
       timer?.cancel();
       outcome.resolve(result);
       attempt.overrun?.resolve();
+      attempt.onReturn?.();
     };
     const run = (): Promise<Outcome> => {
       new Promise((resolve) => resolve(this.#handler(job))).then(
@@ -237,19 +240,26 @@ export class Executor<Data> {
   }
 
   /** Keeps a slot for a handler that has timed out, so that a slow dependency gets no more load. */
-  async #holdSlot(attempt: Attempt<Data>, released: Promise<void>): Promise<void> {
+  async #holdSlot(attempt: Attempt<Data>, overrun: Deferred<void>): Promise<void> {
     this.#usedSlots++;
-    let isStuck = false;
     const timer = this.#context.db.clock.after(overrunGraceMs, () => {
-      isStuck = true;
-      this.#stuckCount++;
-      this.#stuckReports.report(new Error('a handler that timed out still holds its slot; make it observe job.signal'));
+      this.#reportStuck(attempt);
+      if (!this.#options.waitForTimedOutHandlers) overrun.resolve();
     });
-    await released;
+    await overrun.promise;
     timer.cancel();
     this.#attempts.delete(attempt);
     this.#usedSlots--;
-    if (isStuck && --this.#stuckCount === 0) this.#stuckReports.report();
+  }
+
+  #reportStuck(attempt: Attempt<Data>): void {
+    const { problems } = this.#context;
+    this.#stuckCount++;
+    attempt.onReturn = () => {
+      if (--this.#stuckCount === 0) problems.clear('handler');
+    };
+    const state = this.#options.waitForTimedOutHandlers ? 'still holds its slot' : 'is still running';
+    problems.report('handler', new Error(`a handler that timed out ${state}; make it observe job.signal`));
   }
 
   #traced({ stored }: Claim<Data>, { id, attempt }: Job<Data>, run: () => Promise<Outcome>): Promise<Outcome> {
@@ -262,14 +272,14 @@ export class Executor<Data> {
   }
 
   #toJob(claim: Claim<Data>, signal: AbortSignal, requests: Requests): ActiveJob<Data> {
-    const { id, stored, token, guard } = claim;
+    const { id, data, stored, token, guard } = claim;
     return {
       id,
-      data: stored.data,
+      data,
       attempt: stored.failed + 1,
       token,
       signal,
-      isOwner: () => guard,
+      isOwner: () => ({ ...guard, key: Buffer.from(guard.key) }),
       finishOps: (value) => {
         requests.finish = { value };
         return this.#context.store.finishOps(claim, requests.finish);
@@ -282,16 +292,12 @@ export class Executor<Data> {
   }
 
   #reportCompleted(job: Job<Data>, result: unknown): void {
-    const { onCompleted } = this.#options;
-    if (onCompleted) callListener(onCompleted, { job, result });
-  }
-
-  async #reportIfGone(claim: Claim<Data>, job: Job<Data>, { value }: { readonly value: unknown }): Promise<void> {
-    if (this.#options.onCompleted && (await this.#context.store.isGone(claim))) this.#reportCompleted(job, value);
+    this.#context.attemptCounts.completed++;
+    callListener(this.#options.onCompleted, { job, result });
   }
 
   /** A job whose result cannot be stored still completes, because its effects have happened. */
-  async #finish(claim: Claim<Data>, value: unknown): Promise<boolean> {
+  async #finish(claim: Claim<Data>, value: unknown): Promise<FinishResult> {
     const { keys, store } = this.#context;
     let isSerializable = false;
     try {
@@ -300,8 +306,11 @@ export class Executor<Data> {
       return await store.finish(claim, ops);
     } catch (error) {
       if (isSerializable && !isNoSpace(error) && !isTooLarge(error)) throw error;
+      const result = await store.finish(claim, store.finishOps(claim, undefined));
+      // A write whose response was lost may have preceded the one that was rejected.
+      if (result === 'stale') return 'unknown';
       warn(`the result of job ${claim.id} in queue ${keys.name} was not stored: ${errorText(error)}`);
-      return store.finish(claim, store.finishOps(claim, undefined));
+      return result;
     }
   }
 
@@ -313,7 +322,7 @@ export class Executor<Data> {
           'import UnrecoverableError from quorate/queue',
       );
     const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
-    this.#report(job, error, result === 'dead');
+    if (result !== 'stale') this.#reportFailed(job, error, result === 'dead');
     return result;
   }
 
@@ -329,7 +338,7 @@ export class Executor<Data> {
     return true;
   }
 
-  #report(job: Job<Data>, error: unknown, isDead: boolean): void {
+  #reportFailed(job: Job<Data>, error: unknown, isDead: boolean): void {
     const { onFailed } = this.#options;
     this.#context.attemptCounts.failed++;
     if (onFailed) callListener(onFailed, { job, error, isDead });
@@ -339,6 +348,6 @@ export class Executor<Data> {
 }
 
 /** Returns undefined if the job gets no further attempt. */
-function retryDelayOf(stored: StoredJob<unknown>, error: unknown): number | undefined {
+function retryDelayOf(stored: Claim<unknown>['stored'], error: unknown): number | undefined {
   return error instanceof UnrecoverableError ? undefined : backoffMsOf(stored, randomFraction());
 }

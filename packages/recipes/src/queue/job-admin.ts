@@ -1,6 +1,6 @@
 /** Inspects, retries and removes the jobs of a queue. */
 import { type CallOptions, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { TxnBatcher } from '@quorate/client/internal';
+import { isLeaseNotFound, isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
@@ -98,18 +98,38 @@ export class JobAdmin<Data> {
     return false;
   }
 
-  /** Only deletes keys, so it also works in a full store. Returns the number of jobs removed. */
+  /** Also works in a full store. Returns the number of jobs removed. */
   async clear(state: JobState, call: CallOptions & { readonly signal: AbortSignal }): Promise<number> {
     if (state === 'dead') return (await this.#db.kv.delete(this.#keys.list('dead'), { prefix: true }, call)).deleted;
     const batcher = new TxnBatcher(this.#db, { signal: call.signal, inFlightMax });
     let removed = 0;
     for await (const entries of this.#entries(state, call)) {
-      const results = await Promise.all(
-        entries.map((entry) => batcher.run(entry.id, toTxn(removeJobTxn(this.#keys, entry.id, entry)))),
-      );
-      removed += results.filter(({ succeeded }) => succeeded).length;
+      const results = await Promise.all(entries.map((entry) => this.#clearJob(entry, batcher)));
+      removed += results.filter(Boolean).length;
     }
     return removed;
+  }
+
+  /**
+   * Leaves a marker for the worker of an active job, which would otherwise take the deletion for a
+   * completion that its handler committed. The marker expires with that worker's lease.
+   */
+  async #clearJob(entry: JobEntry, batcher: TxnBatcher): Promise<boolean> {
+    const keys = this.#keys;
+    const { id, key } = entry;
+    const txn = toTxn(removeJobTxn(keys, id, entry));
+    const [worker] = key.startsWith(keys.list('active'))
+      ? (await batcher.get(Buffer.from(keys.worker(keys.parseActive(key).worker)))).kvs
+      : [];
+    if (worker !== undefined) {
+      const success = [...txn.success, op.put(keys.cleared(id), '', { lease: worker.lease })];
+      try {
+        return (await batcher.run(id, { ...txn, success })).succeeded;
+      } catch (error) {
+        if (!isNoSpace(error) && !isLeaseNotFound(error)) throw error;
+      }
+    }
+    return (await batcher.run(id, txn)).succeeded;
   }
 
   async *#entries(state: Exclude<JobState, 'dead'>, call: CallOptions): AsyncGenerator<readonly JobEntry[]> {

@@ -17,28 +17,16 @@ import {
   TxnBatcher,
 } from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
+import { type Claim, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
 import type { WaitingJob } from './index-window.ts';
-import type { QueueKeys } from './keys.ts';
-import { type DecodedJob, decodeJob, type JobError, type StoredJob, type StoredResult } from './stored-job.ts';
+import type { IndexEntry, QueueKeys } from './keys.ts';
+import type { JobError, StoredJob, StoredResult } from './stored-job.ts';
 
 /** A transaction that writes the keys of one job. */
 export interface JobTxn {
   readonly compare: Compare[];
   readonly success: RequestOp[];
   readonly failure?: RequestOp[];
-}
-
-/** The exclusive right to run a job and record its outcome. */
-export interface Claim<Data> extends DecodedJob<Data> {
-  readonly id: string;
-  /** The revision that added the job, which tells it from other jobs with the same id. */
-  readonly createRevision: number;
-  /** The revision of the claim. */
-  readonly token: number;
-  /** Holds for as long as the claim is valid. */
-  readonly guard: Compare;
-  /** The job's key under `active/`, or under `held/` for an untracked claim. */
-  readonly key: string;
 }
 
 /** `taken`: the job is no longer waiting. `blocked`: the queue is paused or the worker expired. */
@@ -53,11 +41,11 @@ export interface Failure {
   readonly conditions?: readonly Compare[];
 }
 
-/**
- * `stale`: the claim was no longer valid. `unknown`: it was not valid for a retry, so the first write
- * may have ended it, and the job has changed since.
- */
-export type FailureResult = 'requeued' | 'dead' | 'stale' | 'unknown';
+/** `stale`: the failure was not recorded, because the claim had ended. */
+export type FailureResult = 'requeued' | 'dead' | 'stale';
+
+/** `unknown`: the claim had ended, possibly by an earlier write whose response was lost. */
+export type FinishResult = 'finished' | 'stale' | 'unknown';
 
 /** Limits the load that a burst of jobs puts on the cluster. */
 export const inFlightMax = 2;
@@ -125,9 +113,8 @@ export class JobStore<Data> {
 
   untrackedClaim(record: KeyValue, token: number): Claim<Data> {
     const id = record.key.toString().slice(this.#keys.list('job').length);
-    const { createRevision, modRevision } = record;
-    const guard = compare.modRevision(record.key, '=', modRevision);
-    return { ...decodeJob<Data>(record.value.toString()), id, createRevision, key: this.#keys.held(id), token, guard };
+    const guard = compare.modRevision(record.key, '=', record.modRevision);
+    return toClaim(record, { id, key: this.#keys.held(id), token, guard });
   }
 
   /** Protects an untracked claim from recovery for as long as the lease lives. */
@@ -137,7 +124,7 @@ export class JobStore<Data> {
 
   /** Returns the operations that complete a job, and store its result if the job asks for that. */
   finishOps(
-    { id, key, stored, createRevision }: Claim<Data>,
+    { id, key, stored, record: { createRevision } }: Claim<Data>,
     result: { readonly value: unknown } | undefined,
   ): RequestOp[] {
     const keys = this.#keys;
@@ -150,21 +137,34 @@ export class JobStore<Data> {
     return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
   }
 
-  /** Resolves with false if the claim was no longer valid, for example after an earlier write. */
-  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<boolean> {
-    return (await this.#write(claim.id, { compare: [claim.guard], success: ops })).succeeded;
+  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<FinishResult> {
+    let isRetried = false;
+    const txn = { compare: [claim.guard], success: ops };
+    if ((await this.#write(claim.id, txn, () => (isRetried = true))).succeeded) return 'finished';
+    return isRetried ? 'unknown' : 'stale';
   }
 
-  /** Resolves with true if the job is neither waiting, active nor dead. */
-  async isGone({ id, createRevision }: Claim<Data>): Promise<boolean> {
-    const [job, dead] = [this.#keys.job(id), this.#keys.dead(id)];
-    const conditions = [compare.createRevision(job, '!=', createRevision), compare.version(dead, '=', 0)];
-    return (await this.#write(id, { compare: conditions, success: [] })).succeeded;
+  /**
+   * Resolves with true if this claim's own {@link finishOps} are known to have committed. While the
+   * worker is alive, only they and `clear` can delete its job. Otherwise, the history decides.
+   */
+  async wasCompleted(claim: Claim<Data>, isSessionOpen: boolean): Promise<boolean> {
+    const keys = this.#keys;
+    const { id, key, token, record } = claim;
+    const conditions = [
+      compare.createRevision(keys.job(id), '!=', record.createRevision),
+      compare.version(keys.dead(id), '=', 0),
+      compare.modRevision(keys.cleared(id), '<', token),
+    ];
+    // The session may not have noticed yet that its lease has expired.
+    if (key !== keys.held(id)) conditions.push(compare.version(keys.worker(keys.parseActive(key).worker), '>', 0));
+    if (isSessionOpen && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
+    return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind === 'completed';
   }
 
   /** Records a failed attempt: schedules a retry, or moves the job to the dead-letter queue. */
   async fail(claim: Claim<Data>, { error, isFinal = false, conditions = [] }: Failure): Promise<FailureResult> {
-    const failed = { ...claim.stored, failed: claim.stored.failed + 1 };
+    const failed = { ...storedJobOf(claim), failed: claim.stored.failed + 1 };
     const { atMs } = error;
     const message = error.message.slice(0, shortMessageLength);
     // The record must fit into one request. Only a job that was added without padding, just below
@@ -191,7 +191,7 @@ export class JobStore<Data> {
     const formerMicros = this.#keys.parseIndex(stored.place)?.atMicros ?? nowMicros;
     const atMicros = delayMs === undefined ? formerMicros : nowMicros + delayMs * 1_000;
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
-    const record = JSON.stringify({ ...stored, place });
+    const record = JSON.stringify({ ...storedJobOf(claim), place });
     const success = [op.delete(claim.key), op.put(this.#keys.job(id), record), op.put(place, '')];
     await this.#write(id, { compare: [claim.guard, ...conditions], success });
   }
@@ -202,7 +202,7 @@ export class JobStore<Data> {
   }
 
   /** Moves a due job to the ready index, which is ordered by priority. */
-  async promote(job: WaitingJob): Promise<void> {
+  async promote(job: IndexEntry & { readonly key: string }): Promise<void> {
     const success = [op.delete(job.key), op.put(this.#keys.index({ ...job, state: 'ready' }), '')];
     await this.#write(job.id, { compare: [compare.version(job.key, '>', 0)], success });
   }
@@ -227,9 +227,7 @@ export class JobStore<Data> {
   }
 
   #trackedClaim(id: string, key: string, token: number, record: KeyValue): Claim<Data> {
-    const { stored, isValid } = decodeJob<Data>(record.value.toString());
-    const guard = compare.createRevision(key, '=', token);
-    return { stored, isValid, id, createRevision: record.createRevision, key, token, guard };
+    return toClaim(record, { id, key, token, guard: compare.createRevision(key, '=', token) });
   }
 
   #isClaimable(indexKey: string): Compare[] {
@@ -252,17 +250,27 @@ export class JobStore<Data> {
     const recordKey = isDead ? keys.dead(id) : keys.job(id);
     const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
     const success = [op.delete(claim.key), op.put(recordKey, record), moved];
-    // After a lost response, the record shows whether an earlier write committed.
-    const readBack = [op.get(recordKey)];
-    const isStored = (result: BatchedTxnResult): boolean => kvsOf(result)[0]?.value.toString() === record;
+    const failure = [op.get(recordKey)];
+    let mayHaveCommitted = false;
+    let result: BatchedTxnResult;
     try {
-      let isRetried = false;
-      const result = await this.#write(id, { compare: guards, success, failure: readBack }, () => (isRetried = true));
-      if (!result.succeeded && !isStored(result)) return isRetried ? 'unknown' : 'stale';
+      result = await this.#write(id, { compare: guards, success, failure }, () => (mayHaveCommitted = true));
     } catch (error) {
-      if (!isNoSpace(error) || !isStored(await this.#write(id, { compare: [], success: readBack }))) throw error;
+      if (!isNoSpace(error)) throw error;
+      mayHaveCommitted = true;
+      result = await this.#write(id, { compare: guards, success: [], failure });
+      if (result.succeeded) throw error;
     }
+    const isStored = result.succeeded || (mayHaveCommitted && (await this.#wasRewritten(claim, record, result)));
+    if (!isStored) return 'stale';
     return isDead ? 'dead' : 'requeued';
+  }
+
+  /** Resolves with true if writing `record` ended the claim. The job may have changed since. */
+  async #wasRewritten(claim: Claim<Data>, record: string, readBack: BatchedTxnResult): Promise<boolean> {
+    if (kvsOf(readBack)[0]?.value.toString() === record) return true;
+    const end = await readClaimEnd(this.#db, this.#keys, claim, this.#signal);
+    return end.kind === 'rewritten' && end.record === record;
   }
 
   async #write(id: string, txn: JobTxn, onRetry?: () => void): Promise<BatchedTxnResult> {

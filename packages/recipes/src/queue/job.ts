@@ -4,6 +4,7 @@ import type { Compare, RequestOp } from '@quorate/client';
 /** One attempt of a job. A test can pass a hand-written one to a handler. */
 export interface Job<Data> {
   readonly id: string;
+  /** Each attempt gets its own copy of the data that was added. Changes are not stored. */
   readonly data: Data;
   /** The number of this attempt, starting at 1. */
   readonly attempt: number;
@@ -62,22 +63,28 @@ export interface JobFailure<Data> {
 
 /** Options of a worker. */
 export interface WorkOptions<Data> {
-  /** Maximum number of running handlers, including those that have timed out; default 1. */
+  /** Maximum number of running handlers; default 1. */
   readonly concurrency?: number | undefined;
   /** Seconds after this process dies until other workers recover its jobs; default 10. */
   readonly ttl?: number | undefined;
   /** Timeout in milliseconds for the attempts of jobs that do not set their own. Default: none. */
   readonly attemptTimeoutMs?: number | undefined;
+  /**
+   * A handler that has timed out keeps its slot, and delays `close`, for up to ten seconds. If
+   * true, it does so until it returns, so that `concurrency` is never exceeded. Default: false.
+   */
+  readonly waitForTimedOutHandlers?: boolean | undefined;
   /** Called after this worker has completed a job. */
   readonly onCompleted?: ((completion: JobCompletion<Data>) => void) | undefined;
   /**
    * Called after each failed attempt, including those of crashed workers whose jobs this worker
-   * recovers. Default: a process warning for each dead job.
+   * recovers. An attempt that has lost its claim is not reported again when its handler ends.
+   * Default: a process warning for each dead job.
    */
   readonly onFailed?: ((failure: JobFailure<Data>) => void) | undefined;
   /**
    * Called with an error that impairs the worker, such as a full store or a missing permission, and
-   * with undefined once it is resolved. Default: a process warning.
+   * with undefined once no problem remains. Default: a process warning.
    */
   readonly onProblem?: ((problem: unknown) => void) | undefined;
 }

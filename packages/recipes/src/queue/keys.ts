@@ -8,6 +8,7 @@
  * - `dead/ID`: the record of a job that has used up its attempts, in place of `job/ID`.
  * - `worker/WORKER`: a live worker, attached to its lease.
  * - `held/ID`: marks a job that a live worker claimed while the store was full.
+ * - `cleared/ID`: tells a live worker that its active job was deleted and not completed.
  * - `result/ID`: the stored result of a completed job, until the id is used again.
  * - `expiry/TIME-NAME`: deleted after TIME, along with the result of the job that its value names.
  * - `paused`: exists while the queue is paused.
@@ -78,6 +79,10 @@ export class QueueKeys {
 
   held(id: string): string {
     return `${this.prefix}held/${id}`;
+  }
+
+  cleared(id: string): string {
+    return `${this.prefix}cleared/${id}`;
   }
 
   result(id: string): string {

@@ -19,6 +19,7 @@ const workNames: OptionTable<WorkOptions<unknown>> = {
   concurrency: 'number',
   ttl: 'number',
   attemptTimeoutMs: 'number',
+  waitForTimedOutHandlers: 'flag',
   onCompleted: true,
   onFailed: true,
   onProblem: true,

@@ -13,7 +13,7 @@ import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { preparedOp } from './prepared-op.ts';
 import { SpaceGuard } from './space-guard.ts';
-import type { JobOptions, StoredJob } from './stored-job.ts';
+import { defaultBackoffMs, type JobOptions, type StoredJob } from './stored-job.ts';
 
 /** A job that is not stored yet. */
 export interface NewJob {
@@ -41,6 +41,8 @@ const fenceAgeMaxMs = 1_000;
 const defaultTimeoutMs = 10_000;
 const retryMinMs = 3_000;
 const retryPauseMs = 100;
+/** A clock that goes back further than this was wrong, so its earlier times are discarded. */
+const clockStepMaxMicros = 10_000_000;
 /** Short, because a write that was forwarded to a failed leader gets no response. */
 const fenceWriteTimeoutMs = 2_500;
 const historyTimeoutMs = 10_000;
@@ -70,12 +72,10 @@ export class Producer {
     traceContext?: Record<string, string>,
   ): NewJob {
     const keys = this.#keys;
-    const { priority = 0, delayMs = 0, attempts = 5, backoffMs = 1_000, keepResultMs } = options;
+    const { priority = 0, delayMs = 0, attempts = 5, backoffMs = defaultBackoffMs, keepResultMs } = options;
     // JSON has no Infinity.
     const attemptTimeoutMs = options.attemptTimeoutMs && Math.min(options.attemptTimeoutMs, Number.MAX_SAFE_INTEGER);
-    // Strictly increasing times keep the jobs of one producer in order.
-    this.#lastMicros = Math.max(Math.round(this.#db.clock.wallMs() * 1_000), this.#lastMicros + 1);
-    const atMicros = this.#lastMicros + delayMs * 1_000;
+    const atMicros = this.#nextMicros() + delayMs * 1_000;
     const place = keys.index({ state: delayMs > 0 ? 'delayed' : 'ready', priority, atMicros, id });
     const stored: StoredJob<unknown> = {
       data,
@@ -104,6 +104,14 @@ export class Producer {
       return this.#toOp(this.build(job.id, data, again, traceContext));
     };
     return preparedOp(this.#toOp(job), rebuild, onDuplicate);
+  }
+
+  /** Returns strictly increasing times, which keep the jobs of one producer in order. */
+  #nextMicros(): number {
+    const nowMicros = Math.round(this.#db.clock.wallMs() * 1_000);
+    const isCorrected = this.#lastMicros - nowMicros > clockStepMaxMicros;
+    this.#lastMicros = isCorrected ? nowMicros : Math.max(nowMicros, this.#lastMicros + 1);
+    return this.#lastMicros;
   }
 
   /** The transaction may be resent, so the operation leaves a receipt that disables repetitions. */

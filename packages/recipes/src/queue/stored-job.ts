@@ -9,11 +9,14 @@ export interface JobOptions {
   readonly delayMs?: number | undefined;
   /** Maximum number of attempts, including those interrupted by a worker crash; default 5. */
   readonly attempts?: number | undefined;
-  /** Milliseconds before the first retry; default 1,000. Doubles for each retry, up to an hour. */
+  /**
+   * Milliseconds before the first retry; default 1,000. Doubles for each retry, up to an hour. A
+   * value above an hour applies to every retry.
+   */
   readonly backoffMs?: number | undefined;
   /**
    * Milliseconds after which an attempt fails and its signal is aborted. The handler keeps its
-   * concurrency slot until it returns. Default: the worker's.
+   * concurrency slot for up to ten more seconds. Default: the worker's.
    */
   readonly attemptTimeoutMs?: number | undefined;
   /** Keeps the handler's return value for `Queue.result` for at least this many milliseconds. */
@@ -64,6 +67,7 @@ export interface DecodedJob<Data> {
   readonly isValid: boolean;
 }
 
+export const defaultBackoffMs = 1_000;
 export const invalidRecordMessage = 'the stored value is not a valid job record';
 
 /** Never throws, so that one invalid record cannot block a queue. */

@@ -5,8 +5,9 @@
 import { setMaxListeners } from 'node:events';
 import { type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
 import { isNoSpace, pause, system } from '@quorate/client/internal';
+import type { Claim } from './claim.ts';
 import type { WaitingJob } from './index-window.ts';
-import type { Claim, ClaimResult, JobStore } from './job-store.ts';
+import type { ClaimResult, JobStore } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import type { ProblemReports } from './problem-reports.ts';
 import { Wakeup } from './wakeup.ts';
@@ -22,7 +23,8 @@ export interface WorkerContext<Data> {
   readonly db: ValueSpace;
   readonly keys: QueueKeys;
   readonly store: JobStore<Data>;
-  readonly problems: ProblemReports;
+  /** A request fails, the store is full, or a handler ignores its timeout. */
+  readonly problems: ProblemReports<'request' | 'space' | 'handler'>;
   readonly attemptCounts: AttemptCounts;
 }
 
@@ -98,7 +100,8 @@ export class WorkerSession<Data> {
 
   markFull(error: unknown): void {
     this.#isFull = true;
-    this.#context.problems.report(error);
+    // A session that is over would never clear the problem.
+    if (!this.done.aborted) this.#context.problems.report('space', error);
     void this.#probe();
   }
 
@@ -175,7 +178,7 @@ export class WorkerSession<Data> {
         await Promise.all(claims.map((claim) => store.hold(claim, this.#session!.lease)));
         for (const claim of claims) this.#unheld.delete(claim);
         this.#isFull = false;
-        problems.report();
+        problems.clear('space');
         this.#spaceFreed.notify();
       } catch (error) {
         if (!isNoSpace(error)) this.abort(error);

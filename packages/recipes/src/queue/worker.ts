@@ -49,17 +49,18 @@ export class Worker<Data> {
     const options = parseWorkOptions(given);
     for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
     const store = new JobStore<Data>(db, keys, this.#halted.signal);
-    const problems = new ProblemReports(`a worker of queue ${keys.name} is impaired`, options.onProblem);
-    this.#context = { ...queue, store, problems };
+    const what = `a worker of queue ${keys.name} is impaired`;
+    this.#context = { ...queue, store, problems: new ProblemReports(what, options.onProblem) };
     this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
   }
 
   /**
-   * Stops claiming jobs, and resolves when all handlers have returned, including those that have
-   * timed out. On timeout or abort, it aborts their signals, requeues their jobs without using up
-   * an attempt, and rejects. That cleanup takes at most one more second.
+   * Stops claiming jobs, and resolves when all handlers have returned. One that has timed out gets
+   * ten more seconds, unless `waitForTimedOutHandlers` is set. On timeout or abort, it aborts their
+   * signals, requeues their jobs without using up an attempt, and rejects. That cleanup takes at
+   * most one more second.
    */
   close(limits?: Limits): Promise<void>;
   async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {
@@ -136,7 +137,8 @@ export class Worker<Data> {
       const recovery = new Recovery(context, session, registry, this.#executor);
       const dispatcher = new Dispatcher(context, session, registry, this.#executor);
       await registry.follow(signal, () => recovery.noteDeparture());
-      if (!session.isFull) context.problems.report();
+      if (!session.isFull) context.problems.clear('space');
+      context.problems.clear('request');
       const loops = [...dispatcher.start(signal), ...recovery.start(signal)];
       try {
         await Promise.race(loops);
@@ -148,7 +150,7 @@ export class Worker<Data> {
   }
 
   async #backOff(error: unknown): Promise<void> {
-    this.#context.problems.report(error);
+    this.#context.problems.report('request', error);
     await pause(this.#context.db.clock, retryDelayMs(error), this.#closing.signal);
   }
 }

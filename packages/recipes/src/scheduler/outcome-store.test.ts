@@ -13,6 +13,14 @@ test('ignores the late report of an earlier attempt', async () => {
   expect(await store.read({})).toMatchObject({ status: 'completed', failedRuns: 0 });
 });
 
+test.each(['failed', 'retrying'] as const)('ignores the status %s after the final one of a claim', async (status) => {
+  const cluster = new MiniCluster();
+  const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
+  await store.record({ ...end, status: 'failed' });
+  await store.record({ ...end, status });
+  expect(await store.read({})).toMatchObject({ status: 'failed', failedRuns: 1 });
+});
+
 test.each(['not JSON', 'null', JSON.stringify({ ...end, failedRuns: 0, token: 1e9 })])(
   'replaces an invalid record, or one from another cluster: %s',
   async (text) => {

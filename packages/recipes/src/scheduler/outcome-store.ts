@@ -22,15 +22,21 @@ export class OutcomeStore {
     return decodeOutcome(await this.#db.text.get(this.#key, limits));
   }
 
+  /** Idempotent, so it can be retried after an unknown outcome. */
   async record(end: AttemptEnd): Promise<void> {
     for (let i = 0; i <= conflictRetriesMax; i++) {
       const { value, revision } = await this.#db.text.entry(this.#key);
       const previous = decodeOutcome(value);
       // A token above the record's own revision was copied from another cluster.
-      if (previous !== undefined && previous.token > end.token && previous.token <= revision) return;
+      if (previous !== undefined && supersedes(previous, end) && previous.token <= revision) return;
       if (await this.#db.text.put(this.#key, JSON.stringify(merge(previous, end)), { ifRevision: revision })) return;
     }
   }
+}
+
+/** Nothing follows the final status of a claim. */
+function supersedes(previous: RunOutcome, end: AttemptEnd): boolean {
+  return previous.token > end.token || (previous.token === end.token && previous.status !== 'retrying');
 }
 
 function merge(previous: RunOutcome | undefined, end: AttemptEnd): RunOutcome {

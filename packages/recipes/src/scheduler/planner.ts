@@ -13,7 +13,7 @@ export type Plan =
   | { readonly action: 'run'; readonly record: LastRun };
 
 /** A last run that is further in the future than this is ignored, because some clock is wrong. */
-const clockSkewMaxMs = 5 * 60_000;
+export const clockSkewMaxMs: number = 5 * 60_000;
 
 export class Planner {
   readonly #times: DueTimes;
@@ -31,28 +31,27 @@ export class Planner {
   }
 
   plan(last: LastRun | undefined, nowMs: number): Plan {
-    // This host's own clock may have been set back.
-    if (this.#seenMs > nowMs + clockSkewMaxMs) this.#seenMs = nowMs;
-    this.#startedMs = Math.min(this.#startedMs, nowMs);
-    this.#activeSinceMs = Math.min(this.#activeSinceMs, nowMs);
+    const doneMs = this.#doneMs(last, nowMs);
     if (last === undefined) return { action: 'record', record: this.#record(nowMs) };
-
-    const isPlausible = (ms: number | undefined): ms is number => ms !== undefined && ms <= nowMs + clockSkewMaxMs;
-    this.#seenMs = Math.max(this.#seenMs, ...[last.dueMs, last.replacedMs].filter(isPlausible));
-    const isFuture = !isPlausible(last.dueMs);
-    // Times of an expression cannot have been missed before any process had it.
-    const hasHistory = !isFuture && this.#hasOwnExpression(last);
-    const doneMs = hasHistory ? this.#seenMs : Math.max(this.#seenMs, this.#startedMs);
+    const isFuture = !isPlausible(last.dueMs, nowMs);
 
     // Registering only once keeps old and new processes from overwriting each other in a loop.
     if (last.cron === this.#times.cron && last.timeZone === this.#times.timeZone) this.#isRegistered = true;
     if (!this.#isRegistered && !isFuture)
       return { action: 'record', record: { ...this.#record(doneMs), job: last.job } };
 
-    const afterMs = this.#times.missed === 'skip' ? Math.max(doneMs, this.#activeSinceMs) : doneMs;
-    const dueMs = this.#times.due(afterMs, nowMs);
+    const dueMs = this.#times.due(this.#skippedMs(doneMs), nowMs);
     if (dueMs === undefined) return { action: 'wait' };
     return { action: 'run', record: { ...this.#record(dueMs), replacedMs: isFuture ? last.dueMs : undefined } };
+  }
+
+  /**
+   * Returns how long ago the first scheduled time without a run was, or 0. Times that
+   * `missed: 'skip'` has dropped count only while the previous run is still unfinished.
+   */
+  overdueMs(last: LastRun | undefined, isUnfinished: boolean, nowMs: number): number {
+    const doneMs = this.#doneMs(last, nowMs);
+    return Math.max(0, nowMs - (this.#times.next(isUnfinished ? doneMs : this.#skippedMs(doneMs)) ?? nowMs));
   }
 
   /** Notes that a `record` plan was stored. */
@@ -65,6 +64,24 @@ export class Planner {
     this.#activeSinceMs = nowMs;
   }
 
+  /** Returns the time up to which no run is owed. */
+  #doneMs(last: LastRun | undefined, nowMs: number): number {
+    // This host's own clock may have been set back.
+    if (!isPlausible(this.#seenMs, nowMs)) this.#seenMs = nowMs;
+    this.#startedMs = Math.min(this.#startedMs, nowMs);
+    this.#activeSinceMs = Math.min(this.#activeSinceMs, nowMs);
+    for (const ms of [last?.dueMs, last?.replacedMs])
+      if (ms !== undefined && isPlausible(ms, nowMs)) this.#seenMs = Math.max(this.#seenMs, ms);
+    // Times of an expression cannot have been missed before any process had it.
+    const hasHistory = last !== undefined && isPlausible(last.dueMs, nowMs) && this.#hasOwnExpression(last);
+    return hasHistory ? this.#seenMs : Math.max(this.#seenMs, this.#startedMs);
+  }
+
+  /** Advances `doneMs` past the times that `missed: 'skip'` has dropped. */
+  #skippedMs(doneMs: number): number {
+    return this.#times.missed === 'skip' ? Math.max(doneMs, this.#activeSinceMs) : doneMs;
+  }
+
   #hasOwnExpression({ cron, timeZone, job, dueMs }: LastRun): boolean {
     if (cron !== undefined) return cron === this.#times.cron && timeZone === this.#times.timeZone;
     // An earlier release wrote the record. Its last run is the only evidence of its expression.
@@ -75,4 +92,8 @@ export class Planner {
     const { cron, timeZone } = this.#times;
     return { dueMs, cron, timeZone, nextMs: this.#times.next(dueMs) };
   }
+}
+
+function isPlausible(ms: number, nowMs: number): boolean {
+  return ms <= nowMs + clockSkewMaxMs;
 }

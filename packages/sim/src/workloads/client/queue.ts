@@ -83,6 +83,8 @@ class Jobs extends ClientWorkload {
   readonly #workers = new Set<OpenWorker>();
   /** The IDs that the operator has tried to remove. */
   readonly #removing = new Set<string>();
+  /** The claims whose end was reported to a listener, and whether by the recovery of a job. */
+  readonly #reported = new Map<string, boolean>();
   /** The processes that have not closed their last worker. */
   readonly #working = new Set<Actor>();
   readonly #recovered = this.sometimes('a job is recovered from a dead worker', 10);
@@ -306,13 +308,20 @@ class Jobs extends ClientWorkload {
           open.freeSinceMs = this.nowMs;
         });
       };
-      const onCompleted = ({ job: { data }, result }: JobCompletion<string>): void => {
+      const onCompleted = ({ job: { data, token }, result }: JobCompletion<string>): void => {
         const isRight = result === data && this.#jobs.get(data)!.end === 'completed';
         this.expect(isRight, () => `${actor.id} reports that job ${data} completed with ${result}`);
+        this.#checkReportedOnce(`the completion of job ${data}`, false);
+        const isLatest = this.#jobs.get(data)!.runs.every(({ job }) => job.token <= token);
+        this.expect(isLatest, () => `${actor.id} reports the completion of job ${data} after losing its claim`);
       };
-      const onFailed = ({ job: { data }, isDead }: JobFailure<string>): void =>
+      const onFailed = ({ job: { data, token }, error, isDead }: JobFailure<string>): void => {
         this.expect(!isDead || this.#jobs.get(data)!.wasDead === true, () => `job ${data} is reported as dead`);
-      const worker = queue.work(handler, { concurrency, ttl: 2, onCompleted, onFailed, onProblem: () => {} });
+        this.#checkReportedOnce(`the failure of job ${data} with token ${token}`, String(error).endsWith(' died'));
+      };
+      const listeners = { onCompleted, onFailed, onProblem: () => {} };
+      // The checks of `concurrency` and `close` also cover handlers that a pause keeps running.
+      const worker = queue.work(handler, { concurrency, ttl: 2, waitForTimedOutHandlers: true, ...listeners });
       this.#workers.add(open);
       const isEnding = (): boolean => this.#isFilling || this.#isOver;
       do await this.rest(actor, 8_000, isEnding);
@@ -330,6 +339,13 @@ class Jobs extends ClientWorkload {
       this.expect(left === undefined, () => `the worker of ${actor.id} closed while job ${left?.data} was running`);
     }
     this.#working.delete(actor);
+  }
+
+  /** Two workers that recover a job can write identical records, and so both report it. */
+  #checkReportedOnce(what: string, isRecovery: boolean): void {
+    const wasRecovery = this.#reported.get(what);
+    this.expect(wasRecovery === undefined || (wasRecovery && isRecovery), () => `${what} is reported twice`);
+    this.#reported.set(what, isRecovery);
   }
 
   /** Supplies jobs until all workers are full. */
