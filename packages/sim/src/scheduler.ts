@@ -4,6 +4,7 @@
  * throw while it runs, so an accidental use fails instead of causing flakiness.
  */
 import { nextTick } from 'node:process';
+import nodeTimers from 'node:timers';
 import { Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
 
 interface Event {
@@ -17,8 +18,8 @@ interface Event {
 /** Changes process-wide state, and returns a function that restores it. */
 export type Override = () => () => void;
 
-/** Captured before the globals are poisoned. */
-const nextLoop = setImmediate;
+/** Captured before a run replaces it. The global may already be a test runner's fake. */
+const nextLoop = nodeTimers.setImmediate;
 
 /** Maximum number of events at one point in time. */
 const instantEventsMax = 200_000;

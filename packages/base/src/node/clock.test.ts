@@ -81,6 +81,37 @@ test.each(Object.entries({ nodeClock, backgroundClock, hostClock }))(
   },
 );
 
+describe('when Date.now and performance.now were replaced before the import', () => {
+  let loadCount = 0;
+  async function loadClock(): Promise<Clock> {
+    const url = new URL(`./clock.ts?load=${++loadCount}`, import.meta.url).href;
+    return ((await import(url)) as typeof import('./clock.ts')).nodeClock;
+  }
+  afterEach(() => {
+    vi.useRealTimers();
+    vi.restoreAllMocks();
+  });
+
+  test('the clock ignores fake timers', async () => {
+    const realMs = Date.now();
+    // Recent versions of Jest's fake timers also modify the real performance object.
+    vi.spyOn(performance, 'now').mockReturnValue(0);
+    vi.useFakeTimers({ now: 0 });
+    const clock = await loadClock();
+    const [wallMs, nowMs] = [clock.wallMs(), clock.nowMs()];
+    await new Promise<void>((resolve) => clock.soon(() => clock.after(5, resolve)));
+    expect(wallMs).toBeGreaterThanOrEqual(realMs);
+    expect(clock.wallMs()).toBeGreaterThan(wallMs);
+    expect(clock.nowMs()).toBeGreaterThanOrEqual(nowMs + 5);
+  });
+
+  test('the clock follows a Date.now that is shifted but keeps running', async () => {
+    const { now } = Date;
+    vi.spyOn(Date, 'now').mockImplementation(() => now() + 3_600_000);
+    expect((await loadClock()).wallMs() - now()).toBeGreaterThan(3_000_000);
+  });
+});
+
 test('never fires before its delay has passed on the monotonic clock', async () => {
   const delays = [0, 0.2, 0.9, 1, 1.5, 2.3, 5.7, 11.1];
   const early = await Promise.all(

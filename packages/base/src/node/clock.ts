@@ -4,19 +4,19 @@
  *
  * They also ignore a test runner's fake timers, so a member or client keeps running in such a test.
  */
-import { performance } from 'node:perf_hooks';
 import { hrtime } from 'node:process';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Timer } from '../clock.ts';
+import { monotonicSource, wallSource } from './time-sources.ts';
 
 // Captured at load time, because fake timers may replace the module exports as well as the globals.
-const node = { performance, hrtime, setTimeout, clearTimeout, setImmediate, wallMs: Date.now } as const;
+const node = { hrtime, setTimeout, clearTimeout, setImmediate, wallMs: wallSource() } as const;
 
 /** Maximum delay that setTimeout supports. Longer delays are split into segments. */
 export const timeoutMsMax: number = 2 ** 31 - 1;
 
 /** The system clock. Its timers keep the process alive until they fire or are canceled. */
-export const nodeClock: Clock = clockOf({ ...node, nowMs: () => node.performance.now() });
+export const nodeClock: Clock = clockOf({ ...node, nowMs: monotonicSource() });
 
 /** The system clock for background work. Its timers do not keep the process alive. */
 export const backgroundClock: Clock = clockOf({

@@ -9,6 +9,7 @@ import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import type { PinnedRows } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
+import { nodeClock } from '@quorate/base/node';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
 import type { ListRequest, ListResponse } from './messages.ts';
@@ -78,7 +79,7 @@ export class NodeListThreads implements ListThreads {
       }
       const { wanted, pin, done } = this.#waiting.shift()!;
       const file = idlest === undefined ? undefined : pin();
-      if (idlest === undefined || file === undefined) setImmediate(done, undefined);
+      if (idlest === undefined || file === undefined) nodeClock.soon(() => done(undefined));
       else this.#send(idlest, wanted, { file, done });
     }
   }
@@ -135,7 +136,7 @@ export class NodeListThreads implements ListThreads {
 
 async function stopThread({ worker, pending }: Thread): Promise<void> {
   const open = pending.splice(0);
-  for (const { done } of open) setImmediate(done, undefined);
+  for (const { done } of open) nodeClock.soon(() => done(undefined));
   await worker.terminate();
   // The files can be released now that the worker has stopped reading.
   for (const { file } of open) file.close();
