@@ -174,6 +174,29 @@ test('the manual has a row for every kind of directory', () => {
   expect(table.map(([kind]) => kind)).toEqual(Object.keys(rows));
 });
 
+/** Opens a standalone store with `members` and `state: 'existing'`. */
+async function reopenToGrow(site: Site, names: readonly string[], name: string): Promise<Quorate> {
+  const members = Object.fromEntries(names.map((one) => [one, site.url(one)]));
+  return open({ name, dataDir: site.dataDir(name), logger: silent, cluster: { members, state: 'existing' } });
+}
+
+test.concurrent('a standalone store with the state `existing` grows through memberAdd', async ({ expect }) => {
+  await using site = new Site(await freePorts(2));
+  await site.create('none');
+  await using a = await reopenToGrow(site, ['a', 'b'], 'a');
+  await a.cluster.memberUpdate(a.memberId, [site.url('a')]);
+  await a.cluster.memberAdd([site.url('b')]);
+  await using b = await reopenToGrow(site, ['a', 'b'], 'b');
+  expect(await b.text.get('key')).toBe('kept');
+});
+
+test.concurrent('that store is rejected if its peers have bootstrapped a cluster', async ({ expect }) => {
+  await using site = new Site(await freePorts(3));
+  await site.create('none');
+  await Promise.all(['b', 'c'].map((name) => site.start(name, 'members')));
+  await expect(reopenToGrow(site, ['a', 'b', 'c'], 'a')).rejects.toThrow('lead to another cluster');
+});
+
 test.concurrent.for(table)('a directory that was %s', async ([kind, ...documented], { expect }) => {
   await using site = new Site(await freePorts(4));
   expect(await rows[kind!]!(site)).toEqual(documented);

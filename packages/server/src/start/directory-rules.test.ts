@@ -92,6 +92,13 @@ test('kvd starts a single member whatever --initial-cluster lists, as etcd does'
   );
 });
 
+test('a standalone store that is grown by hand starts, unless its peers have bootstrapped a cluster', () => {
+  const growing = settings([1n, 2n], { embedded: 'clustered', initialClusterState: 'existing' });
+  expect(decide(standalone, growing)).toBe('start');
+  expect(decide(standalone, growing, { running: [running()] })).toMatch(secondCluster);
+  expect(decide(standalone, growing, { running: [running({ leader: 0n })] })).toMatch(secondCluster);
+});
+
 test('refuses to restart if the configured peers all belong to another cluster', () => {
   const restart = (...members: FoundReplica[]): string => decide(voter, settings([1n, 2n, 3n]), { running: members });
   const peer = running({ ...voter, memberId: 2n, incarnation: 12n });

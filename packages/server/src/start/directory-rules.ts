@@ -81,8 +81,9 @@ function checkSettings(own: Lineage, settings: StartSettings, names: SettingName
         'in docs/fleet.md',
     );
   }
-  const ignoresPeers = isStandalone(own) && settings.initialCluster.length > 1;
-  if (settings.embedded === undefined || !ignoresPeers) return undefined;
+  // Members with the state `existing` wait to be added, and bootstrap nothing.
+  const peersBootstrap = settings.initialCluster.length > 1 && settings.initialClusterState !== 'existing';
+  if (settings.embedded === undefined || !isStandalone(own) || !peersBootstrap) return undefined;
   return reject(
     `the data directory holds a standalone store, so the other members in ${names.initialCluster} would bootstrap a ` +
       `second cluster. ${growthAdvice}`,
@@ -137,7 +138,8 @@ function checkOtherClusters(
 function warnOfIgnoredSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision {
   const expected = Math.max(settings.initialCluster.length, settings.discovery?.expected ?? 0);
   if (isFleet(settings) || own.members.length > 1 || !isSoleVoter(own) || expected === 1) return start;
-  const advice = settings.embedded === undefined ? `Add the others with ${names.memberAdd}` : growthAdvice;
+  const growsManually = settings.embedded === undefined || settings.initialClusterState === 'existing';
+  const advice = growsManually ? `Add the others with ${names.memberAdd}` : growthAdvice;
   return {
     at: 'start',
     warning: `the data directory holds a cluster of one member, but the ${names.settings} name ${expected}. ${advice}`,
