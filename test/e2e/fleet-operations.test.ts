@@ -94,6 +94,7 @@ test('the client port of a spare turns callers away', async () => {
   await fleet.start(1, { listenClientUrls: [`http://127.0.0.1:${clientPort}`] });
 
   expect(await get(clientPort!, '/health')).toEqual([503, '{"health":"false","reason":"NO SEAT"}']);
+  expect((await get(clientPort!, '/readyz'))[0]).toBe(503);
   expect(await get(clientPort!, '/livez')).toEqual([200, 'ok']);
   await using client = new Client({
     endpoints: [clientPort!, voter.clientPorts[0]!].map((port) => `127.0.0.1:${port}`),
