@@ -78,6 +78,20 @@ export const membership: readonly Mutant[] = [
       to: '',
     },
   ]),
+  ...faultsIn('packages/server/src/consensus/change-queue.ts', 'packages/sim/src/membership.test.ts', [
+    {
+      id: 'stale-change-appended',
+      fault: 'The leader appends a change that was checked before the previous one, and the cluster loses quorum.',
+      from: 'checkedIndex < rawNode.pendingConfIndex',
+      to: 'checkedIndex < 0',
+    },
+    {
+      id: 'older-members-change-unchecked',
+      fault: 'Concurrent changes through members of an earlier version cost the quorum.',
+      from: 'this.#gate?.admits(change) === false',
+      to: 'this.#gate?.admits(change) === undefined',
+    },
+  ]),
   ...faultsIn('packages/server/src/membership/feature-gate.ts', 'packages/server/src/membership/feature-gate.test.ts', [
     {
       id: 'absent-member-too-old',

@@ -107,6 +107,11 @@ const cases: Record<string, Case[]> = {
       ),
     ],
     [/waiting for this change/, unsent(services.cluster.methods.memberAdd.path)],
+    [
+      /concurrent additions have cost the quorum/,
+      responses(services.cluster.methods.memberAdd, ({ members, member }) => members.push(member!, member!, member!)),
+      3,
+    ],
     [/exited with another error/, afterRemoval((host) => override(host, 'startError', 'another error')), 3],
     [/removed members caused an election/, afterRemoval((_, cluster) => cluster.leader()?.crash('process')), 3],
   ],

@@ -13,7 +13,7 @@ export {
 export { ConsistentIndex, consistentIndexRow, readConsistentIndex, type StoredIndex } from './consistent-index.ts';
 export { type EntryEffects, effectsOf, localReaderOf } from './entry-effects.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
-export { membershipChangeOf } from './membership-change.ts';
+export { type ChangeOrigin, changeOriginOf, type MembershipChange, membershipChangeOf } from './membership-change.ts';
 export {
   clusterVersionKey,
   MembershipStore,

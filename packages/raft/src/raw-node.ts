@@ -422,6 +422,11 @@ export class RawNode {
     return pendingConfIndex <= log.applied && (committedInTerm || tracker.isSingleton);
   }
 
+  /** On the leader, an index after which its log has no configuration change. */
+  get pendingConfIndex(): number {
+    return this.core.pendingConfIndex;
+  }
+
   /** Returns the leader's view of member `id`, or undefined for non-members and on non-leaders. */
   progress(id: MemberId): ProgressView | undefined {
     if (this.core.leader !== this.core.id) return undefined;

@@ -43,6 +43,7 @@ import { ClusterServer } from './membership/cluster-server.ts';
 import { ClusterVersion } from './membership/cluster-version.ts';
 import { DowngradeServer } from './membership/downgrade-server.ts';
 import { FeatureGate } from './membership/feature-gate.ts';
+import { MembershipChanges } from './membership/membership-changes.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
@@ -118,6 +119,7 @@ export class Member implements MemberServices {
   readonly #wal: Wal;
   readonly #leaseKeeper: LeaseKeeper;
   readonly #admission: PeerAdmission;
+  readonly #changes: MembershipChanges;
   readonly #recipes: RecipeClient;
   readonly #stopAutoCompaction: () => void;
   readonly #scrubber: Scrubber;
@@ -141,7 +143,8 @@ export class Member implements MemberServices {
     void walFailure.promise.then((error) => member.#fail(error, runtime));
     const layers = member.#layers;
     const absences = new AbsenceTracker(layers);
-    const automation = { ...layers, absences, executor: new MembershipExecutor(layers, member.cluster) };
+    const executor = new MembershipExecutor({ ...layers, changes: member.#changes }, member.cluster);
+    const automation = { ...layers, absences, executor };
     await member.#run(booted, new JoinServer(automation));
     const locator = new PeerLocator(layers, booted.identity, absences);
     member.#legacyHistory.check();
@@ -253,7 +256,9 @@ export class Member implements MemberServices {
     this.#recipes = new RecipeClient(this.local, callerFor);
     this.locks = new LockServer(this.#recipes);
     this.elections = new ElectionServer(this.#recipes);
-    this.cluster = new ClusterServer(layers);
+    this.#changes = new MembershipChanges(layers);
+    consensus.node.changes.setGate(this.#changes);
+    this.cluster = new ClusterServer(layers, this.#changes);
     this.maintenance = new MaintenanceServer(layers, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
@@ -418,6 +423,7 @@ export class Member implements MemberServices {
     const { cluster } = this;
     const membersChanged = (): void => {
       this.#membersChanged();
+      this.#changes.membersChanged();
       // A bootstrapped member learns only now that it is the sole voter.
       consensus.campaignIfSoleVoter();
     };

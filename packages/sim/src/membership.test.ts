@@ -1,11 +1,14 @@
 /** Individual membership changes in virtual time, with crashes at the worst moments. */
 import type { CrashPointName, MemberId } from '@quorate/base';
 import {
+  type KvError,
   MemberAddRequest,
   type MemberAddResponse,
   MemberPromoteRequest,
   MemberRemoveRequest,
   MemberUpdateRequest,
+  type Message,
+  MessageType,
   PutRequest,
 } from '@quorate/proto';
 import { type Member, memberDefaults } from '@quorate/server';
@@ -107,19 +110,103 @@ test('serializes concurrent membership changes sent to one member', async () => 
   }
 });
 
-test('checks each of several concurrent changes against the result of the previous one', async () => {
-  const cluster = new SimCluster({ seed: 4, size: 3, config: memberDefaults });
-  cluster.start();
-  await cluster.run(10_000);
-  const asked = follower(cluster);
-  const adds = [1, 2, 3].map((i) =>
-    asked.cluster.memberAdd(MemberAddRequest.create({ peerURLs: [`http://n${i}:2380`] })),
+/** Returns the error codes of `calls`, or `ok`, and asserts that none waited for a timeout. */
+async function codesOf(cluster: SimCluster, calls: readonly Promise<unknown>[]): Promise<string[]> {
+  const startMs = cluster.scheduler.nowMs;
+  const codeOf = (call: Promise<unknown>): Promise<string> =>
+    call.then(
+      () => 'ok',
+      (error: KvError) => error.code,
+    );
+  const codes = await outcome(cluster, Promise.all(calls.map(codeOf)));
+  expect(cluster.scheduler.nowMs - startMs).toBeLessThan(config.electionMs);
+  return codes as string[];
+}
+
+function addVoters(through: readonly Member[]): Promise<unknown>[] {
+  return through.map(({ cluster }, i) =>
+    cluster.memberAdd(MemberAddRequest.create({ peerURLs: [`http://n${i}:2380`] })),
   );
-  expect(await outcome(cluster, Promise.allSettled(adds))).toMatchObject([
-    { status: 'fulfilled' },
-    { status: 'fulfilled' },
-    { reason: { code: 'notEnoughStarted' } },
-  ]);
+}
+
+function remove(through: Member, { identity }: Member): Promise<unknown> {
+  return through.cluster.memberRemove(MemberRemoveRequest.create({ id: identity.memberId }));
+}
+
+/** Starts a cluster with the strict check, and returns its members with the leader first. */
+async function strictCluster(seed: number, size = 3): Promise<[SimCluster, Member, Member, Member, ...Member[]]> {
+  const cluster = new SimCluster({ seed, size, config: memberDefaults });
+  cluster.start();
+  await cluster.run(6_000);
+  const leader = cluster.leader()!;
+  const [first, second, ...rest] = cluster.members.filter((one) => one !== leader).map(({ running }) => running!);
+  return [cluster, leader.running!, first!, second!, ...rest];
+}
+
+/** Forwards changes without the index of their check, as members of 0.11.0 do. */
+function forwardLikeOlderMembers({ network }: SimCluster): void {
+  network.onSent((message) => {
+    if (message.type === MessageType.MSG_PROP) message.index = 0;
+  });
+}
+
+test('checks each of several concurrent changes against the result of the previous one', async () => {
+  const [cluster, , asked] = await strictCluster(4);
+  expect(await codesOf(cluster, addVoters([asked, asked, asked]))).toEqual(['ok', 'ok', 'notEnoughStarted']);
+});
+
+test.each(['current', 'older'])('checks concurrent changes through different %s members in turn', async (version) => {
+  const [cluster, ...members] = await strictCluster(5);
+  if (version === 'older') forwardLikeOlderMembers(cluster);
+  expect((await codesOf(cluster, addVoters(members))).sort()).toEqual(['notEnoughStarted', 'ok', 'ok']);
+});
+
+test.each(['current', 'older'])('checks a delayed change from %s members again', async (version) => {
+  const [cluster, , asked] = await strictCluster(6);
+  await add(cluster, 'absent', false);
+  if (version === 'older') forwardLikeOlderMembers(cluster);
+  let held: Message | undefined;
+  cluster.network.onSent((message) => {
+    if (message.type !== MessageType.MSG_PROP || held !== undefined) return;
+    held = { ...message };
+    message.entries = [];
+  });
+  const late = addVoters([asked]);
+  await cluster.runUntil('the forwarded change', () => held !== undefined, 1_000);
+  await add(cluster, 'early', false);
+  cluster.network.send(held!.from, held!, () => {});
+  expect(await codesOf(cluster, late)).toEqual(['notEnoughStarted']);
+});
+
+test('rejects the second of two concurrent removals that together would cost the quorum', async () => {
+  const [cluster, leader, first, second, third, down] = await strictCluster(7, 5);
+  cluster.members.find(({ running }) => running === down)!.crash('process');
+  await add(cluster, 'absent', false);
+  // Four of six voters run. Three of five are a quorum, but two of four are not.
+  expect(await codesOf(cluster, [remove(leader, second), remove(first, third!)])).toEqual(['ok', 'unhealthy']);
+});
+
+test('serves a change that overlaps the removal of the leader', async () => {
+  const [cluster, leader, first, second] = await strictCluster(8);
+  const learner = MemberAddRequest.create({ peerURLs: ['http://n1:2380'], isLearner: true });
+  expect(await codesOf(cluster, [remove(first, leader), second.cluster.memberAdd(learner)])).toEqual(['ok', 'ok']);
+});
+
+test('serves all concurrent changes without the strict check', async () => {
+  const cluster = await startedCluster(9, 5);
+  const members = cluster.members.map(({ running }) => running!);
+  expect(await codesOf(cluster, addVoters(members.slice(1)))).toEqual(['ok', 'ok', 'ok', 'ok']);
+});
+
+test.each(['current', 'older'])('a strict leader accepts what %s members without the check allow', async (version) => {
+  const [cluster, leader] = await strictCluster(10);
+  const host = cluster.members.find(({ running }) => running !== leader)!;
+  for (const name of ['absent1', 'absent2']) await add(cluster, name, false);
+  Object.assign(host.running!.config, { strictReconfigCheck: false });
+  if (version === 'older') forwardLikeOlderMembers(cluster);
+  await cluster.run(8_000);
+  expect(await codesOf(cluster, addVoters([leader]))).toEqual(['notEnoughStarted']);
+  expect(await codesOf(cluster, addVoters([host.running!]))).toEqual(['ok']);
 });
 
 test('a removed leader transfers leadership first, so writes resume within an election timeout', async () => {

@@ -13,7 +13,6 @@ function handingOver() {
   const taken: string[][] = [];
   const raft = { takes: false, role: Role.leader as number, leader: 1n, term: 5 };
   const rawNode = {
-    mayChangeConfiguration: false,
     get role() {
       return raft.role;
     },
@@ -32,7 +31,6 @@ function handingOver() {
     memberId: 1n,
     clock,
     rawNode,
-    proposals: { reject: () => {} },
     peers: { takesRequests: () => true },
   });
   const entries = [{ type: 0, term: 0, index: 0, data: Buffer.from('a') }];

@@ -1,19 +1,18 @@
 /**
- * Queues proposals for Raft: local requests, requests forwarded by followers, and membership
- * changes. All requests from one turn are batched into a single append.
+ * Queues requests for Raft: local ones and those forwarded by followers. All requests from one turn
+ * are batched into a single append.
  */
 import type { Clock, MemberId } from '@quorate/base';
-import { EntryType, KvError, type Message, MessageType } from '@quorate/proto';
+import { EntryType, type Message, MessageType } from '@quorate/proto';
 import { type RawNode, Role } from '@quorate/raft';
 import type { PeerTransport } from '../peers/peer-transport.ts';
-import type { Proposal, Proposals } from './proposals.ts';
+import type { Proposal } from './proposals.ts';
 
 export interface ProposalQueueOptions {
   readonly memberId: MemberId;
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly rawNode: RawNode;
   readonly peers: Pick<PeerTransport, 'takesRequests'>;
-  readonly proposals: Pick<Proposals, 'reject'>;
 }
 
 /**
@@ -31,23 +30,18 @@ export class ProposalQueue {
    */
   #forwarded: Buffer[] = [];
   #forwardedMs: number | undefined;
-  /** Queued configuration changes, and the one in flight. Only one is proposed at a time. */
-  #changes: Proposal[] = [];
-  #changeInFlight: Proposal | undefined;
 
   constructor(options: ProposalQueueOptions) {
     this.#options = options;
   }
 
   add(proposal: Proposal): void {
-    if (proposal.change === undefined) this.#own.push(proposal);
-    else this.#changes.push(proposal);
+    this.#own.push(proposal);
   }
 
   /**
    * Queues requests that a follower forwarded to this leader, so that they are batched with local
-   * ones instead of causing one append per message. Returns false for any other message, including
-   * configuration changes, which the caller must pass to Raft.
+   * ones instead of causing one append per message. Returns false for any other message.
    */
   takeForwarded({ type, to, entries }: Message): boolean {
     const { memberId, rawNode } = this.#options;
@@ -55,12 +49,6 @@ export class ProposalQueue {
     if (entries.some((entry) => entry.type !== EntryType.ENTRY_NORMAL)) return false;
     for (const entry of entries) this.#forwarded.push(entry.data);
     return true;
-  }
-
-  /** Proposes everything that Raft can currently accept. */
-  propose(): void {
-    this.#proposeRequests();
-    this.#proposeChange();
   }
 
   /** Proposes nothing, but still drops the requests whose callers have given up. */
@@ -75,7 +63,7 @@ export class ProposalQueue {
    * Forwarded requests are kept too: they are in no log yet, so this member passes them on to the
    * next leader.
    */
-  #proposeRequests(): void {
+  propose(): void {
     if (this.#own.length === 0 && this.#forwarded.length === 0) return;
     this.#own = this.#own.filter((proposal) => proposal.waiting);
     const { rawNode } = this.#options;
@@ -107,23 +95,6 @@ export class ProposalQueue {
     if (nowMs - this.#forwardedMs <= forwardedKeptMs) return;
     this.#forwarded = [];
     this.#forwardedMs = undefined;
-  }
-
-  /**
-   * Proposes one configuration change at a time. Raft does not accept another until the first is
-   * applied, and a leader silently drops one that is forwarded anyway.
-   */
-  #proposeChange(): void {
-    if (this.#changeInFlight?.waiting === true || this.#changes.length === 0) return;
-    const { rawNode, proposals } = this.#options;
-    this.#changes = this.#changes.filter((proposal) => proposal.waiting);
-    const [next] = this.#changes;
-    if (next?.change === undefined || !this.#reachesLeader() || !rawNode.mayChangeConfiguration) return;
-    const result = rawNode.proposeConfChange(next.change);
-    if (result === 'dropped') return;
-    this.#changes.shift();
-    if (result === 'rejected') proposals.reject(next, new KvError('proposalDropped'));
-    else this.#changeInFlight = next;
   }
 
   /**

@@ -49,8 +49,8 @@ function put(valueBytes = 1): InternalRaftRequest {
 }
 
 /** Returns the request ID in the proposal's entry. */
-function idOf({ data, change }: Proposal): number {
-  return change?.id ?? InternalRaftRequest.decode(data).header!.id;
+function idOf({ data, checkedIndex }: Proposal): number {
+  return checkedIndex === undefined ? InternalRaftRequest.decode(data).header!.id : ConfChange.decode(data).id;
 }
 
 const applied = { response: Buffer.from('r'), revision: 5 } as never;
@@ -260,9 +260,9 @@ test('a membership change carries its proposer and completes under its own ID', 
   proposals.proposeChange(type, record, (outcome) => responses.push(outcome));
   proposals.proposeChange(type, record, (outcome) => responses.push(outcome));
   const [first, second] = queued;
-  expect(ConfChange.decode(first!.data)).toEqual(first!.change);
-  expect(first!.change).toMatchObject({ type, nodeId: 5n });
-  expect(MemberRecord.decode(first!.change!.context)).toEqual(MemberRecord.create({ ...record, proposer: 7n }));
+  const change = ConfChange.decode(first!.data);
+  expect(change).toMatchObject({ type, nodeId: 5n });
+  expect(MemberRecord.decode(change.context)).toEqual(MemberRecord.create({ ...record, proposer: 7n }));
   expect(idOf(second!)).not.toBe(idOf(first!));
   proposals.resolve(idOf(first!), new KvError('peerUrlExist'));
   clock.advance(7_000);

@@ -55,8 +55,8 @@ export class Proposal {
    * once the outcome can no longer be determined.
    */
   term = 0;
-  /** The configuration change that {@link data} encodes. Undefined for normal requests. */
-  readonly change: ConfChange | undefined;
+  /** The applied index at which a configuration change was checked. Undefined for requests. */
+  readonly checkedIndex: number | undefined;
   /** Latency histograms for this request type. Undefined for configuration changes. */
   readonly times: RequestTimes | undefined;
   readonly startedMs: number;
@@ -69,7 +69,7 @@ export class Proposal {
     this.data = request.data;
     this.leaderTerm = request.leaderTerm;
     this.isBound = request.isBound;
-    this.change = request.change;
+    this.checkedIndex = request.checkedIndex;
     this.times = request.times;
     this.startedMs = startedMs;
     this.done = done;
@@ -95,7 +95,7 @@ interface EncodedRequest {
   readonly data: Buffer;
   readonly leaderTerm: number;
   readonly isBound: boolean;
-  readonly change: ConfChange | undefined;
+  readonly checkedIndex: number | undefined;
   readonly times: RequestTimes | undefined;
 }
 
@@ -206,21 +206,24 @@ export class Proposals {
     InternalRaftRequest.write(request, writer);
     const data = writer.finish();
     const times = this.#timesOf(request);
-    return this.#register({ data, leaderTerm: term, isBound, change: undefined, times }, done, request.requestId);
+    return this.#register({ data, leaderTerm: term, isBound, checkedIndex: undefined, times }, done, request.requestId);
   }
 
   /**
    * Proposes a configuration change of `type` (a ConfChangeType) for the member in `record`, with
    * this member as the proposer. Behaves like {@link propose}, but the response has only a header.
+   * The caller must have checked the change against the state that is applied now. It fails with
+   * KvError leaderChanged, and has no effect, if the leader has appended another change since.
    */
   proposeChange(type: number, record: Partial<MemberRecord> & { readonly id: MemberId }, done: ProposalDone): Proposal {
     if (this.#stopped !== undefined) throw this.#stopped;
     const id = this.#nextId();
     const described = MemberRecord.create({ ...record, proposer: this.#options.memberId });
     const change = ConfChange.create({ id, type, nodeId: record.id, context: MemberRecord.encode(described) });
+    const checkedIndex = this.#options.state.appliedIndex;
     this.#beginTurn();
     return this.#register(
-      { data: ConfChange.encode(change), leaderTerm: 0, isBound: true, change, times: undefined },
+      { data: ConfChange.encode(change), leaderTerm: 0, isBound: true, checkedIndex, times: undefined },
       done,
     );
   }

@@ -6,13 +6,15 @@ import {
   ConfState,
   type Entry,
   EntryType,
+  InternalRaftRequest,
   KvError,
+  MemberRecord,
   Message,
   MessageType,
 } from '@quorate/proto';
 import { MemoryStorage, RawNode, Role } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { confChangeCodec, confChangeOf } from './conf-change.ts';
 import { Proposal } from './proposals.ts';
 import { RaftNode, type RaftNodeHooks, type RaftNodeOptions } from './raft-node.ts';
@@ -134,7 +136,6 @@ function leader(backlogBytesMax = Number.POSITIVE_INFINITY) {
   const disk = new SlowLog(clock);
   const callers: { onApply?: (entry: Entry) => void; takeLong?: boolean } = {};
   const { storage, rawNode } = coreWith([1n]);
-  const rejected: number[] = [];
   /** The stall durations reported to the leader, one per tick. */
   const hangs: number[] = [];
   const applied: Entry[] = [];
@@ -157,7 +158,6 @@ function leader(backlogBytesMax = Number.POSITIVE_INFINITY) {
     apply,
     hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
   });
-  vi.spyOn(node.proposals, 'reject').mockImplementation(({ id }) => void rejected.push(id));
   node.call(() => rawNode.campaign());
   const settle = async (ms = 100): Promise<void> => {
     for (let i = 0; i < 10; i++) {
@@ -169,29 +169,34 @@ function leader(backlogBytesMax = Number.POSITIVE_INFINITY) {
     applied
       .filter(({ type }) => type === EntryType.ENTRY_CONF_CHANGE)
       .map(({ data }) => ConfChange.decode(data).nodeId);
+  /** The request IDs of the changes that were rejected through the log. */
+  const rejected = (): number[] =>
+    applied
+      .filter(({ type, data }) => type === EntryType.ENTRY_NORMAL && data.length > 0)
+      .map(({ data }) => InternalRaftRequest.decode(data).header!.id);
   return { clock, node, rawNode, disk, callers, rejected, hangs, settle, changes, appends: disk.appends, applied };
 }
 
-function made(id: number, data: Buffer, change?: ConfChange): Proposal {
-  return new Proposal(id, { data, leaderTerm: 0, isBound: true, change, times: undefined }, 0, () => {});
+function made(id: number, data: Buffer, checkedIndex?: number): Proposal {
+  return new Proposal(id, { data, leaderTerm: 0, isBound: true, checkedIndex, times: undefined }, 0, () => {});
 }
 
-function change(id: number, type: number, nodeId: bigint): Proposal {
-  const conf = ConfChange.create({ id, type, nodeId });
-  return made(id, ConfChange.encode(conf), conf);
+function change(id: number, type: number, nodeId: bigint, checkedIndex = 0): Proposal {
+  const context = MemberRecord.encode(MemberRecord.create({ id: nodeId, proposer: 1n }));
+  return made(id, ConfChange.encode(ConfChange.create({ id, type, nodeId, context })), checkedIndex);
 }
 
-test('proposes membership changes one at a time', async () => {
-  const { node, settle, changes } = leader();
+test('rejects a membership change that was checked before the previous one', async () => {
+  const { node, rawNode, settle, changes, rejected } = leader();
+  const add = (id: number, nodeId: bigint): void =>
+    node.propose(change(id, ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, nodeId, rawNode.appliedIndex));
   await settle();
-  const [first, second] = [10n, 11n].map((id, i) => change(i, ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, id));
-  node.propose(first!);
-  node.propose(second!);
+  add(1, 10n);
+  add(2, 11n);
   await settle();
-  expect(changes()).toEqual([10n]);
-  first!.waiting = false;
+  add(3, 12n);
   await settle();
-  expect(changes()).toEqual([10n, 11n]);
+  expect([changes(), rejected()]).toEqual([[10n, 12n], [2]]);
 });
 
 test('batches forwarded and local proposals from one turn into one append, except for membership changes', async () => {
@@ -226,7 +231,7 @@ test('rejects an invalid configuration change and skips an abandoned one', async
   node.propose(last);
   node.propose(gone);
   await settle(300);
-  expect(rejected).toEqual([1]);
+  expect(rejected()).toEqual([1]);
   expect(changes()).toEqual([]);
 });
 

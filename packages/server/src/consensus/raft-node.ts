@@ -22,6 +22,7 @@ import {
 } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { PeerTransport } from '../peers/peer-transport.ts';
+import { ChangeQueue } from './change-queue.ts';
 import { CommitUpdates } from './commit-updates.ts';
 import { GroupCommit } from './group-commit.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
@@ -103,6 +104,7 @@ const applyPauseMs = 1;
 export class RaftNode {
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
+  readonly changes: ChangeQueue;
   readonly #options: RaftNodeOptions;
   readonly #heartbeats: LateHeartbeats;
   readonly #queue: ProposalQueue;
@@ -134,7 +136,8 @@ export class RaftNode {
     const { memberId, rawNode, storage, wal, peers, hooks, clock, meter, crash, tickMs } = options;
     this.proposals = new Proposals({ ...options, node: this });
     this.reads = new ReadIndex({ ...options, node: this });
-    this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers, proposals: this.proposals });
+    this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers });
+    this.changes = new ChangeQueue(options);
     this.#heartbeats = new LateHeartbeats({ clock, meter, heartbeatMs: tickMs });
     this.#commitUpdates = new CommitUpdates({
       clock,
@@ -210,7 +213,8 @@ export class RaftNode {
   }
 
   propose(proposal: Proposal): void {
-    this.#queue.add(proposal);
+    if (proposal.checkedIndex === undefined) this.#queue.add(proposal);
+    else this.changes.add(proposal, proposal.checkedIndex);
     this.wake();
   }
 
@@ -260,8 +264,12 @@ export class RaftNode {
     this.#stepInbox();
     this.#stepOffers();
     const wasBacklogged = this.#isBacklogged;
-    if (wasBacklogged) this.#queue.postpone();
-    else this.#queue.propose();
+    if (wasBacklogged) {
+      this.#queue.postpone();
+    } else {
+      this.#queue.propose();
+      this.changes.propose();
+    }
     this.proposals.turn();
     this.reads.turn();
     if (this.#unapplied.length > 0) this.#apply();
@@ -310,7 +318,7 @@ export class RaftNode {
     this.#inbox = [];
     for (const message of messages) {
       this.#commitUpdates.received(message);
-      if (this.#queue.takeForwarded(message)) continue;
+      if (this.#queue.takeForwarded(message) || this.changes.takeForwarded(message)) continue;
       if (isReadLeaseMessage(message)) hooks.onReadLease(message);
       else rawNode.step(message);
       // Members on 0.6.0 and earlier leave a heartbeat's index at 0.

@@ -4,7 +4,7 @@ import { ConfChangeType, InternalRaftRequest, KvError, MemberAttributesSet } fro
 import { checkAutomaticChange } from '../membership/cluster-rules.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
-import type { LiveState } from '../state/live-state.ts';
+import type { MembershipChanges } from '../membership/membership-changes.ts';
 
 export type MembershipStep =
   /** Adds a learner. Default `id`: one that is derived from the URLs. */
@@ -21,7 +21,7 @@ export type MembershipStep =
 
 export interface MembershipExecutorOptions {
   readonly features: FeatureGate;
-  readonly live: LiveState;
+  readonly changes: MembershipChanges;
 }
 
 export class MembershipExecutor {
@@ -35,15 +35,16 @@ export class MembershipExecutor {
 
   /**
    * Resolves when this member has applied the change. Rejects with KvError, which is `unhealthy` if
-   * the change would cost the quorum.
+   * the change would cost the quorum, and `proposalDropped` if another change came first. The
+   * caller must await nothing between deciding on `step` and this call.
    */
   async execute(step: MembershipStep): Promise<void> {
-    const cluster = this.#cluster;
+    const { changes } = this.#options;
     switch (step.at) {
       case 'add': {
-        const { peerUrls, id = cluster.newId(peerUrls), learnersMax } = step;
+        const { peerUrls, id = this.#cluster.newId(peerUrls), learnersMax } = step;
         const learner = { id, peerUrls: [...peerUrls], isLearner: true, learnersMax };
-        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, learner);
+        await changes.proposeNow({ type: ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, record: learner });
         return;
       }
       case 'bind': {
@@ -53,18 +54,21 @@ export class MembershipExecutor {
         if (outcome instanceof KvError) throw outcome;
         return;
       }
-      case 'update':
-        await cluster.change(ConfChangeType.CONF_CHANGE_UPDATE_NODE, { id: step.id, peerUrls: [...step.peerUrls] });
+      case 'update': {
+        const record = { id: step.id, peerUrls: [...step.peerUrls] };
+        await changes.proposeNow({ type: ConfChangeType.CONF_CHANGE_UPDATE_NODE, record });
         return;
+      }
       case 'promote':
-        await cluster.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id: step.id, isPromote: true }, (view) =>
-          checkAutomaticChange(view, 'promote', step.id),
-        );
+        checkAutomaticChange(changes.view(), 'promote', step.id);
+        await changes.proposeNow({
+          type: ConfChangeType.CONF_CHANGE_ADD_NODE,
+          record: { id: step.id, isPromote: true },
+        });
         return;
       case 'remove':
-        await cluster.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id: step.id }, (view) =>
-          checkAutomaticChange(view, 'remove', step.id),
-        );
+        checkAutomaticChange(changes.view(), 'remove', step.id);
+        await changes.proposeNow({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, record: { id: step.id } });
         return;
       default:
         unreachable(step);

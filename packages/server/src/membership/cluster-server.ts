@@ -3,12 +3,9 @@
  * through the log one at a time, as configuration changes. Each is checked here before it is
  * proposed and again by every member when it is applied. The response is sent after the local
  * apply.
- *
- * Every change starts with a linearizable read. This guarantees that the leader has committed an
- * entry in its term, and that the local member list is current.
  */
 
-import { type ApplyResult, memberOf } from '@quorate/apply';
+import { memberOf } from '@quorate/apply';
 import { type Counter, formatId, type MemberId, noMember } from '@quorate/base';
 import {
   ConfChangeType,
@@ -34,14 +31,14 @@ import type { MemberConfig } from '../config.ts';
 import { requestTimeoutMs } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Leadership } from '../consensus/leadership.ts';
-import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
 import { caughtUp } from '../consensus/read-index.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { type ClusterView, checkAddVoter, checkLearnerReady, checkPromote, checkRemove } from './cluster-rules.ts';
+import { checkLearnerReady } from './cluster-rules.ts';
 import { computeAddedMemberId } from './member-ids.ts';
+import type { CheckedChange, MembershipChanges } from './membership-changes.ts';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 
 /** Delay before retrying a request that did not reach the leader. */
@@ -53,23 +50,19 @@ export interface ClusterServerOptions {
   readonly memberId: MemberId;
   readonly consensus: Consensus;
   readonly leadership: Leadership;
-  readonly proposals: Proposals;
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
 }
 
-/** Throws KvError if a change is not safe in the given state of the cluster. */
-type Check = (view: ClusterView) => void;
-
 export class ClusterServer {
   readonly #options: ClusterServerOptions;
   readonly #promoted: Counter;
-  /** Resolves when the change that this member has proposed is applied or has failed. */
-  #inFlight: Promise<void> | undefined;
+  readonly #changes: MembershipChanges;
 
-  constructor(options: ClusterServerOptions) {
+  constructor(options: ClusterServerOptions, changes: MembershipChanges) {
     this.#options = options;
+    this.#changes = changes;
     this.#promoted = options.runtime.meter.counter({
       name: 'etcd_server_learner_promote_successes',
       help: 'The total number of successful learner promotions while this member is leader.',
@@ -104,22 +97,25 @@ export class ClusterServer {
    */
   async memberAdd({ peerURLs, isLearner }: MemberAddRequest): Promise<MemberAddResponse> {
     const peerUrls = sortedPeerUrls(peerURLs);
-    await caughtUp(this.#options.reads);
-    const { config } = this.#options;
-    const { state } = this.#options.live;
-    const { maxLearners } = config;
-    const id = this.newId(peerUrls);
-    if (isLearner && this.#members().filter((member) => member.isLearner).length >= maxLearners) {
-      // If both errors apply, etcd reports the duplicate URL.
-      state.members.check({ kind: 'add', member: MemberRecord.create({ id, peerUrls }), learnersMax: 0 });
-      throw new KvError('tooManyLearners');
-    }
-    const check = isLearner ? undefined : this.#strict('add', checkAddVoter);
-    const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
-    const record = { id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 };
-    const members = await this.change(type, record, check);
+    const { id, members } = await this.#changes.proposeInTurn(() => this.#checkAdd(peerUrls, isLearner));
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
     return MemberAddResponse.create({ header: this.#options.headers.header(0), member, members });
+  }
+
+  #checkAdd(peerUrls: string[], isLearner: boolean): CheckedChange {
+    const { config, live } = this.#options;
+    const { maxLearners } = config;
+    const id = this.newId(peerUrls);
+    const record = MemberRecord.create({ id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 });
+    const change = { kind: 'add', member: record, learnersMax: 0 } as const;
+    if (isLearner && this.#members().filter((member) => member.isLearner).length >= maxLearners) {
+      // If both errors apply, etcd reports the duplicate URL.
+      live.state.members.check(change);
+      throw new KvError('tooManyLearners');
+    }
+    this.#changes.checkQuorum(change);
+    const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
+    return { type, record };
   }
 
   /**
@@ -130,19 +126,22 @@ export class ClusterServer {
   async memberRemove({ id }: MemberRemoveRequest): Promise<MemberRemoveResponse> {
     await caughtUp(this.#options.reads);
     const { consensus, leadership, headers } = this.#options;
-    // Check early to avoid a needless leadership transfer. Raft would also treat the removal of the
-    // last voter as a no-op.
-    this.#options.live.state.members.check({ kind: 'remove', id });
-    const check = this.#strict('remove', (view) => checkRemove(view, id));
     if (leadership.leader === id) {
-      check?.(this.#view());
+      // Check early to avoid a needless leadership transfer.
+      this.#checkRemove(id);
       await consensus.leadershipTransfer.awayFrom(id);
-      await caughtUp(this.#options.reads);
     }
-    const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id }, check);
+    const { members } = await this.#changes.proposeInTurn(() => this.#checkRemove(id));
     // After this response, the operator may delete the removed member's disk, and its vote with it.
     await this.#options.live.state.commits.commitDurably();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
+  }
+
+  #checkRemove(id: MemberId): CheckedChange {
+    // Raft would reject the removal of the last voter without saying why.
+    this.#options.live.state.members.check({ kind: 'remove', id });
+    this.#changes.checkQuorum({ kind: 'remove', id });
+    return { type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, record: { id } };
   }
 
   /**
@@ -151,8 +150,8 @@ export class ClusterServer {
    */
   async memberUpdate({ id, peerURLs }: MemberUpdateRequest): Promise<MemberUpdateResponse> {
     const peerUrls = checkedPeerUrls(peerURLs);
-    await caughtUp(this.#options.reads);
-    const members = await this.change(ConfChangeType.CONF_CHANGE_UPDATE_NODE, { id, peerUrls });
+    const change = { type: ConfChangeType.CONF_CHANGE_UPDATE_NODE, record: { id, peerUrls } };
+    const { members } = await this.#changes.proposeInTurn(() => change);
     return MemberUpdateResponse.create({ header: this.#options.headers.header(0), members });
   }
 
@@ -183,7 +182,7 @@ export class ClusterServer {
     const { leadership, memberId } = this.#options;
     if (leadership.leader !== memberId) return PeerPromoteResponse.create({ notLeader: true });
     try {
-      await this.#promote(id);
+      await this.#changes.proposeInTurn(() => this.#checkPromote(id));
       this.#promoted.add();
       return PeerPromoteResponse.create({ members: this.#options.live.state.members.records() });
     } catch (error) {
@@ -194,16 +193,15 @@ export class ClusterServer {
     }
   }
 
-  async #promote(id: MemberId): Promise<void> {
-    await caughtUp(this.#options.reads);
+  #checkPromote(id: MemberId): CheckedChange {
     const { consensus, memberId } = this.#options;
     const leader = consensus.matchOf(memberId);
     if (leader === undefined) throw new KvError('notLeader');
     const learner = consensus.matchOf(id);
     if (learner === undefined) throw new KvError('memberNotFound');
     checkLearnerReady({ learner, leader });
-    const check = this.#strict('promote', (view) => checkPromote(view, id));
-    await this.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id, isPromote: true }, check);
+    this.#changes.checkQuorum({ kind: 'promote', id });
+    return { type: ConfChangeType.CONF_CHANGE_ADD_NODE, record: { id, isPromote: true } };
   }
 
   /** Forwards the promotion to the leader. Returns undefined if the leader is unreachable. */
@@ -232,35 +230,6 @@ export class ClusterServer {
   }
 
   /**
-   * Proposes a change that passes `check`, and resolves with the member list as of its local apply.
-   * Rejects with KvError.
-   */
-  async change(
-    type: number,
-    record: Partial<MemberRecord> & { readonly id: MemberId },
-    check?: Check,
-  ): Promise<Member[]> {
-    // Changes that are safe individually can cost the quorum together, so each is checked against
-    // the result of the previous one. Without a quorum, the read fails all waiting changes.
-    while (this.#inFlight !== undefined) {
-      await this.#inFlight;
-      await caughtUp(this.#options.reads);
-    }
-    check?.(this.#view());
-    const applied = new Promise<Member[]>((resolve, reject) => {
-      this.#options.proposals.proposeChange(type, record, (outcome: ApplyResult) => {
-        if (outcome instanceof KvError) reject(outcome);
-        else resolve(this.#members());
-      });
-    });
-    const release = (): void => {
-      this.#inFlight = undefined;
-    };
-    this.#inFlight = applied.then(release, release);
-    return applied;
-  }
-
-  /**
    * Derives a member ID from the peer URLs and the time, as etcd does. If the ID is taken, for
    * example by a member that was just removed, tries the next second.
    */
@@ -274,30 +243,6 @@ export class ClusterServer {
       if (id !== noMember && !members.has(id) && !members.wasRemoved(id)) return id;
       unixSeconds++;
     }
-  }
-
-  /** Adds logging to `check`. Returns undefined if `--strict-reconfig-check` is off. */
-  #strict(change: string, check: Check): Check | undefined {
-    const { config, runtime } = this.#options;
-    if (!config.strictReconfigCheck) return undefined;
-    return (view) => {
-      try {
-        check(view);
-      } catch (error) {
-        runtime.logger.warn('rejected a membership change', { change, reason: String(error) });
-        throw error;
-      }
-    };
-  }
-
-  #view(): ClusterView {
-    const { memberId, runtime } = this.#options;
-    const { clock, peers } = runtime;
-    const connectedForMs = (id: MemberId): number | undefined => {
-      const sinceMs = peers.connectedSinceMs(id);
-      return sinceMs === undefined ? undefined : clock.nowMs() - sinceMs;
-    };
-    return { self: memberId, members: this.#members(), connectedForMs };
   }
 
   #members(): Member[] {

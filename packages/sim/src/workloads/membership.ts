@@ -1,9 +1,10 @@
 /**
  * Changes the membership like an operator: adds voters, adds and promotes learners, and removes
  * members, including the leader. Every change must eventually succeed. A removed member that
- * restarts must learn of its removal without disrupting the others.
+ * restarts must learn of its removal without disrupting the others. Concurrent changes through
+ * different members must not bypass the strict check.
  */
-import type { MemberId } from '@quorate/base';
+import { formatId, type MemberId } from '@quorate/base';
 import { type Member as MemberInfo, type MethodInfo, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
@@ -22,7 +23,7 @@ export const membershipWorkload: WorkloadType = {
   changesMembers: true,
   sizes: [1, 2, 2, 3, 3, 3, 4],
   faults: leaderFaults,
-  settings: (random) => ({ strictReconfigCheck: chance(random, 25), maxLearners: 2 }),
+  settings: (random) => ({ strictReconfigCheck: chance(random, 40), maxLearners: 2 }),
   start: (context) => new Operator(context),
 };
 
@@ -34,7 +35,9 @@ class Operator implements Workload {
   readonly #ambiguousUrls = new Set<string>();
   readonly #removedLeader: MarkReached;
   readonly #promoted: MarkReached;
+  readonly #lostRace: MarkReached;
   #addedCount = 0;
+  #absentCount = 0;
   #isHealed = false;
   #current: string | undefined = 'a leader';
 
@@ -43,6 +46,7 @@ class Operator implements Workload {
     const { sometimes } = context.cluster;
     this.#removedLeader = sometimes.declare('membership: the leader is removed', 10);
     this.#promoted = sometimes.declare('membership: a learner is promoted during the faults', 10);
+    this.#lostRace = sometimes.declare('membership: only some concurrent additions pass the strict check', 3);
     context.cluster.spawn(this.#run());
   }
 
@@ -94,6 +98,9 @@ class Operator implements Workload {
       const isRemovable = members.length > 1 && !this.#ambiguousUrls.has(victim.url);
       if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.#add();
       else if (isRemovable) await this.#remove(victim);
+      // A sole voter may always add a second one, which would then have to start.
+      const mayRace = cluster.config.strictReconfigCheck && members.length > 1 && this.#addedCount > 0;
+      if (mayRace && chance(random, 50)) await this.#race();
     }
     this.#current = undefined;
   }
@@ -162,6 +169,34 @@ class Operator implements Workload {
       victim.start();
       return undefined;
     });
+  }
+
+  /** Concurrently adds more voters that never start than the quorum allows, and removes them again. */
+  async #race(): Promise<void> {
+    const { cluster, random, scheduler } = this.#context;
+    const hosts = [...cluster.members];
+    const urls = hosts.map(() => `http://absent${++this.#absentCount}:2380`);
+    this.#current = 'concurrent additions';
+    const add = async (host: SimMember, i: number): Promise<boolean> => {
+      await scheduler.sleep(random.below(10));
+      const { response } = await cluster.requests.send(host, memberAdd, { peerURLs: [urls[i]!] });
+      const absent = response?.members.filter(({ peerURLs }) => urls.includes(peerURLs[0]!)) ?? [];
+      if (absent.length >= hosts.length) throw new Error('concurrent additions have cost the quorum');
+      return response !== undefined;
+    };
+    const added = await Promise.all(hosts.map(add));
+    this.#lostRace(added.includes(true) && added.includes(false));
+    // An addition that timed out may still be in transit. The leader rejects it after this change.
+    const { members } = await this.#until('the concurrent additions are settled', async () => {
+      const { id, url } = pick(random, hosts);
+      return id === undefined ? undefined : (await this.#send(memberUpdate, { id, peerURLs: [url] })).response;
+    });
+    for (const { id } of members.filter(({ peerURLs }) => urls.includes(peerURLs[0]!))) {
+      await this.#until(`${formatId(id)} is removed`, async () => {
+        const { response, error } = await this.#send(memberRemove, { id });
+        return error === 'memberNotFound' || response;
+      });
+    }
   }
 
   /** A removed member that knows no current member can neither learn of its removal nor disrupt. */

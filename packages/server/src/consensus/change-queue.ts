@@ -1,0 +1,138 @@
+/**
+ * Orders the membership changes of all members on the leader, and forwards them there from other
+ * members. See docs/internals/membership.md.
+ *
+ * Invariant: a change is appended only if it was checked against the membership that results from
+ * all changes before it in the log.
+ */
+import { type ChangeOrigin, changeOriginOf, type MembershipChange, membershipChangeOf } from '@quorate/apply';
+import type { Clock, MemberId } from '@quorate/base';
+import { Entry, EntryType, InternalRaftRequest, Message, MessageType, RequestHeader } from '@quorate/proto';
+import { type RawNode, Role } from '@quorate/raft';
+import type { PeerTransport } from '../peers/peer-transport.ts';
+import type { Proposal } from './proposals.ts';
+
+export interface ChangeQueueOptions {
+  readonly memberId: MemberId;
+  readonly clock: Pick<Clock, 'nowMs'>;
+  /** The request timeout, after which no caller waits for a change. */
+  readonly timeoutMs: number;
+  readonly rawNode: Pick<
+    RawNode,
+    'leader' | 'mayChangeConfiguration' | 'pendingConfIndex' | 'propose' | 'role' | 'step' | 'term'
+  >;
+  readonly peers: Pick<PeerTransport, 'takesRequests'>;
+}
+
+/** Checks changes on behalf of proposers that do not state what they checked them against. */
+export interface ChangeGate {
+  /** Whether `change` is safe for the applied membership. */
+  admits(change: MembershipChange): boolean;
+}
+
+interface QueuedChange {
+  readonly entry: Entry;
+  readonly change: MembershipChange;
+  readonly origin: ChangeOrigin;
+  /** The proposer's applied index when it checked the change. 0 from 0.11.0 and earlier. */
+  readonly checkedIndex: number;
+  readonly isAbandoned: () => boolean;
+}
+
+/** Each member has one change in flight, so only a faulty peer reaches this. It then times out. */
+const queuedMax = 256;
+
+export class ChangeQueue {
+  readonly #options: ChangeQueueOptions;
+  #queued: QueuedChange[] = [];
+  #gate: ChangeGate | undefined;
+
+  constructor(options: ChangeQueueOptions) {
+    this.#options = options;
+  }
+
+  /** Installs `gate` to check all subsequent changes from older members. */
+  setGate(gate: ChangeGate): void {
+    this.#gate = gate;
+  }
+
+  /** Queues a change that this member has checked at `checkedIndex`. */
+  add(proposal: Proposal, checkedIndex: number): void {
+    const entry = Entry.create({ type: EntryType.ENTRY_CONF_CHANGE, data: proposal.data });
+    this.#push(entry, checkedIndex, () => !proposal.waiting);
+  }
+
+  /**
+   * Queues the change that another member has forwarded, even if this one is no longer the leader.
+   * Returns false for any other message.
+   */
+  takeForwarded({ type, to, entries, index }: Message): boolean {
+    const { memberId, clock, timeoutMs } = this.#options;
+    if (type !== MessageType.MSG_PROP || to !== memberId || entries[0]?.type !== EntryType.ENTRY_CONF_CHANGE)
+      return false;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    this.#push(entries[0], index, () => clock.nowMs() > deadlineMs);
+    return true;
+  }
+
+  /** Appends, rejects or forwards the queued changes in order, as far as Raft allows. */
+  propose(): void {
+    if (this.#queued.length === 0) return;
+    this.#queued = this.#queued.filter(({ isAbandoned }) => !isAbandoned());
+    const isLeader = this.#options.rawNode.role === Role.leader;
+    for (let next = this.#queued[0]; next !== undefined; next = this.#queued[0]) {
+      if (!(isLeader ? this.#decide(next) : this.#forward(next))) return;
+      this.#queued.shift();
+    }
+  }
+
+  #push(entry: Entry, checkedIndex: number, isAbandoned: () => boolean): void {
+    const described = describe(entry);
+    if (described === undefined || this.#queued.length >= queuedMax) return;
+    this.#queued.push({ ...described, entry, checkedIndex, isAbandoned });
+  }
+
+  /** Appends the change or its rejection. Returns false if it must wait. */
+  #decide(queued: QueuedChange): boolean {
+    const { rawNode } = this.#options;
+    const { checkedIndex, change, origin } = queued;
+    if (checkedIndex !== 0 && checkedIndex < rawNode.pendingConfIndex) return this.#reject(origin);
+    if (!rawNode.mayChangeConfiguration) return false;
+    if (checkedIndex === 0 && this.#gate?.admits(change) === false) return this.#reject(origin);
+    const outcome = rawNode.step(this.#messageOf(queued));
+    return outcome === 'rejected' ? this.#reject(origin) : outcome === 'taken';
+  }
+
+  /**
+   * Appends an empty request with the ID of the change, bound to another term. Members of every
+   * version apply it as a no-op, and the proposer completes its change with KvError leaderChanged.
+   */
+  #reject({ proposer, requestId: id }: ChangeOrigin): boolean {
+    const { rawNode } = this.#options;
+    const header = RequestHeader.create({ id, proposer, leaderTerm: rawNode.term + 1 });
+    return rawNode.propose(InternalRaftRequest.encode(InternalRaftRequest.create({ header })));
+  }
+
+  /** Waits while the leader is unreachable, because a change lost in transit cannot be resent. */
+  #forward(queued: QueuedChange): boolean {
+    const { rawNode, peers } = this.#options;
+    return peers.takesRequests(rawNode.leader) && rawNode.step(this.#messageOf(queued)) === 'taken';
+  }
+
+  /** Raft passes on the index of a proposal, and otherwise ignores it. */
+  #messageOf({ entry, checkedIndex }: QueuedChange): Message {
+    const { memberId } = this.#options;
+    const type = MessageType.MSG_PROP;
+    return Message.create({ type, from: memberId, to: memberId, index: checkedIndex, entries: [entry] });
+  }
+}
+
+/** Returns undefined for an entry that is malformed or has no proposer, which no member sends. */
+function describe(entry: Entry): Pick<QueuedChange, 'change' | 'origin'> | undefined {
+  try {
+    const [change, origin] = [membershipChangeOf(entry), changeOriginOf(entry)];
+    return change && origin && { change, origin };
+  } catch {
+    return undefined;
+  }
+}
