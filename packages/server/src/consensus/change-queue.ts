@@ -19,7 +19,7 @@ export interface ChangeQueueOptions {
   readonly timeoutMs: number;
   readonly rawNode: Pick<
     RawNode,
-    'leader' | 'mayChangeConfiguration' | 'pendingConfIndex' | 'propose' | 'role' | 'step' | 'term'
+    'leader' | 'mayChangeConfiguration' | 'pendingConfIndex' | 'propose' | 'role' | 'step'
   >;
   readonly peers: Pick<PeerTransport, 'takesRequests'>;
 }
@@ -99,32 +99,40 @@ export class ChangeQueue {
     if (checkedIndex !== 0 && checkedIndex < rawNode.pendingConfIndex) return this.#reject(origin);
     if (!rawNode.mayChangeConfiguration) return false;
     if (checkedIndex === 0 && this.#gate?.admits(change) === false) return this.#reject(origin);
-    const outcome = rawNode.step(this.#messageOf(queued));
+    const outcome = rawNode.step(this.#proposalOf([queued.entry], checkedIndex));
     return outcome === 'rejected' ? this.#reject(origin) : outcome === 'taken';
   }
 
-  /**
-   * Appends an empty request with the ID of the change, bound to another term. Members of every
-   * version apply it as a no-op, and the proposer completes its change with KvError leaderChanged.
-   */
-  #reject({ proposer, requestId: id }: ChangeOrigin): boolean {
-    const { rawNode } = this.#options;
-    const header = RequestHeader.create({ id, proposer, leaderTerm: rawNode.term + 1 });
-    return rawNode.propose(InternalRaftRequest.encode(InternalRaftRequest.create({ header })));
+  #reject(origin: ChangeOrigin): boolean {
+    return this.#options.rawNode.propose(rejectionOf(origin));
   }
 
-  /** Waits while the leader is unreachable, because a change lost in transit cannot be resent. */
-  #forward(queued: QueuedChange): boolean {
+  /**
+   * Waits while the leader is unreachable, because a change lost in transit cannot be resent. Older
+   * leaders drop an overlapping change silently, so its rejection is sent along. They append that
+   * directly after the change, where it has no effect unless the change was dropped.
+   */
+  #forward({ entry, origin, checkedIndex }: QueuedChange): boolean {
     const { rawNode, peers } = this.#options;
-    return peers.takesRequests(rawNode.leader) && rawNode.step(this.#messageOf(queued)) === 'taken';
+    if (!peers.takesRequests(rawNode.leader)) return false;
+    const rejection = Entry.create({ type: EntryType.ENTRY_NORMAL, data: rejectionOf(origin) });
+    return rawNode.step(this.#proposalOf([entry, rejection], checkedIndex)) === 'taken';
   }
 
   /** Raft passes on the index of a proposal, and otherwise ignores it. */
-  #messageOf({ entry, checkedIndex }: QueuedChange): Message {
+  #proposalOf(entries: Entry[], index: number): Message {
     const { memberId } = this.#options;
-    const type = MessageType.MSG_PROP;
-    return Message.create({ type, from: memberId, to: memberId, index: checkedIndex, entries: [entry] });
+    return Message.create({ type: MessageType.MSG_PROP, from: memberId, to: memberId, index, entries });
   }
+}
+
+/**
+ * Encodes an empty request with the ID of a change, bound to a term that never comes. Members of
+ * every version apply it as a no-op, and the proposer fails its change with KvError leaderChanged.
+ */
+function rejectionOf({ proposer, requestId: id }: ChangeOrigin): Buffer {
+  const header = RequestHeader.create({ id, proposer, leaderTerm: Number.MAX_SAFE_INTEGER });
+  return InternalRaftRequest.encode(InternalRaftRequest.create({ header }));
 }
 
 /** Returns undefined for an entry that is malformed or has no proposer, which no member sends. */
