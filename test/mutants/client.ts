@@ -193,11 +193,11 @@ export const client: readonly Mutant[] = [
       test: contractTest,
     },
   ]),
-  ...faultsIn('packages/server/src/services/member-channel.ts', channelTest, [
+  ...faultsIn('packages/server/src/services/write-queue.ts', channelTest, [
     {
       id: 'unbounded-embedded-writes',
       fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
-      from: 'this.#writesInFlight >= writesInFlightMax || ',
+      from: 'this.#writesInFlight < writesInFlightMax && ',
       to: '',
     },
   ]),

@@ -58,7 +58,12 @@ describe('the commit schedule', () => {
   });
 
   test('with a lower size limit, commits at that size and is behind at four times as much', async () => {
-    schedule = new CommitSchedule({ backend, clock, bytesMax: 1_000, onFatal: (error) => void fatal.push(error) });
+    schedule = new CommitSchedule({
+      backend,
+      clock,
+      bytesMax: () => 1_000,
+      onFatal: (error) => void fatal.push(error),
+    });
     holdFlushes = true;
     const isBehind: boolean[] = [];
     for (let mark = 1; mark <= 6; mark++) {

@@ -43,7 +43,7 @@ export interface CommitScheduleOptions {
    */
   readonly opsMax?: number;
   /** Lowers the staged size that triggers a commit, which is 32 MiB at most. */
-  readonly bytesMax?: number;
+  readonly bytesMax?: () => number;
   /** Time after which an unfinished commit is fatal. Defaults to 60,000. */
   readonly deadlineMs?: number;
   /** The durable mark at the time the backend was opened. Defaults to 0. */
@@ -56,7 +56,6 @@ export class CommitSchedule {
   readonly #options: CommitScheduleOptions;
   readonly #intervalMs: number;
   readonly #opsMax: number;
-  readonly #bytesMax: number;
   readonly #deadlineMs: number;
   /** The mark that covers everything staged so far. */
   #mark: number;
@@ -79,7 +78,6 @@ export class CommitSchedule {
     this.#options = options;
     this.#intervalMs = options.intervalMs ?? 100;
     this.#opsMax = options.opsMax ?? 10_000;
-    this.#bytesMax = Math.min(options.bytesMax ?? stagedBytesMax, stagedBytesMax);
     this.#deadlineMs = options.deadlineMs ?? 60_000;
     this.#durableMark = options.durableMark ?? 0;
     this.#mark = this.#durableMark;
@@ -96,7 +94,8 @@ export class CommitSchedule {
 
   /** Whether the store is falling behind, so that writers must wait for a commit to finish. */
   get isBehind(): boolean {
-    const { backend, bytesMax = Number.POSITIVE_INFINITY } = this.#options;
+    const { backend } = this.#options;
+    const bytesMax = this.#options.bytesMax?.() ?? Number.POSITIVE_INFINITY;
     if (backend.stagedBytes >= behindBatches * this.#bytesMax) return true;
     return this.#committingBytes + stagedMemoryBytes(backend) >= uncommittedBatches * bytesMax;
   }
@@ -231,6 +230,10 @@ export class CommitSchedule {
     this.#stopped = true;
     this.#timer?.cancel();
     this.#timer = undefined;
+  }
+
+  get #bytesMax(): number {
+    return Math.min(this.#options.bytesMax?.() ?? stagedBytesMax, stagedBytesMax);
   }
 }
 

@@ -19,6 +19,7 @@ import {
   notifyServiceManager,
   PromMeter,
   peerFinder,
+  processMemory,
   writeCorruptionMarker,
 } from '@quorate/runtime';
 import { type HostUrl, MemberServer } from '@quorate/runtime/serving';
@@ -283,7 +284,8 @@ export class Daemon {
   #runtime(dataDir: DataDir, walDir: DataDir | undefined, peers: GrpcPeerTransport): Runtime {
     const { logger, crash, onRejected, onFatal } = this.#options;
     const telemetry = { logger, meter: this.#meter, problems: this.#problems };
-    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, onRejected, onFatal });
+    const memory = processMemory(this.#config.member.memoryBudgetBytes);
+    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, memory, onRejected, onFatal });
   }
 
   /** Waits until the member is published to the cluster, and logs what it is waiting for. */

@@ -79,6 +79,7 @@ function emitService(service, { files, imports, metadata }) {
       `      access: '${m.access}',`,
       `      hasKeys: ${m.hasKeys},`,
       `      learnerServes: '${m.learnerServes}',`,
+      ...(m.parks === true ? ['      parks: true,'] : []),
       ...(m.http.length === 0 ? [] : [`      httpPaths: [${m.http.map((path) => `'${path}'`).join(', ')}],`]),
       '    },',
     ]),

@@ -17,6 +17,8 @@ interface MethodMetadata {
   readonly hasKeys: boolean;
   /** Which requests a learner serves. `serializable` means only serializable reads. */
   readonly learnerServes: 'all' | 'serializable' | 'none';
+  /** Whether a call with a single request may wait indefinitely, as for a lock. Default: false. */
+  readonly parks?: boolean;
 }
 
 /** Describes an RPC method. */

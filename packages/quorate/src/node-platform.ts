@@ -10,18 +10,18 @@ import type { ByteBudget } from '@quorate/rpc';
 import {
   acquireDataDir,
   type DataDir,
-  memoryLimitBytes,
   nodeClock,
   nodeRandom,
   nodeRuntime,
+  processMemory,
   SharedDataDir,
   ThreadedPasswords,
 } from '@quorate/runtime';
 import {
-  callBudget,
   etcdVersion,
   GrpcPeerTransport,
   Member,
+  type MemberMemory,
   type PeerTransport,
   peerChannels,
   type Runtime,
@@ -29,7 +29,13 @@ import {
 } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
-import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
+import {
+  advertisedPeerUrlsOf,
+  type DurableOptions,
+  listenPeerUrlsOf,
+  type OpenOptions,
+  peerSecretOf,
+} from './options.ts';
 import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
 import { peerTlsOf } from './ports.ts';
 import { standaloneTransport } from './standalone-transport.ts';
@@ -44,8 +50,7 @@ export const nodePlatform: Platform = {
   clock: nodeClock,
   random: nodeRandom,
   hostname,
-  openStorage: (options) =>
-    options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options.dataDir),
+  openStorage: (options) => (options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options)),
   shareStorage,
   peerChannels: (options, logs) =>
     peerChannels({
@@ -59,14 +64,17 @@ export const nodePlatform: Platform = {
 
 const memoryStorage: ExclusiveStorage = {
   paths: [],
-  createRuntime: async (options, environment) =>
-    memoryRuntime(options.clock ?? nodeClock, await peersOf(options, environment), environment),
+  createRuntime: async (options, environment) => {
+    const memory = memoryOf(options);
+    const peers = await peersOf(options, environment, memory?.budget);
+    return { ...memoryRuntime(options.clock ?? nodeClock, peers, environment), memory };
+  },
   release: () => Promise.resolve(),
   abandon: () => Promise.resolve(),
 };
 
-async function lockDirectory(dataDir: string): Promise<ExclusiveStorage> {
-  const path = resolve(dataDir);
+async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage> {
+  const path = resolve(options.dataDir);
   const made = missingDirectories(path);
   const directory = await acquireDataDir(path, nodeClock, undefined, sharingAdvice);
   const abandon = async (): Promise<void> => {
@@ -74,24 +82,24 @@ async function lockDirectory(dataDir: string): Promise<ExclusiveStorage> {
     await removeEmpty(made);
   };
   return {
-    ...storageIn(directory, callBudget(memoryLimitBytes(), nodeClock)),
+    ...storageIn(directory, memoryOf(options)),
     release: () => directory.release(),
     abandon,
   };
 }
 
-async function shareStorage(...[path, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
-  const dataDir = await SharedDataDir.open(resolve(path), nodeClock);
+async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
+  const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
   const { socket } = dataDir;
   return {
     dial: async () => ((await socket.exists()) ? ownerChannel(socket.address) : undefined),
     tryLock: async () => {
       const locked = await dataDir.tryLock(logs.notices);
       if (locked === undefined) return undefined;
-      const budget = callBudget(memoryLimitBytes(), nodeClock);
+      const memory = memoryOf(options);
       return {
-        listen: (methods) => socket.listen(methods, logs.logger, budget?.forwarding),
-        start: start(storageIn(locked, budget)),
+        listen: (methods) => socket.listen(methods, logs.logger, memory?.budget),
+        start: start(storageIn(locked, memory)),
         release: () => locked.release(),
       };
     },
@@ -100,18 +108,23 @@ async function shareStorage(...[path, logs, start]: Parameters<Platform['shareSt
   };
 }
 
-function storageIn(directory: DataDir, budget: ByteBudget | undefined): Storage {
+/** An in-memory member, whose store is not limited anyway, has a limit only if it is given one. */
+function memoryOf({ inMemory, tuning }: OpenOptions): MemberMemory | undefined {
+  const { memoryBudgetBytes = 0 } = tuning ?? {};
+  return inMemory === true && memoryBudgetBytes === 0 ? undefined : processMemory(memoryBudgetBytes);
+}
+
+function storageIn(directory: DataDir, memory: MemberMemory | undefined): Storage {
   return {
     paths: [directory.path],
     createRuntime: async (options, environment) => {
-      const peers = await peersOf(options, environment, budget);
+      const peers = await peersOf(options, environment, memory?.budget);
       const { logs, ...rest } = environment;
       // Through a client port, an operator can still save the data of a deleted directory.
       const stopsIfDeleted = (options.listenClientUrls ?? []).length === 0;
       const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints, stopsIfDeleted };
       return {
-        ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers }),
-        budget,
+        ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers, memory }),
         spaceNotices: noticesOf(logs),
       };
     },
@@ -162,7 +175,7 @@ function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceN
 async function peersOf(
   options: OpenOptions,
   { logs, meter, peerMethods }: MemberEnvironment,
-  budget?: ByteBudget,
+  budget: ByteBudget | undefined,
 ): Promise<PeerTransport> {
   if (options.cluster === undefined) return standaloneTransport();
   const listenUrls = listenPeerUrlsOf(options);
@@ -174,7 +187,7 @@ async function peersOf(
     tls: peerTlsOf(options.cluster),
     secret: peerSecretOf(options),
     methods: peerMethods,
-    budget: budget?.forwarding,
+    budget,
     clientCaFile: options.trustedCaFile,
     clock: nodeClock,
     logger: logs.peers,

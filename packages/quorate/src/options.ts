@@ -27,6 +27,7 @@ export type Tuning = Partial<
     | 'snapshotCatchUpEntries'
     | 'keptLogBytes'
     | 'quotaBackendBytes'
+    | 'memoryBudgetBytes'
     | 'maxTxnOps'
     | 'maxRequestBytes'
     | 'backendBatchIntervalMs'
@@ -297,6 +298,7 @@ const tuningNames: OptionTable<Tuning> = {
   snapshotCatchUpEntries: 'number',
   keptLogBytes: 'number',
   quotaBackendBytes: 'number',
+  memoryBudgetBytes: 'number',
   maxTxnOps: 'number',
   maxRequestBytes: 'number',
   backendBatchIntervalMs: 'number',

@@ -15,7 +15,7 @@ import type {
   StartError,
 } from '@quorate/server';
 import type { MemberLogs } from './logger.ts';
-import type { OpenOptions } from './options.ts';
+import type { DurableOptions, OpenOptions } from './options.ts';
 
 export interface Platform {
   readonly clock: Clock;
@@ -27,7 +27,7 @@ export interface Platform {
   openStorage(options: OpenOptions): Promise<ExclusiveStorage>;
   /** Opens a directory that several processes share. `start` starts the replica of its owner. */
   shareStorage(
-    dataDir: string,
+    options: DurableOptions,
     logs: MemberLogs,
     start: (storage: Storage) => DirectoryLock['start'],
   ): Promise<SharedDirectory>;

@@ -17,7 +17,7 @@ export async function startShared(
   const { logger, notices } = logs;
   const settings = settingsOf(options);
   const directory = await platform.shareStorage(
-    options.dataDir,
+    options,
     logs,
     (storage) => (stop, isLeaving) => startReplica(options, { ...context, storage, stop, isLeaving }),
   );

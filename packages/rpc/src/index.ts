@@ -1,13 +1,10 @@
-export {
-  type Account,
-  type Budget,
-  ByteBudget,
-  callOverheadBytes,
-  lightBytes,
-  Share,
-  type Waiter,
-} from './byte-budget.ts';
-export { cancelCall, listenForCancel } from './cancellation.ts';
+export { Account, type BudgetSizes, ByteBudget } from './calls/byte-budget.ts';
+export { CallGroup, type CallGroupOptions } from './calls/call-group.ts';
+export { CallMemory, callOverheadBytes, type ResponseMemory } from './calls/call-memory.ts';
+export { cancelCall, listenForCancel } from './calls/cancellation.ts';
+export { Reservation, Share } from './calls/pool.ts';
+export { RequestQueue } from './calls/request-queue.ts';
+export { ServedCall } from './calls/served-call.ts';
 export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
 export { clientReserve, fileDescriptorLimit, internalReserve } from './descriptor-guard.ts';
 export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';
@@ -22,7 +19,6 @@ export { type HttpListener, type HttpRequest, type HttpResponse, peerOf, type We
 export { type CallGuard, type InstrumentOptions, instrument, type StreamKeeper } from './instrument.ts';
 export { ListenError, Port, type PortOptions, type PortServices } from './port.ts';
 export { reflectionMethods } from './reflection.ts';
-export { RequestQueue } from './request-queue.ts';
 export {
   type Admission,
   type CallSettings,

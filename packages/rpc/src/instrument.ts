@@ -4,8 +4,8 @@
  */
 import { type Clock, FatalError, type Meter } from '@quorate/base';
 import { KvError, Status, type StatusCode } from '@quorate/proto';
-import type { Account } from './byte-budget.ts';
-import { cancelCall, listenForCancel } from './cancellation.ts';
+import type { ResponseMemory } from './calls/call-memory.ts';
+import { cancelCall, listenForCancel } from './calls/cancellation.ts';
 import { statusCodeOf } from './error-status.ts';
 import { MethodStats } from './method-stats.ts';
 import type {
@@ -241,16 +241,13 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   get timeoutMs(): number | undefined {
     return this.#call.timeoutMs;
   }
-  get account(): Account | undefined {
-    return this.#call.account;
+  get memory(): ResponseMemory | undefined {
+    return this.#call.memory;
   }
   get queuedBytes(): number {
     return this.#out.queuedBytes;
   }
 
-  park(): void {
-    this.#call.park?.();
-  }
   onCancel(fn: () => void): void {
     listenForCancel(this, fn);
   }

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
-import type { Budget } from './byte-budget.ts';
+import type { ByteBudget } from './calls/byte-budget.ts';
 import type { RpcStatus } from './error-status.ts';
 import type { HttpListener } from './http.ts';
 
@@ -45,7 +45,7 @@ export type Admission =
       /** The call's own limit on the size of messages. */
       readonly receiveBytesMax?: number;
       /** The budget of its connection from now on, unless that already has one. */
-      readonly budget?: Budget | undefined;
+      readonly budget?: ByteBudget | undefined;
     };
 
 export interface ServeOptions {
@@ -62,7 +62,9 @@ export interface ServeOptions {
    */
   readonly admit?: (call: IncomingCall) => Admission;
   /** Limits the requests in flight and the unsent responses. Default: no limit. */
-  readonly budget?: Budget | undefined;
+  readonly budget?: ByteBudget | undefined;
+  /** Whether the callers are embedded handles, whose calls are never rejected for overload. */
+  readonly isEmbedded?: boolean;
   /** `--max-concurrent-streams`: maximum number of open streams per connection. */
   readonly maxConcurrentStreams: number;
   readonly keepalive: KeepaliveOptions;

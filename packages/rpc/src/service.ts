@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Codec } from '@quorate/proto';
-import type { Account } from './byte-budget.ts';
+import type { ResponseMemory } from './calls/call-memory.ts';
 
 /**
  * Request metadata. Names are lowercase, the first value wins, and binary (`-bin`) values are
@@ -34,13 +34,8 @@ export interface ServerCall {
    * deadline.
    */
   readonly timeoutMs: number | undefined;
-  /** The connection's part of the byte budget. Undefined without a memory limit. */
-  readonly account?: Account | undefined;
-  /**
-   * Declares that the call may wait indefinitely, so that its request does not delay others. Call
-   * it at most once. Throws KvError tooManyRequests if such calls hold too much memory.
-   */
-  park?(): void;
+  /** Reserves the memory of responses. Undefined without a memory limit. */
+  readonly memory?: ResponseMemory | undefined;
   /** Whether the caller canceled or the deadline passed. Responses are then discarded. */
   readonly cancelled: boolean;
   /**

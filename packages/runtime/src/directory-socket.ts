@@ -11,7 +11,7 @@ import { platform } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
 import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
-import { type Budget, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
+import { type ByteBudget, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
 import { sharedMarkerName, socketDirectoryName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
@@ -83,7 +83,7 @@ export class SocketPath {
   }
 
   /** Serves `methods`. The caller must hold the directory's lock until the socket is closed. */
-  async listen(methods: readonly ServiceMethod[], logger: Logger, budget?: Budget): Promise<DirectorySocket> {
+  async listen(methods: readonly ServiceMethod[], logger: Logger, budget?: ByteBudget): Promise<DirectorySocket> {
     // The kernel reports a process that has exited, and a frozen one must keep its connection.
     const keepalive = { ...serveDefaults.keepalive, intervalMs: 0 };
     const transport = serveH2(methods, {
@@ -93,6 +93,7 @@ export class SocketPath {
       receiveBytesMax,
       keepalive,
       budget,
+      isEmbedded: true,
     });
     const server = createServer((socket) => {
       socket.on('error', () => {});

@@ -1,4 +1,4 @@
-export { memoryLimitBytes, nodeClock } from '@quorate/base/node';
+export { nodeClock } from '@quorate/base/node';
 export { type GuardedMethods, guardedMethods } from '@quorate/server';
 export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
@@ -17,6 +17,7 @@ export { type HostLookup, peerFinder, reachableUrls } from './peer-lookup.ts';
 export { tuneGarbageCollection } from './platform/gc-tuning.ts';
 export { killSelf } from './platform/kill-self.ts';
 export { notifyServiceManager, type ServiceState } from './platform/service-manager.ts';
+export { processMemory } from './process-memory.ts';
 export { warningLogger } from './process-warnings.ts';
 export { PromMeter } from './prometheus.ts';
 export { RelocatedDisk } from './relocated-disk.ts';

@@ -4,7 +4,14 @@ import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
 import { inheritOwner, memoryLimitBytes, nodeClock, type PinnedDirectory } from '@quorate/base/node';
-import { type NoteKeeper, type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
+import {
+  type MemberMemory,
+  type NoteKeeper,
+  type PeerTransport,
+  type Runtime,
+  type StartError,
+  walDirectory,
+} from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
 import { deletionCheck } from './deletion-check.ts';
@@ -26,6 +33,7 @@ export interface NodeRuntimeOptions {
   readonly meter: Meter;
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
+  readonly memory?: MemberMemory | undefined;
   /**
    * Whether the member fails at its next write if its data directory is deleted. By default it
    * keeps serving, so that an operator can still save a snapshot. Requires the default `walDir`.
@@ -65,7 +73,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
     listThreads: (limitBytes ?? listThreadsLimitMin) < listThreadsLimitMin ? undefined : new NodeListThreads(logger),
-    memoryLimitBytes: limitBytes,
+    memory: options.memory,
     checkStorage: stopsIfDeleted ? deletionCheck(dataDir.pinned) : undefined,
     onRejected,
     onFatal,

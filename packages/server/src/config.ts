@@ -105,6 +105,11 @@ export interface MemberConfig {
    * `--quota-backend-bytes`: 0 selects the default of 2 GiB; a negative value disables the quota.
    */
   readonly quotaBackendBytes: number;
+  /**
+   * `--memory-budget-bytes`: the memory that [overload protection](../overload.md) keeps the member
+   * within. 0 follows the free memory of a container with a limit; a negative value disables it.
+   */
+  readonly memoryBudgetBytes: number;
   /** `--max-txn-ops` */
   readonly maxTxnOps: number;
   /** `--max-request-bytes`: maximum encoded size of a proposed request. */
@@ -240,6 +245,7 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   keptLogBytes: -1,
   logWindowBytesMax: 64 * 1024 * 1024,
   quotaBackendBytes: 0,
+  memoryBudgetBytes: 0,
   maxTxnOps: 128,
   maxRequestBytes: 1_572_864,
   backendBatchIntervalMs: 100,

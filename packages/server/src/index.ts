@@ -6,7 +6,7 @@ export {
   rebuildAdvice,
 } from './common/corruption-marker.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
-export { callBudget } from './common/memory-budget.ts';
+export { MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
 export type { SettingNames } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {

@@ -21,7 +21,7 @@ import type { ByteBudget, ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
 import { type Access, accessOf, memberCredentials } from './auth/access.ts';
-import { callBudget, memoryBudget, observeBudget } from './common/memory-budget.ts';
+import type { MemberMemory } from './common/member-memory.ts';
 import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
 import { Consensus } from './consensus/consensus.ts';
@@ -109,8 +109,8 @@ export class Member implements MemberServices {
   readonly space: SpaceWatch;
   /** The current problems that an operator should know about. */
   readonly problems: Problems;
-  /** Limits the memory of calls on all transports. Undefined without a memory limit. */
-  readonly budget: ByteBudget | undefined;
+  /** Undefined without a memory limit. */
+  readonly memory: MemberMemory | undefined;
   readonly leadership: Leadership;
   readonly headers: HeaderSource;
   /** Linearizable reads: confirm() before reading {@link state}. */
@@ -175,10 +175,10 @@ export class Member implements MemberServices {
     this.problems = runtime.problems ?? new Problems({ clock, logger });
 
     // State machine and consensus.
-    const budget = runtime.budget ?? callBudget(runtime.memoryLimitBytes, clock);
-    if (budget !== undefined) observeBudget(budget, meter);
-    this.budget = budget;
-    const live = new LiveState({ config, runtime, identity, wal, budget });
+    const { memory } = runtime;
+    memory?.observe(meter);
+    this.memory = memory;
+    const live = new LiveState({ config, runtime, identity, wal });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
     const consensus = new Consensus({ config, runtime, recovered: booted, state: live, historyReaders });
@@ -187,6 +187,7 @@ export class Member implements MemberServices {
     this.leadership = leadership;
     this.reads = reads;
     consensus.onTick(() => historyReaders.tick());
+    if (memory !== undefined) consensus.onTick(() => memory.tick());
 
     // Admission of requests and peers.
     const features = new FeatureGate({ memberId, runtime, reads, proposals, state });
@@ -234,8 +235,7 @@ export class Member implements MemberServices {
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
-    const writeBytesMax = budget && memoryBudget(runtime.memoryLimitBytes).writeBytes;
-    const limits = { maxTxnOps, warningApplyMs, writeBytesMax };
+    const limits = { maxTxnOps, warningApplyMs, memory };
     this.kv = new KvServer({
       ...calls,
       ...limits,
@@ -297,6 +297,11 @@ export class Member implements MemberServices {
   /** Halts the member and reports a fatal error to the host, unless it is already stopping. */
   fail(error: unknown): void {
     this.#layers.runtime.onFatal(error);
+  }
+
+  /** The memory for calls. Undefined without a memory limit. */
+  get budget(): ByteBudget | undefined {
+    return this.memory?.budget;
   }
 
   /** Samples of the current revision over time, oldest first. */

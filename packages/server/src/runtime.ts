@@ -8,7 +8,7 @@ import type { BackendFactory, PinnedRows } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
 import type { BootstrapPeer, FleetStatusResponse, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
-import type { ByteBudget } from '@quorate/rpc';
+import type { MemberMemory } from './common/member-memory.ts';
 import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
 import type { KnownMember, PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
@@ -149,10 +149,8 @@ export interface Runtime {
   readonly passwords: PasswordHasher;
   /** Workers for large ranges. Default: they are read on the member's own thread. */
   readonly listThreads?: ListThreads | undefined;
-  /** The memory limit of the process, to which write buffers are scaled. Default: none. */
-  readonly memoryLimitBytes?: number | undefined;
-  /** The budget for calls, if ports that open earlier share it. Default: the member's own. */
-  readonly budget?: ByteBudget | undefined;
+  /** Sizes the member's buffers and limits its calls. Default: no memory limit. */
+  readonly memory?: MemberMemory | undefined;
   /** The signer for `--auth-token=jwt,…`. If undefined, simple tokens are used. */
   readonly tokenSigner?: TokenSigner | undefined;
   /** Writes one newline-terminated audit log line. If undefined, audit logging is disabled. */

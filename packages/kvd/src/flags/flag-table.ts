@@ -298,6 +298,12 @@ export const flagTable = {
     'Tuning',
     'When the store is close to its quota, compact the oldest history regardless of the retention settings instead of rejecting writes, and disarm the NOSPACE alarm once there is free space.',
   ),
+  memoryBudgetBytes: memberFlag(
+    'memoryBudgetBytes',
+    int64,
+    'Tuning',
+    'Memory that overload protection keeps the member within, in bytes. 0 follows the free memory of a container with a limit, and a negative value disables the protection.',
+  ),
   compactionBatchLimit: memberFlag(
     'compactionBatchLimit',
     orDefault(uint),

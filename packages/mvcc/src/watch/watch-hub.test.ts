@@ -81,7 +81,7 @@ async function begin(revisionBytesMax?: number): Promise<void> {
     clock: fixture.clock,
     meter: silentMeter,
     slice,
-    revisionBytesMax,
+    revisionBytesMax: revisionBytesMax === undefined ? undefined : () => revisionBytesMax,
     onFatal: (error) => fixture.fatals.push(error),
   });
   hub.attach(fixture.store);

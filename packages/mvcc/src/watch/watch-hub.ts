@@ -50,7 +50,7 @@ export interface WatchHubOptions {
   readonly meter: Meter;
   readonly slice?: ScanLimits | undefined;
   /** The memory for one watcher's events of one revision. Default: no limit. */
-  readonly revisionBytesMax?: number | undefined;
+  readonly revisionBytesMax?: (() => number) | undefined;
   /** Called when reading history hits a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -59,7 +59,7 @@ export interface WatchHubOptions {
 export class WatchHub {
   readonly #options: WatchHubOptions;
   readonly #slice: HistoryLimits;
-  readonly #revisionBytesMax: number;
+  readonly #revisionBytesMax: () => number;
   readonly #synced = new WatcherGroup<Watcher>();
   readonly #unsynced = new WatcherGroup<Watcher>();
   readonly #blocked = new Set<Watcher>();
@@ -86,8 +86,8 @@ export class WatchHub {
 
   constructor(options: WatchHubOptions) {
     this.#options = options;
-    this.#revisionBytesMax = options.revisionBytesMax ?? Number.POSITIVE_INFINITY;
-    const sizeOf = Number.isFinite(this.#revisionBytesMax) ? (change: Change) => this.#sizeOf(change) : undefined;
+    this.#revisionBytesMax = options.revisionBytesMax ?? (() => Number.POSITIVE_INFINITY);
+    const sizeOf = options.revisionBytesMax && ((change: Change) => this.#sizeOf(change));
     this.#slice = { ...(options.slice ?? sliceDefault), sizeOf };
     this.#host = this.#asHost();
     const { clock, meter } = options;
@@ -201,7 +201,7 @@ export class WatchHub {
     if (sizeOf === undefined || changes.length === 1) return false;
     let bytes = 0;
     for (const change of changes) bytes += sizeOf(change);
-    return bytes > this.#revisionBytesMax * immediateShare;
+    return bytes > this.#revisionBytesMax() * immediateShare;
   }
 
   /** Returns the size of the largest event that a watcher may get for `change`. */
@@ -419,13 +419,13 @@ export class WatchHub {
   #gather(large: LargeRevision, changes: readonly Change[], rest: number | undefined): void {
     large.rest = rest;
     for (const change of changes) large.collect(this.#eventOf(change));
-    if (large.sizeBytes <= this.#revisionBytesMax) return;
+    if (large.sizeBytes <= this.#revisionBytesMax()) return;
     for (const [watcher, { sizeBytes }] of large.collected) {
-      if (sizeBytes <= this.#revisionBytesMax) continue;
+      if (sizeBytes <= this.#revisionBytesMax()) continue;
       watcher.stream.sink.oversized(watcher, large.revision);
       watcher.stream.remove(watcher);
     }
-    if (large.sizeBytes > this.#revisionBytesMax * collectedShare) this.#large = large.halved();
+    if (large.sizeBytes > this.#revisionBytesMax() * collectedShare) this.#large = large.halved();
   }
 
   #cancelCompacted(compactRevision: number): void {

@@ -3,16 +3,18 @@
  * the body as proto3 JSON, and calls the handler in process.
  */
 import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Clock, Logger } from '@quorate/base';
 import { MessageReader, Status, services } from '@quorate/proto';
-import type { ByteBudget } from '../byte-budget.ts';
+import type { ByteBudget } from '../calls/byte-budget.ts';
+import { CallGroup } from '../calls/call-group.ts';
 import { StatusError } from '../error-status.ts';
 import type { HttpRequest, HttpResponse } from '../http.ts';
-import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '../service.ts';
+import type { ServiceMethod } from '../service.ts';
 import type { CallContext, Exchange } from './calls/http-call.ts';
 import { errorBody, httpStatusOf } from './calls/http-status.ts';
-import { bodyText, firstValue, jsonBytesMax, requestMessage } from './calls/request-message.ts';
+import { bodyText, firstValue } from './calls/request-message.ts';
 import { StreamCall } from './calls/stream-call.ts';
 import { UnaryCall } from './calls/unary-call.ts';
 import { WebSockets } from './web-sockets.ts';
@@ -29,6 +31,7 @@ export class Gateway {
   readonly #context: CallContext;
   readonly #routes: ReadonlyMap<string, ServiceMethod>;
   readonly #webSockets: WebSockets;
+  readonly #groups = new WeakMap<Socket, CallGroup>();
 
   /** Serves the `methods` that have a gateway path. */
   constructor(methods: readonly ServiceMethod[], options: GatewayOptions) {
@@ -53,50 +56,30 @@ export class Gateway {
     else if (request.method !== 'POST') {
       reject(request, response, new StatusError(Status.UNIMPLEMENTED, 'Method Not Allowed'));
     } else {
-      this.#begin({ method, request, response, readText });
+      this.#begin({ method, request, response, readText, group: this.#groupOf(request.socket) });
     }
   }
 
   #begin(exchange: Exchange): void {
     try {
-      if (exchange.method.kind === 'unary') this.#unary(exchange);
-      else this.#stream(exchange);
+      const call = new (exchange.method.kind === 'unary' ? UnaryCall : StreamCall)(exchange, this.#context);
+      // The connection can close before its request gets here, for example while this module loads.
+      if (exchange.request.socket.destroyed) call.close();
+      else call.begin();
     } catch (error) {
       if (!(error instanceof StatusError)) throw error;
       reject(exchange.request, exchange.response, error);
     }
   }
 
-  #unary(exchange: Exchange): void {
-    const call = new UnaryCall(exchange, this.#context);
-    const handler = exchange.method.handler as UnaryHandler<unknown, unknown>;
-    this.#withBody(exchange, call, (message) => handler(message, call, call));
-  }
-
-  #stream(exchange: Exchange): void {
-    const call = new StreamCall(exchange, this.#context);
-    if (exchange.method.kind === 'bidi') {
-      (exchange.method.handler as BidiHandler<unknown, unknown>)(call, call, call);
-      call.readRequests();
-      return;
-    }
-    const handler = exchange.method.handler as ServerStreamHandler<unknown, unknown>;
-    this.#withBody(exchange, call, (message) => handler(message, call, call));
-  }
-
-  /** Reads the single request of a call, then invokes the handler. */
-  #withBody(exchange: Exchange, call: UnaryCall | StreamCall, begin: (message: unknown) => void): void {
-    const { method, request, readText } = exchange;
-    const read = (): Promise<string> => readText(request, this.#context);
-    // A body of unknown length counts as the largest one until it has been read.
-    const bytesMax = jsonBytesMax(this.#context);
-    const declaredBytes = Math.min(Number(request.headers['content-length']) >>> 0 || bytesMax, bytesMax);
-    (call.charge?.upload(declaredBytes).then(read) ?? read())
-      .then((text) => {
-        call.charge?.received(text.length);
-        if (!call.cancelled) begin(requestMessage(method, text, this.#context));
-      })
-      .catch((error: unknown) => call.abort(error));
+  /** Node.js 20 does not close the responses of pipelined requests when their connection closes. */
+  #groupOf(socket: Socket): CallGroup {
+    const known = this.#groups.get(socket);
+    if (known !== undefined) return known;
+    const group = new CallGroup(this.#context);
+    this.#groups.set(socket, group);
+    socket.once('close', () => group.close());
+    return group;
   }
 }
 

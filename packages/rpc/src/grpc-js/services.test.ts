@@ -4,10 +4,10 @@ import { Client, credentials, Metadata, Server, ServerCredentials } from '@grpc/
 import { Deferred } from '@quorate/base';
 import { type Codec, KvError, Status } from '@quorate/proto';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { ByteBudget } from '../byte-budget.ts';
 import { StatusError } from '../error-status.ts';
 import type { CallSettings } from '../server-options.ts';
 import type { BidiHandler, MethodKind, ServerCall, ServiceMethod, UnaryHandler } from '../service.ts';
+import { budgetOf } from '../testing/budget.ts';
 import { callUnary, MemoryLogger, realClock } from '../testing/served.ts';
 import { GrpcJsCall } from './call.ts';
 import { GrpcJsServices } from './services.ts';
@@ -55,7 +55,7 @@ test('passes metadata in both directions', async () => {
 });
 
 test('rejects requests beyond the byte budget, and releases the memory of finished calls', async () => {
-  const budget = new ByteBudget(realClock, 60_000, 60_000);
+  const budget = budgetOf(realClock, 60_000);
   const replies: (() => void)[] = [];
   const hold: UnaryHandler<Buffer, Buffer> = (request, _call, reply) => void replies.push(() => reply.ok(request));
   const { client } = await serve(methodOf('unary', hold), { ...settings, budget });
@@ -65,11 +65,11 @@ test('rejects requests beyond the byte budget, and releases the memory of finish
   await expect(call()).rejects.toMatchObject({ details: 'etcdserver: too many requests' });
   for (const reply of replies) reply();
   await Promise.all(admitted);
-  await expect.poll(() => budget.requests.usedBytes + budget.responses.usedBytes, { timeout: 10_000 }).toBe(0);
+  await expect.poll(() => budget.totalBytes, { timeout: 10_000 }).toBe(0);
 });
 
 test('releases the finished calls of an old grpc-js, which emits no event for them, and warns once', () => {
-  const [budget, logger] = [new ByteBudget(realClock, 60_000, 60_000), new MemoryLogger()];
+  const [budget, logger] = [budgetOf(realClock, 60_000), new MemoryLogger()];
   const register = vi.fn<Server['register']>(() => true);
   const echo: UnaryHandler<Buffer, Buffer> = (request, _call, reply) => reply.ok(request);
   new GrpcJsServices({ register } as unknown as Server, [methodOf('unary', echo)], { ...settings, budget, logger });
@@ -79,7 +79,7 @@ test('releases the finished calls of an old grpc-js, which emits no event for th
   const respond = vi.fn();
   for (let i = 0; i < 2; i++) handle(Object.assign(new EventEmitter(), native), respond);
   expect(respond.mock.calls.map(([, response]) => response)).toEqual([request, request]);
-  expect([budget.requests.usedBytes, budget.responses.usedBytes]).toEqual([0, 0]);
+  expect(budget.totalBytes).toBe(0);
   expect(logger.lines).toMatchObject([{ level: 'warn', message: expect.stringContaining('1.14') }]);
 });
 

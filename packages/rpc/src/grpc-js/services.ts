@@ -61,7 +61,7 @@ export class GrpcJsServices {
     call.onFinish = () => this.#calls.delete(call);
     native.once('cancelled', () => {
       this.#calls.delete(call);
-      call.closed();
+      call.close();
     });
     call.begin();
   }

@@ -41,8 +41,8 @@ export interface H2Limits {
   readonly queuedBytesMax: number;
   readonly queuedStreamsMax: number;
   /**
-   * A client starts no request that exceeds the stream window while this many are still being sent.
-   * A server that is short of memory holds a window of data for each request that it holds back.
+   * A client opens no stream for a write or a large request while this many are still being sent. A
+   * server that is short of memory counts a window of data for each request that it holds back.
    */
   readonly uploadsMax: number;
   /** While the socket buffers more than this, responses are queued on their streams. */

@@ -2,7 +2,7 @@
  * The server side of an HTTP/2 connection: reads from the socket, dispatches frames and writes the
  * resulting output.
  *
- *   socket ── chunk ──► FrameReader ── frames ──► ServerFrames ──► Call ──► handler
+ *   socket ── chunk ──► FrameReader ── frames ──► ServerFrames ──► CallStream ──► Call ──► handler
  *   socket ◄── one write per tick ── Output ◄── Sender, ControlFrames ◄── reply
  *
  * All frames of one read are handled together, and their output is sent in one write. Responses
@@ -10,12 +10,12 @@
  */
 import type { Socket } from 'node:net';
 import { IdTable, type Timer } from '@quorate/base';
-import type { Account, Budget } from '../byte-budget.ts';
+import type { ByteBudget } from '../calls/byte-budget.ts';
 import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
 import { commonNameOf } from '../tls/client-rules.ts';
 import { isEncrypted } from '../tls/is-encrypted.ts';
-import { ConnectionAccount } from './connection-account.ts';
+import { ConnectionCalls } from './connection-calls.ts';
 import { type H2Limits, initialWindowOf, limitsWithin } from './connection-limits.ts';
 import { ControlFrames } from './control-writer.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
@@ -70,7 +70,7 @@ export class Connection implements ServerFrameHost {
   readonly sender: Sender;
   readonly control: ControlFrames;
   readonly keepalive: Keepalive;
-  account: Account | undefined;
+  readonly calls: ConnectionCalls;
   heldBytes = 0;
   nowMs = 0;
   /** Once set, incoming frames are ignored. */
@@ -78,7 +78,6 @@ export class Connection implements ServerFrameHost {
   refusing = false;
   private readonly context: ConnectionContext;
   private readonly output: Output;
-  private charges: ConnectionAccount | undefined;
   private readonly writer: SocketWriter;
   private readonly reader = new FrameReader(frameBytesDefault);
   private readonly frames: ServerFrames;
@@ -115,7 +114,8 @@ export class Connection implements ServerFrameHost {
       sendPing: () => this.ping(keepalivePing),
       keepaliveFailed: () => this.fail('keepalive ping timed out'),
     });
-    if (options.budget !== undefined) this.openAccount(options.budget);
+    this.calls = new ConnectionCalls(this);
+    if (options.budget !== undefined) this.limits = limitsWithin(limits, options.budget.sizes.requestBytes);
     this.frames = new ServerFrames(this);
     this.handshake = options.clock.after(options.handshakeTimeoutMs, () => this.fail('http2 handshake timed out'));
   }
@@ -163,17 +163,17 @@ export class Connection implements ServerFrameHost {
     this.flushScheduled = false;
     if (this.earlyResponses.length > 0) this.resetEarlyResponses();
     this.writer.write();
-    this.charges?.update(0);
+    this.calls.countOutput(0);
   }
 
   // ---- callbacks for calls and frames
 
-  chargeTo(budget: Budget): void {
-    if (this.account !== undefined) return;
-    const { streamWindowBytes } = this.limits;
-    this.openAccount(budget);
+  chargeTo(budget: ByteBudget): void {
+    if (this.calls.account !== undefined) return;
+    this.calls.chargeTo(budget);
     // The client may use the larger window until it has received the new one.
-    this.limits = { ...this.limits, streamWindowBytes };
+    const { streamWindowBytes } = this.limits;
+    this.limits = { ...limitsWithin(this.limits, budget.sizes.requestBytes), streamWindowBytes };
     this.control.settings([[Setting.initialWindowSize, initialWindowOf(this.limits)]]);
   }
 
@@ -182,7 +182,7 @@ export class Connection implements ServerFrameHost {
   }
 
   flushLater(): void {
-    this.charges?.update(this.output.sizeBytes);
+    this.calls.countOutput(this.output.sizeBytes);
     if (this.reading || this.flushScheduled) return;
     this.flushScheduled = true;
     this.context.flushSoon(this);
@@ -222,12 +222,6 @@ export class Connection implements ServerFrameHost {
   }
 
   // ---- connection lifecycle
-
-  private openAccount(budget: Budget): void {
-    this.limits = limitsWithin(this.limits, budget.requests.capacityBytes);
-    this.charges = new ConnectionAccount(budget, this);
-    this.account = this.charges.account;
-  }
 
   private onData(chunk: Buffer): void {
     if (this.closed) return;
@@ -320,6 +314,6 @@ export class Connection implements ServerFrameHost {
       this.streams.delete(call.id);
       call.abort();
     }
-    this.charges?.update(0);
+    this.calls.close();
   }
 }

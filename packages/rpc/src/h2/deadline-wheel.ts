@@ -16,7 +16,8 @@ export interface Expiring {
 }
 
 /** A deadline on the wheel. */
-export class Deadline {
+export class Deadline implements Timer {
+  readonly wheel: DeadlineWheel;
   readonly call: Expiring;
   /** The tick at which the deadline expires. */
   readonly tick: number;
@@ -24,9 +25,14 @@ export class Deadline {
   previous: Deadline | undefined = undefined;
   onWheel = true;
 
-  constructor(call: Expiring, tick: number) {
+  constructor(wheel: DeadlineWheel, call: Expiring, tick: number) {
+    this.wheel = wheel;
     this.call = call;
     this.tick = tick;
+  }
+
+  cancel(): void {
+    this.wheel.clear(this);
   }
 }
 
@@ -47,7 +53,7 @@ export class DeadlineWheel {
 
   /** Schedules `call` to expire `delayMs` after `nowMs`. */
   set(call: Expiring, nowMs: number, delayMs: number): Deadline {
-    const deadline = new Deadline(call, Math.max(Math.ceil((nowMs + delayMs) / tickMs), this.doneTick + 1));
+    const deadline = new Deadline(this, call, Math.max(Math.ceil((nowMs + delayMs) / tickMs), this.doneTick + 1));
     const slot = deadline.tick % slotCount;
     const head = this.slots[slot];
     deadline.next = head;

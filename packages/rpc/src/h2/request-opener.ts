@@ -4,10 +4,11 @@
  * tables in sync.
  */
 import type { IdTable } from '@quorate/base';
-import type { Budget } from '../byte-budget.ts';
+import type { ByteBudget } from '../calls/byte-budget.ts';
 import type { HttpListener } from '../http.ts';
 import type { ServiceMethod } from '../service.ts';
-import { Call, type CallHost } from './call.ts';
+import type { CallHost } from './call.ts';
+import { CallStream } from './call-stream.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
 import { HeadCache } from './head-cache.ts';
@@ -17,7 +18,7 @@ import { areTrailers, type RequestHead, type Routes, readRequestHead } from './r
 import { headersTooLargeBlock, rejectionBlock, trailersOnlyBlock } from './responses.ts';
 
 /** A stream opened by a client: a gRPC call or a plain HTTP request. */
-export type ServedStream = Call | HttpExchange;
+export type ServedStream = CallStream | HttpExchange;
 
 /** The connection interface used to open streams. */
 export interface OpenerHost extends Omit<CallHost, 'callEnded'>, Omit<HttpHost, 'options' | 'limits' | 'callEnded'> {
@@ -29,15 +30,13 @@ export interface OpenerHost extends Omit<CallHost, 'callEnded'>, Omit<HttpHost, 
   readonly isSecure: boolean;
   /** Whether new streams are refused. */
   readonly refusing: boolean;
-  /** Time of the current socket read. */
-  readonly nowMs: number;
   /**
    * Called when a stream was rejected without becoming a call. `endStream` tells whether the
    * request was complete.
    */
   streamRejected(streamId: number, endStream: boolean): void;
   /** Charges the connection to `budget`, unless it already has one. */
-  chargeTo(budget: Budget): void;
+  chargeTo(budget: ByteBudget): void;
   /** Called when the stream has sent its last frame. */
   callEnded(stream: ServedStream): void;
   /** Called when the client has half-closed the stream. */
@@ -103,13 +102,13 @@ export class RequestOpener {
       return;
     }
     if (admission?.budget !== undefined) host.chargeTo(admission.budget);
-    const call = new Call(id, head, method, host);
-    if (admission?.receiveBytesMax !== undefined) call.receiveBytesMax = admission.receiveBytesMax;
-    host.streams.add(call);
-    call.begin(host.nowMs);
+    const stream = new CallStream(id, head, method, host);
+    if (admission?.receiveBytesMax !== undefined) stream.receiveBytesMax = admission.receiveBytesMax;
+    host.streams.add(stream);
+    stream.begin();
     if (!endStream) return;
-    call.onRemoteEnd();
-    host.remoteEnded(call);
+    stream.onRemoteEnd();
+    host.remoteEnded(stream);
   }
 
   private openHttp(exchange: HttpExchange, endStream: boolean): void {

@@ -108,7 +108,7 @@ export abstract class RequestStream extends Stream {
   }
 
   /** Discards the buffered data. */
-  protected dropBody(): void {
+  dropBody(): void {
     if (this.body === undefined) return;
     this.receivingHost.heldBytes -= this.body.heldBytes;
     this.body = undefined;

@@ -149,6 +149,19 @@ export class Sender {
     this.data(stream, [prefix, ...pieces], messagePrefixBytes + sizeBytes);
   }
 
+  /**
+   * Sends only the prefix of a message of `sizeBytes`, even to a congested socket. Returns false if
+   * flow control does not allow it.
+   */
+  prefix(stream: Stream, sizeBytes: number): boolean {
+    if (Math.min(this.window, stream.sendWindow) < messagePrefixBytes) return false;
+    const at = this.output.reserve(frameHeaderBytes + messagePrefixBytes);
+    writeFrameHeader(this.output.chunk, at, messagePrefixBytes, FrameType.data, 0, stream.id);
+    writePrefix(this.output.chunk, at + frameHeaderBytes, sizeBytes);
+    this.sent(stream, messagePrefixBytes);
+    return true;
+  }
+
   /** Sends raw data of `sizeBytes` in total, without adding a gRPC message prefix. */
   data(stream: Stream, pieces: readonly Buffer[], sizeBytes: number): void {
     if (sizeBytes === 0) return;

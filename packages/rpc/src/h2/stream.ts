@@ -1,7 +1,6 @@
 /**
  * The sending half of an HTTP/2 stream: its window, queued data and closing state. The
- * {@link Sender} schedules streams. Calls extend this class, so that a request needs only one
- * object.
+ * {@link Sender} schedules streams.
  *
  * Subclasses use `private` because each `#` field adds 25 ns per instance.
  */

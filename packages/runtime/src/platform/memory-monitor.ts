@@ -2,10 +2,9 @@
  * Warns when the process nears its heap limit or its container's memory limit. V8 aborts on a full
  * heap and the kernel OOM-kills the container, and neither reports what used the memory.
  */
-import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { Clock, LogFields, Meter, Problem, Problems, Timer } from '@quorate/base';
-import { memoryLimitBytes } from '@quorate/base/node';
+import { memoryLimitBytes, memoryUse } from '@quorate/base/node';
 
 const pollIntervalMs = 1_000;
 /** The minimum of this many samples approximates the heap usage after garbage collection. */
@@ -87,19 +86,6 @@ const processMemory: MemorySources = {
   },
   container: () => {
     const limitBytes = memoryLimitBytes();
-    if (limitBytes === undefined) return undefined;
-    // File-backed pages are excluded, because the kernel reclaims them under pressure.
-    const usedBytes = anonymousBytes();
-    return usedBytes === undefined ? undefined : { usedBytes, limitBytes };
+    return limitBytes === undefined ? undefined : { usedBytes: memoryUse()(), limitBytes };
   },
 };
-
-function anonymousBytes(): number | undefined {
-  try {
-    const kibibytes = /^RssAnon:\s*(\d+) kB$/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1];
-    return kibibytes === undefined ? undefined : Number(kibibytes) * 1024;
-  } catch {
-    // /proc is available only on Linux.
-    return undefined;
-  }
-}

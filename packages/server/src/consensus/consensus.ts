@@ -6,7 +6,6 @@ import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message, MessageType } from '@quorate/proto';
 import { MemoryStorage, type RaftConfig, RawNode, Role } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
-import { memoryBudget } from '../common/memory-budget.ts';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
@@ -106,8 +105,8 @@ export class Consensus {
     const pause = (): Promise<void> => nextTurn(clock);
     this.#spilled = new SpilledLog({ disk, logger, pause, onFailure: () => this.#compactor.spilledLost() });
     const log = { wal, storage, retention: this.#retention };
-    const { logWindowBytes: memoryBytesMax, backlogBytes } = memoryBudget(runtime.memoryLimitBytes);
-    this.#compactor = new LogCompactor({ ...common, ...log, config, memoryBytesMax, disk, spilled: this.#spilled });
+    const { memory } = runtime;
+    this.#compactor = new LogCompactor({ ...common, ...log, config, memory, disk, spilled: this.#spilled });
 
     this.node = new RaftNode({
       ...common,
@@ -119,7 +118,7 @@ export class Consensus {
       tickMs: config.heartbeatMs,
       timeoutMs: requestTimeoutMs(config),
       maxRequestBytes: config.maxRequestBytes,
-      backlogBytesMax: backlogBytes,
+      memory,
       hooks: {
         installSnapshot: (message) => this.#installSnapshot(message),
         sendSnapshot: (message) => void this.#sender.send(message),

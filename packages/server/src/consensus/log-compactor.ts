@@ -4,6 +4,7 @@
  * Older entries that lagging members still need leave the WAL but are retained in memory or, if
  * they are large, in spill files.
  */
+
 import {
   type Clock,
   type CrashPoints,
@@ -17,6 +18,7 @@ import {
 import { ConfState } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
+import type { MemberMemory } from '../common/member-memory.ts';
 import type { MemberConfig } from '../config.ts';
 import type { LogRetention, RetainedSizes } from './log-retention.ts';
 import type { LocalSnapshot, ReplicatedStateMachine } from './replicated-state-machine.ts';
@@ -27,8 +29,8 @@ export interface LogCompactorOptions {
     MemberConfig,
     'snapshotCount' | 'snapshotCatchUpEntries' | 'keptLogBytes' | 'logWindowBytesMax'
   >;
-  /** Lowers `logWindowBytesMax` for the entries in memory. */
-  readonly memoryBytesMax?: number;
+  /** Lowers `logWindowBytesMax`. Undefined without a memory limit. */
+  readonly memory?: MemberMemory | undefined;
   readonly crash: CrashPoints;
   readonly disk: Pick<Disk, 'freeBytes'>;
   readonly logger: Logger;
@@ -46,7 +48,6 @@ const entryCostBytes = 256;
 
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
-  readonly #windowBytes: number;
   /** etcd times the save and its fsync separately. Here one call writes and syncs. */
   readonly #saveDurations: readonly Histogram[];
   #lastCompacted: number;
@@ -59,7 +60,6 @@ export class LogCompactor {
 
   constructor(options: LogCompactorOptions) {
     this.#options = options;
-    this.#windowBytes = Math.min(options.config.logWindowBytesMax, options.memoryBytesMax ?? Number.POSITIVE_INFINITY);
     const help = 'Time taken to write and sync the snapshot record of a log compaction.';
     this.#saveDurations = ['etcd_debugging_snap_save_total_duration_seconds', 'etcd_snap_fsync_duration_seconds'].map(
       (name) => options.meter.histogram({ name, help }, exponentialBuckets(0.001, 2, 14)),
@@ -184,6 +184,11 @@ export class LogCompactor {
     // A snapshot may have been installed during the write, replacing the log.
     if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.offload(last, spilled.entries);
     this.tick();
+  }
+
+  get #windowBytes(): number {
+    const { config, memory } = this.#options;
+    return Math.min(config.logWindowBytesMax, memory?.sizes.logWindowBytes ?? Number.POSITIVE_INFINITY);
   }
 }
 

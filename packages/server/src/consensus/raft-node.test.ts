@@ -39,7 +39,7 @@ function coreWith(voters: bigint[]) {
 
 type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'> & {
   readonly wal: Pick<Wal, 'append' | 'sync' | 'syncStartedAtMs'>;
-  readonly backlogBytesMax?: number;
+  readonly memory?: { readonly sizes: { readonly backlogBytes: number } };
   readonly apply?: RaftNodeOptions['state']['apply'];
   /** Omitted hooks do nothing. */
   readonly hooks?: Partial<RaftNodeHooks>;
@@ -47,7 +47,6 @@ type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'
 
 function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftNode {
   const node = new RaftNode({
-    backlogBytesMax: Number.POSITIVE_INFINITY,
     ...parts,
     memberId: 1n,
     meter: silentMeter,
@@ -153,7 +152,7 @@ function leader(backlogBytesMax = Number.POSITIVE_INFINITY) {
     storage,
     rawNode,
     wal: disk,
-    backlogBytesMax,
+    memory: { sizes: { backlogBytes: backlogBytesMax } },
     peers: { send: () => {}, takesRequests: () => false },
     apply,
     hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
@@ -326,7 +325,7 @@ test('a follower withholds acknowledgments while its apply backlog exceeds the b
     wal: new SlowLog(clock),
     peers: { send: (messages) => void sent.push(...messages), takesRequests: () => true },
     apply: () => isApplying,
-    backlogBytesMax: 1_500,
+    memory: { sizes: { backlogBytes: 1_500 } },
   });
   const lastAcknowledged = (): number | undefined =>
     sent.findLast(({ type }) => type === MessageType.MSG_APP_RESP)?.index;

@@ -21,6 +21,7 @@ import {
   type SoftState,
 } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
+import type { MemorySizes } from '../common/member-memory.ts';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import { ChangeQueue } from './change-queue.ts';
 import { CommitUpdates } from './commit-updates.ts';
@@ -55,11 +56,8 @@ export interface RaftNodeOptions {
   /** Timeout for proposals and linearizable reads, in milliseconds. */
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
-  /**
-   * While more committed data than this is waiting to be applied, the member neither proposes nor
-   * writes new entries. A follower's missing acknowledgments then slow down the leader.
-   */
-  readonly backlogBytesMax: number;
+  /** Limits the committed entries that wait to be applied. Undefined without a memory limit. */
+  readonly memory?: { readonly sizes: Pick<MemorySizes, 'backlogBytes'> } | undefined;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
   readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex' | 'hasWatchers'>;
   /** Heartbeats carry the first log index that a lagging member needs. */
@@ -288,11 +286,11 @@ export class RaftNode {
   }
 
   #exceedsBacklog(): boolean {
-    const { rawNode, storage, backlogBytesMax } = this.#options;
-    if (backlogBytesMax === Number.POSITIVE_INFINITY) return false;
+    const { rawNode, storage, memory } = this.#options;
+    if (memory === undefined) return false;
     const lo = Math.max(rawNode.appliedIndex + 1, storage.firstInMemory());
     const hi = Math.min(rawNode.committedIndex, storage.lastIndex()) + 1;
-    return lo < hi && storage.entries(lo, hi, backlogBytesMax).length < hi - lo;
+    return lo < hi && storage.entries(lo, hi, memory.sizes.backlogBytes).length < hi - lo;
   }
 
   /** Schedules a turn to continue applying, after a pause that yields the CPU. */

@@ -18,7 +18,7 @@ import {
   type PeerLeaseResponse,
   type PeerPromoteResponse,
 } from '@quorate/proto';
-import type { Budget, ServiceMethod } from '@quorate/rpc';
+import type { ByteBudget, ServiceMethod } from '@quorate/rpc';
 import { clientCertificateProblem, serverCertificateProblem, TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
@@ -68,7 +68,7 @@ export interface GrpcPeerTransportOptions {
   /** Further methods to serve to authenticated peers. */
   readonly methods?: readonly ServiceMethod[] | undefined;
   /** Limits the connections that call these methods. Raft's connections are never limited. */
-  readonly budget?: Budget | undefined;
+  readonly budget?: ByteBudget | undefined;
   readonly logger: Logger;
   /** Receives the warning about a member of another cluster. Default: {@link logger}. */
   readonly notices?: Logger | undefined;

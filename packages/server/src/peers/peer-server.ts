@@ -22,7 +22,7 @@ import {
 import {
   type Admission,
   type BidiHandler,
-  type Budget,
+  type ByteBudget,
   type ClientStreamHandler,
   type IncomingCall,
   internalReserve,
@@ -73,7 +73,7 @@ export interface PeerServerOptions {
   /** Further methods to serve to authenticated peers. */
   readonly methods?: readonly ServiceMethod[] | undefined;
   /** Limits the connections that call these methods. */
-  readonly budget?: Budget | undefined;
+  readonly budget?: ByteBudget | undefined;
 }
 
 export const twoClustersAdvice: string =
@@ -121,6 +121,7 @@ export class PeerServer {
       logger,
       receiveBytesMax: peerMessageBytesMax,
       admit: (call) => admit(call, guard, limitedPaths.has(call.path) ? budget : undefined),
+      isEmbedded: true,
       // Peers may send keepalive pings at any rate.
       keepalive: { minTimeMs: 0, ...peerKeepalive },
     });
@@ -351,7 +352,7 @@ export class PeerServer {
 }
 
 /** Members never compress, and a small compressed message could expand to the 1 GiB limit. */
-function admit(call: IncomingCall, guard: SecretGuard | undefined, budget: Budget | undefined): Admission {
+function admit(call: IncomingCall, guard: SecretGuard | undefined, budget: ByteBudget | undefined): Admission {
   const admission = guard?.admit(call) ?? {};
   if (admission.rejection !== undefined) return admission;
   if (!call.isCompressed) return { ...admission, budget };

@@ -2,7 +2,7 @@
 import { Notifier } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import { type Attempt, type Channel, valuesOnlyHeader } from '@quorate/client/internal';
-import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status, services } from '@quorate/proto';
+import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status } from '@quorate/proto';
 import {
   type BidiHandler,
   type Reply,
@@ -13,19 +13,12 @@ import {
   StatusError,
   type UnaryHandler,
 } from '@quorate/rpc';
-import type { ForwardedAttempt } from '../services/member-channel.ts';
+import type { ForwardedAttempt } from '../services/channel-calls.ts';
 
 /** The request metadata that is passed on. Credentials are not: calls get the channel's own. */
 const forwardedNames = ['hasleader', valuesOnlyHeader];
 /** How long a call without a timeout waits for the channel to connect. */
 const connectTimeoutMs = 60_000;
-
-/** The calls that may wait indefinitely. */
-const parkedPaths: ReadonlySet<string> = new Set(
-  [services.lock.methods.lock, services.election.methods.campaign, services.election.methods.observe].map(
-    ({ path }) => path,
-  ),
-);
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 /** Transports use no other part of a codec. */
@@ -92,7 +85,6 @@ export class Forwarder {
   async #unary(request: Buffer, call: ServerCall, reply: Reply<Buffer>): Promise<void> {
     const attempt = attemptOf(call, cancellationOf(call).signal);
     try {
-      if (parkedPaths.has(call.path)) call.park?.();
       if (!this.#channel.isConnected) await this.#channel.connect(connectTimeoutMs, attempt.signal);
       reply.encoded(await this.#channel.unary(call.path, request, attempt));
     } catch (error) {
@@ -113,7 +105,6 @@ export class Forwarder {
     signal.addEventListener('abort', () => writable.notify());
     this.#streams.add(end);
     try {
-      if (parkedPaths.has(call.path)) call.park?.();
       if (!this.#channel.isConnected) await this.#channel.connect(connectTimeoutMs, signal);
       for await (const response of open(attemptOf(call, signal))) {
         signal.throwIfAborted();
@@ -140,7 +131,7 @@ function attemptOf(call: ServerCall, signal: AbortSignal): ForwardedAttempt {
     const value = call.metadata.get(name);
     if (value !== undefined) metadata[name] = value;
   }
-  return { metadata, signal, timeoutMs: call.timeoutMs, account: call.account };
+  return { metadata, signal, timeoutMs: call.timeoutMs, memory: call.memory };
 }
 
 /** Keeps the status of a response. Any other failure means that this process cannot serve now. */

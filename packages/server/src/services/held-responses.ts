@@ -4,7 +4,7 @@
  */
 import { Fifo } from '@quorate/base';
 import { Status } from '@quorate/proto';
-import { type Share, StatusError, type Waiter } from '@quorate/rpc';
+import { type ByteBudget, Reservation, type ResponseMemory, StatusError } from '@quorate/rpc';
 
 /** The stream that the responses belong to. */
 export interface HeldStream {
@@ -19,18 +19,34 @@ interface Held {
   readonly encode: () => Buffer;
 }
 
-/** The number of held responses that refer to each event. Only the first one counts its size. */
-export type HeldEvents = Map<Buffer, number>;
+/** The events that the held responses of all streams refer to. Each is counted once. */
+export class HeldEvents {
+  readonly #references = new Map<Buffer, number>();
+  #reservation: Reservation | undefined;
+
+  /** Adds or removes a reference to each event, and returns the change in memory. */
+  count(events: readonly Buffer[], change: 1 | -1, budget: ByteBudget): number {
+    let bytes = 0;
+    for (const event of events) {
+      const before = this.#references.get(event) ?? 0;
+      if (before + change === 0) this.#references.delete(event);
+      else this.#references.set(event, before + change);
+      if (before === 0 || before + change === 0) bytes += change * event.length;
+    }
+    this.#reservation ??= new Reservation(budget.responses.queue);
+    this.#reservation.resize(this.#reservation.bytes + bytes);
+    return bytes;
+  }
+}
 
 export class HeldResponses {
-  readonly #share: Share;
+  readonly #memory: ResponseMemory;
   readonly #events: HeldEvents;
   readonly #stream: HeldStream;
   readonly #held = new Fifo<Held>();
-  #waiter: Waiter | undefined;
 
-  constructor(share: Share, events: HeldEvents, stream: HeldStream) {
-    this.#share = share;
+  constructor(memory: ResponseMemory, events: HeldEvents, stream: HeldStream) {
+    this.#memory = memory;
     this.#events = events;
     this.#stream = stream;
   }
@@ -39,50 +55,38 @@ export class HeldResponses {
     return this.#held.length === 0;
   }
 
-  /** Returns whether a response with `events` has to be held. */
-  mustHold(events: readonly Buffer[]): boolean {
-    return !this.isEmpty || (events.length > 0 && !this.#share.admits(sizeOf(events)));
+  /** Reserves a response with `events`. Returns false if it has to be held instead. */
+  tryReserve(events: readonly Buffer[]): boolean {
+    return this.isEmpty && this.#memory.tryReserve(sizeOf(events));
   }
 
   /** Holds a response, or fails the stream at the hard limit. Its client then resumes the watch. */
   hold(events: readonly Buffer[], encode: () => Buffer): void {
+    const { budget } = this.#memory.account;
     this.#held.push({ events, encode });
-    const addedBytes = this.#count(events, 1);
-    if (addedBytes > 0 && this.#share.pool.headroomBytes < 0) this.#stream.fail(overloaded());
+    const addedBytes = this.#events.count(events, 1, budget);
+    if (addedBytes > 0 && budget.responseHeadroomBytes < 0) this.#stream.fail(overloaded());
     else if (this.#held.length === 1) this.#wait();
   }
 
   /** Drops the responses of a closed stream. */
   discard(): void {
-    if (this.#waiter !== undefined) this.#share.cancel(this.#waiter);
-    for (let held = this.#held.shift(); held !== undefined; held = this.#held.shift()) this.#count(held.events, -1);
+    this.#memory.release();
+    while (!this.isEmpty) this.#shift();
   }
 
   #wait(): void {
-    const bytes = sizeOf(this.#held.peek()!.events);
-    const start = (): void => {
-      const { events, encode } = this.#held.shift()!;
-      this.#share.add(-bytes);
-      this.#count(events, -1);
-      this.#stream.send(encode());
+    this.#memory.reserve(sizeOf(this.#held.peek()!.events), () => {
+      this.#stream.send(this.#shift().encode());
       if (this.isEmpty) this.#stream.released();
       else this.#wait();
-    };
-    this.#waiter = { bytes, queuedBytes: 0, start, fail: () => this.#stream.fail(overloaded()) };
-    this.#share.wait(this.#waiter);
+    });
   }
 
-  /** Adds or removes a reference to each event, and returns the change in memory. */
-  #count(events: readonly Buffer[], change: 1 | -1): number {
-    let bytes = 0;
-    for (const event of events) {
-      const before = this.#events.get(event) ?? 0;
-      if (before + change === 0) this.#events.delete(event);
-      else this.#events.set(event, before + change);
-      if (before === 0 || before + change === 0) bytes += change * event.length;
-    }
-    this.#share.pool.queuedBytes += bytes;
-    return bytes;
+  #shift(): Held {
+    const held = this.#held.shift()!;
+    this.#events.count(held.events, -1, this.#memory.account.budget);
+    return held;
   }
 }
 

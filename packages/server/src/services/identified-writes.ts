@@ -10,7 +10,7 @@ import {
   openSessionMethod,
   RequestId,
 } from '@quorate/proto';
-import type { Account, Metadata, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
+import type { Metadata, ResponseMemory, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
 import { waitingForTokens } from './auth-waiting.ts';
 import type { MemberServices } from './services.ts';
 
@@ -62,8 +62,8 @@ class IdentifiedCall implements ServerCall {
     return this.call.socket;
   }
 
-  get account(): Account | undefined {
-    return this.call.account;
+  get memory(): ResponseMemory | undefined {
+    return this.call.memory;
   }
 
   get timeoutMs(): number | undefined {

@@ -36,6 +36,7 @@ import {
 import { putCost, txnCost } from '@quorate/quota';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
+import type { MemberMemory } from '../common/member-memory.ts';
 import type { LocalReads } from '../consensus/local-reads.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadDone, ReadIndex } from '../consensus/read-index.ts';
@@ -67,8 +68,8 @@ export interface KvServerOptions {
   /** `--warning-apply-duration` in milliseconds. */
   readonly warningApplyMs: number;
   readonly listThreads?: ListThreads | undefined;
-  /** The memory for applying one write. Undefined without a memory limit. */
-  readonly writeBytesMax?: number | undefined;
+  /** Undefined without a memory limit. */
+  readonly memory?: MemberMemory | undefined;
 }
 
 export class KvServer {
@@ -169,9 +170,9 @@ export class KvServer {
         return;
       }
       const timed = this.#times.readonlyTxn(reply);
-      const share = call?.account?.responses;
+      const memory = call?.memory;
       const read = (out: Reply<TxnResponse>): void => this.#readonlyTxn(request, out, call);
-      const run = (): void => read(share === undefined ? timed : new ReservedReply(share, timed, call!, read));
+      const run = (): void => read(memory === undefined ? timed : new ReservedReply(memory, timed, call!, read));
       if (isSerializableTxn(request)) run();
       else this.#linearizable(request, call, timed, run);
     } catch (error) {
@@ -216,18 +217,18 @@ export class KvServer {
    * log, none of them can reject it, not even after a restart.
    */
   #exceedsMemory<Request>(estimate: (view: ReadTxn, request: Request) => number, request: Request): boolean {
-    const { state, writeBytesMax } = this.#options;
-    return writeBytesMax !== undefined && estimate(state().store.read(), request) > writeBytesMax;
+    const { state, memory } = this.#options;
+    return memory !== undefined && estimate(state().store.read(), request) > memory.sizes.writeBytes;
   }
 
   #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
-    const share = call?.account?.responses;
-    if (share === undefined) {
+    const memory = call?.memory;
+    if (memory === undefined) {
       this.#readRange(request, reply, reply, call);
       return;
     }
     const read = (reserved: Reply<RangeResponse>): void => this.#readRange(request, reply, reserved, call);
-    read(new ReservedReply(share, reply, call!, read));
+    read(new ReservedReply(memory, reply, call!, read));
   }
 
   #readRange(

@@ -18,7 +18,8 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Credentials } from '../auth/access.ts';
 import { identifiedWrites } from './identified-writes.ts';
-import { MemberChannel, writesInFlightMax } from './member-channel.ts';
+import { MemberChannel } from './member-channel.ts';
+import { writesInFlightMax } from './write-queue.ts';
 
 const { put, range } = kvService.methods;
 

@@ -6,23 +6,21 @@ import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
 import {
   DeleteRangeRequest,
-  KvError,
   kvService,
   PutRequest,
   RangeRequest,
   RangeRequestSortTarget,
   RequestOp,
   Status,
-  services,
   TxnRequest,
 } from '@quorate/proto';
-import { type ServerCall, Share } from '@quorate/rpc';
-import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { Account, Reservation } from '@quorate/rpc';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { memberDefaults } from '../config.ts';
 import type { Member } from '../member.ts';
 import { type ManualMember, manualMember } from '../testing/manual-member.ts';
 import { MemberChannel } from './member-channel.ts';
-import { keyServices, memberServices } from './services.ts';
+import { keyServices } from './services.ts';
 
 const { deleteRange, put, range, rangeStream, txn } = kvService.methods;
 const mib = 1024 * 1024;
@@ -52,7 +50,7 @@ beforeAll(async () => {
 });
 
 afterEach(() => {
-  expect([member.budget!.requests.usedBytes, member.budget!.responses.usedBytes, host.failures]).toEqual([0, 0, []]);
+  expect([member.budget!.totalBytes, host.failures]).toEqual([0, []]);
 });
 
 afterAll(() => host.until(member.stop()));
@@ -77,24 +75,18 @@ test.for(Object.entries(reads))('a %s that cannot fit is rejected with advice', 
 });
 
 test.for(Object.entries(reads))('each of many concurrent reads of a %s takes its turn', async ([, list]) => {
-  const pool = member.budget!.responses;
-  const add = Share.prototype.add;
-  let peakBytes = 0;
-  const spy = vi.spyOn(Share.prototype, 'add').mockImplementation(function (this: Share, bytes) {
-    add.call(this, bytes);
-    peakBytes = Math.max(peakBytes, pool.usedBytes);
-  });
-  onTestFinished(() => spy.mockRestore());
+  member.budget!.takePeakBytes();
   const limits = [30, 10, 10, 10, 10, 1, 10, 10];
   const lists = await host.until(Promise.all(limits.map(list)));
   expect(lists.map(({ length }) => length)).toEqual(limits);
+  const peakBytes = member.budget!.takePeakBytes();
   expect(peakBytes).toBeGreaterThan(7 * mib);
   expect(peakBytes).toBeLessThanOrEqual(12 * mib);
 });
 
 test('reads wait while the budget is used up, except for small ones', async () => {
-  const other = member.budget!.open().responses;
-  other.add(8 * mib);
+  const other = new Reservation(new Account(member.budget!, false, () => {}).responses);
+  other.resize(8 * mib);
   const done: string[] = [];
   const stream = async (): Promise<void> => {
     for await (const _ of calls.serverStream(rangeStream, all));
@@ -108,7 +100,7 @@ test('reads wait while the budget is used up, except for small ones', async () =
   await host.until(calls.unary(range, { ...all, keysOnly: true }));
   await host.clock.run(20_000);
   expect(done).toEqual([]);
-  other.add(-8 * mib);
+  other.resize(0);
   await host.until(finished);
   expect(done.sort()).toEqual(['get', 'list', 'stream']);
 });
@@ -123,21 +115,6 @@ test('a write whose response cannot fit reports that it was applied', async () =
   });
   expect(member.state.store.currentRevision).toBe(revision);
 });
-
-const { lock, election, health } = services;
-
-test.for([lock.methods.lock, election.methods.campaign, election.methods.observe, health.methods.watch])(
-  'a $path call is parked before it waits',
-  ({ path }) => {
-    const { handler, request } = memberServices(member).find((method) => method.path === path)!;
-    const full = new KvError('tooManyRequests');
-    const park = (): never => {
-      throw full;
-    };
-    const call = { path, metadata: new Map(), park } as unknown as ServerCall;
-    expect(() => handler(request.decode(Buffer.alloc(0)) as never, call, undefined as never)).toThrow(full);
-  },
-);
 
 const tooLarge = { status: Status.RESOURCE_EXHAUSTED, message: expect.stringContaining('the write does not fit') };
 const putOf = (key: string, more: Partial<PutRequest> = {}): RequestOp =>

@@ -30,7 +30,7 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { type Reply, type ServerCall, type ServerStream, StatusError, type Waiter } from '@quorate/rpc';
+import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { SliceQueue } from '../common/slice-queue.ts';
 import { responseTooLarge } from '../consensus/reply.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
@@ -51,7 +51,7 @@ export interface RangeServerOptions {
 }
 
 /** The call that a read serves. Reads from within the member have neither field. */
-export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'account' | 'onCancel'>>;
+export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'memory' | 'onCancel'>>;
 
 /**
  * Limits for reading or sorting in one turn. A slice takes about 1 ms, and can delay each step of a
@@ -87,7 +87,7 @@ export class RangeServer {
       if (request.rangeEnd.length === 0 || (request.countOnly && request.revision <= 0)) {
         const view = state().store.read();
         // While reads wait for the budget, a value would probably be read only to be discarded.
-        if (reply instanceof ReservedReply && reply.share.pool.waiting.size > 0) {
+        if (reply instanceof ReservedReply && reply.memory.isContended) {
           reply.reserve(finishSteps(measureRange(view, request, 1, reply.bytesMax)), 'final');
         }
         reply.encoded(rangeResponse(view, request, headers.prefix()));
@@ -219,27 +219,24 @@ export class RangeServer {
 
   #stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     const { store } = this.#options.state();
-    const share = call.account?.responses;
-    const { view, scan } = pinnedScan(store, request, share?.pool.capacityBytes);
+    const { memory } = call;
+    const { view, scan } = pinnedScan(store, request, memory?.account.budget.sizes.responseBytes);
     const pin = new StreamPin(view, this.#options.clock);
     let isFirst = true;
     const fail = (error: unknown): void => {
       pin.release();
       stream.fail(error);
     };
-    const start = (): void => {
-      share!.add(-slice.sizeBytesMax);
-      pin.drained();
-      read();
-    };
-    const waiter: Waiter = { bytes: slice.sizeBytesMax, queuedBytes: 0, start, fail };
     const step = (): void => {
-      if (share === undefined || call.cancelled || share.admits(waiter.bytes)) {
+      if (memory === undefined || call.cancelled || memory.tryReserve(slice.sizeBytesMax)) {
         read();
         return;
       }
       pin.blocked();
-      share.wait(waiter);
+      memory.reserve(slice.sizeBytesMax, () => {
+        pin.drained();
+        read();
+      });
     };
     const read = (): void => {
       try {
@@ -263,7 +260,7 @@ export class RangeServer {
     };
     call.onCancel(() => {
       pin.release();
-      share?.cancel(waiter);
+      memory?.release();
     });
     stream.onDrain(() => {
       pin.drained();

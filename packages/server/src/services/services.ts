@@ -128,14 +128,14 @@ function maintenanceMethods({ maintenance, downgrades, access }: MemberServices)
 function recipeMethods({ locks, elections }: MemberServices): ServiceMethod[] {
   return [
     ...handlersOf(services.lock, {
-      lock: parked((request, call, reply) => replyWithRecipe(reply, locks.lock(request, call))),
+      lock: (request, call, reply) => replyWithRecipe(reply, locks.lock(request, call)),
       unlock: (request, call, reply) => replyWithRecipe(reply, locks.unlock(request, call)),
     }),
     ...handlersOf(services.election, {
-      campaign: parked((request, call, reply) => replyWithRecipe(reply, elections.campaign(request, call))),
+      campaign: (request, call, reply) => replyWithRecipe(reply, elections.campaign(request, call)),
       proclaim: (request, call, reply) => replyWithRecipe(reply, elections.proclaim(request, call)),
       leader: (request, call, reply) => replyWithRecipe(reply, elections.leader(request, call)),
-      observe: parked((request, call, stream) => elections.observe(request, call, stream)),
+      observe: (request, call, stream) => elections.observe(request, call, stream),
       resign: (request, call, reply) => replyWithRecipe(reply, elections.resign(request, call)),
     }),
   ];
@@ -154,20 +154,10 @@ function healthMethods(): ServiceMethod[] {
       reply.ok(HealthListResponse.create({ statuses: [{ key: '', value }] }));
     },
     // The stream stays open, but the status never changes while the process is running.
-    watch: parked((request, _call, stream) => {
+    watch: (request, _call, stream) => {
       stream.send(HealthCheckResponse.create({ status: request.service === '' ? SERVING : SERVICE_UNKNOWN }));
-    }),
+    },
   });
-}
-
-/** Wraps the handler of a call that may wait indefinitely. */
-function parked<Req, Out>(
-  handler: (request: Req, call: ServerCall, out: Out) => void,
-): (request: Req, call: ServerCall, out: Out) => void {
-  return (request, call, out) => {
-    call.park?.();
-    handler(request, call, out);
-  };
 }
 
 function respond<Res>(reply: Reply<Res>, make: () => Promise<Res>): void {

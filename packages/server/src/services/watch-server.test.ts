@@ -12,9 +12,18 @@ import {
   WatchRequest,
   WatchResponse,
 } from '@quorate/proto';
-import { type Account, ByteBudget, type ClientStream, type ServerCall, type ServerStream } from '@quorate/rpc';
+import {
+  Account,
+  ByteBudget,
+  CallMemory,
+  type ClientStream,
+  Reservation,
+  type ServerCall,
+  type ServerStream,
+} from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
+import { memorySizes } from '../common/member-memory.ts';
 import { HeaderSource } from '../consensus/response-header.ts';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { openAccess } from '../testing/open-access.ts';
@@ -47,7 +56,7 @@ beforeEach(async () => {
     await Promise.resolve();
   }
   store = opened;
-  hub = new WatchHub({ ...common, revisionBytesMax });
+  hub = new WatchHub({ ...common, revisionBytesMax: () => revisionBytesMax });
   hub.attach(store);
   const headers = new HeaderSource(7n, 8n);
   meter = new CountingMeter();
@@ -85,19 +94,20 @@ class Ends {
   #cancelled: () => void = () => {};
   #drained: () => void = () => {};
 
-  constructor(account?: Account) {
+  constructor(memory?: CallMemory) {
     const requests: ClientStream<WatchRequest> = {
       onMessage: (fn) => (this.#take = fn),
       onEnd: () => {},
       pause: () => (this.isPaused = true),
       resume: () => (this.isPaused = false),
     };
-    const call = { account, onCancel: (fn: () => void) => (this.#cancelled = fn) } as unknown as ServerCall;
+    const call = { memory, onCancel: (fn: () => void) => (this.#cancelled = fn) } as unknown as ServerCall;
     const stream = {
       sendHeaders: () => {},
       onDrain: (fn: () => void) => (this.#drained = fn),
       sendEncoded: (bytes: Buffer) => {
         this.sent.push(bytes);
+        memory?.sent(0);
         return this.takesMore;
       },
       fail: (error: unknown) => (this.failure = error),
@@ -353,38 +363,46 @@ describe('while the byte budget is used up', () => {
   const large = 'v'.repeat(100_000);
 
   function setUp(keys: readonly string[]) {
-    const budget = new ByteBudget(clock, 0, 1_000_000);
-    const other = budget.open().responses;
-    other.add(1_000_000);
+    const sizes = { ...memorySizes(0), responseBytes: 1_000_000, listBytesMax: 1_000_000 };
+    const budget = new ByteBudget(clock, sizes);
+    const open = (): Account => new Account(budget, false, () => {});
+    const other = new Reservation(open().responses);
+    other.resize(1_000_000);
     const streams = keys.map((key) => {
-      const ends = new Ends(budget.open());
+      const ends = new Ends(new CallMemory(open(), false));
       ends.create({ key });
       ends.lines();
       return ends;
     });
-    return { pool: budget.responses, other, streams };
+    return { budget, other, streams };
   }
 
   test('large events wait in shared memory, small ones pass, and none is lost', () => {
-    const { pool, other, streams } = setUp(['a', 'a', 'b']);
+    const { budget, other, streams } = setUp(['a', 'a', 'b']);
     put(['a', large]);
     put(['a', 'next'], ['b', 'small']);
     clock.advance(0);
     expect(streams.map((ends) => ends.lines())).toEqual([[], [], ['0@3 b=small']]);
-    expect(Math.round(pool.queuedBytes / large.length)).toBe(1);
-    other.add(-1_000_000);
+    expect(Math.round((budget.totalBytes - other.bytes) / large.length)).toBe(1);
+    other.resize(0);
     clock.advance(0);
     const both = ['0@2 a=vvvvv', '0@3 a=next'];
     expect(streams.map((ends) => ends.lines())).toEqual([both, both, []]);
-    expect([pool.usedBytes, pool.queuedBytes, streams[0]!.isPaused]).toEqual([0, 0, false]);
+    expect([budget.totalBytes, streams[0]!.isPaused]).toEqual([0, false]);
   });
 
-  test('a stream fails as unavailable if it waits too long, or at the hard limit', () => {
-    const { pool, streams } = setUp(['a', 'b']);
-    put(['a', large], ['b', large.repeat(10)]);
-    expect(streams.map(({ failure }) => failure)).toMatchObject([undefined, { status: Status.UNAVAILABLE }]);
-    clock.advance(15_000);
-    expect(streams[0]!.failure).toMatchObject({ status: Status.UNAVAILABLE });
-    expect([pool.queuedBytes, hub.watcherCount]).toEqual([0, 0]);
+  test('a stream waits for as long as it takes, and fails as unavailable only at the hard limit', () => {
+    const { budget, other, streams } = setUp(['a', 'b']);
+    put(['a', large], ['b', large.repeat(1.2)]);
+    clock.advance(60_000);
+    expect(streams.map(({ failure }) => failure)).toEqual([undefined, undefined]);
+    other.resize(0);
+    clock.advance(0);
+    expect(streams.map((ends) => ends.lines())).toEqual([['0@2 a=vvvvv'], ['0@2 b=vvvvv']]);
+
+    other.resize(1_950_000);
+    put(['a', large]);
+    expect(streams.map(({ failure }) => failure)).toMatchObject([{ status: Status.UNAVAILABLE }, undefined]);
+    expect([budget.totalBytes, hub.watcherCount]).toEqual([other.bytes, 1]);
   });
 });

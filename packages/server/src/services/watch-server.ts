@@ -26,7 +26,7 @@ import { type Access, OwnMetadata } from '../auth/access.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
 import { EventBatcher } from './event-batcher.ts';
-import { type HeldEvents, HeldResponses } from './held-responses.ts';
+import { HeldEvents, HeldResponses } from './held-responses.ts';
 
 export interface WatchServerOptions {
   readonly clock: Clock;
@@ -101,7 +101,7 @@ export class WatchServer {
   readonly #times: SendTimes;
   readonly #sessions = new Set<WatchSession>();
   readonly #encoder: BatchEncoder;
-  readonly #heldEvents: HeldEvents = new Map();
+  readonly #heldEvents = new HeldEvents();
 
   constructor(options: WatchServerOptions) {
     this.#options = options;
@@ -191,8 +191,8 @@ class WatchSession implements WatchSink {
     this.#batcher = new EventBatcher(clock, (watchId, batch) => this.#sendEvents(watchId, batch));
     this.#encoder = encoder;
     this.#held =
-      call.account &&
-      new HeldResponses(call.account.responses, ends.heldEvents, {
+      call.memory &&
+      new HeldResponses(call.memory, ends.heldEvents, {
         send: (response) => this.#sent(response),
         released: () => this.#resume(),
         fail: (error) => this.#abort(error),
@@ -391,12 +391,12 @@ class WatchSession implements WatchSink {
   #send(parts: Parts): boolean {
     this.#batcher.flush();
     const response = { ...plain, headerPrefix: this.#options.headers.prefix(), ...parts };
-    if (this.#held?.mustHold(response.events) !== true) return this.#sent(encodeWatchResponse(response));
+    if (this.#held?.tryReserve(response.events) !== false) return this.#sent(encodeWatchResponse(response));
     return this.#hold(response.events, () => encodeWatchResponse(response));
   }
 
   #sendEvents(watchId: bigint, batch: WatchBatch): boolean {
-    if (this.#held?.mustHold(batch.events) !== true) return this.#sent(this.#encoder.encode(watchId, batch));
+    if (this.#held?.tryReserve(batch.events) !== false) return this.#sent(this.#encoder.encode(watchId, batch));
     return this.#hold(batch.events, this.#encoder.encode.bind(this.#encoder, watchId, batch));
   }
 

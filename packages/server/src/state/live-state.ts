@@ -8,7 +8,6 @@ import { invariant, type Key, type MemberId } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, type Message, readKeyValueLease } from '@quorate/proto';
 import { nextConfState } from '@quorate/raft';
-import type { ByteBudget } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
@@ -35,7 +34,6 @@ export interface LiveStateOptions {
   readonly identity: PeerIdentity;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
-  readonly budget?: ByteBudget | undefined;
 }
 
 /** The components that are notified of the effects of applied entries. */
@@ -75,7 +73,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     this.slices = new SliceQueue(clock);
     const pause = this.slices.turn;
     const slice = { rowsMax: 2 * config.applySliceKeys, sizeBytes: watchSliceBytes };
-    const revisionBytesMax = options.budget?.responses.largestBytes;
+    const { memory } = runtime;
+    const revisionBytesMax = memory && (() => memory.sizes.responseBytesMax);
     this.watches = new WatchHub({ clock, meter, slice, revisionBytesMax, onFatal });
     const snapshotter = new Snapshotter({ backends, checksum, clock, clusterId, crash, logger, meter, onFatal, pause });
     this.#snapshotter = snapshotter;
@@ -143,7 +142,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { config, runtime, identity, budget } = this.#options;
+    const { config, runtime, identity } = this.#options;
+    const budget = runtime.memory?.budget;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
     const state = await StateMachine.open({

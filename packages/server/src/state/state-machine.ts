@@ -9,7 +9,6 @@ import type { MemberId } from '@quorate/base';
 import { Lessor } from '@quorate/lease';
 import { type IndexRestore, type SavedIndex, Store } from '@quorate/mvcc';
 import { AlarmStore } from '@quorate/quota';
-import { memoryBudget } from '../common/memory-budget.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
 import { CompactionHashes } from './compaction-hashes.ts';
@@ -84,7 +83,7 @@ export class StateMachine {
       clock,
       intervalMs: config.backendBatchIntervalMs,
       opsMax: config.backendBatchLimit,
-      bytesMax: memoryBudget(runtime.memoryLimitBytes).stagedBytes,
+      bytesMax: () => runtime.memory?.sizes.stagedBytes ?? Number.POSITIVE_INFINITY,
       durableMark: applyLoop.appliedIndex,
       onFatal,
     });

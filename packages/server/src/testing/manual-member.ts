@@ -1,8 +1,10 @@
 /** A member for tests, with a manual clock and stubbed peers. */
+
 import type { BackendFactory } from '@quorate/backend';
 import { type Disk, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { crc32c } from '@quorate/wal';
+import { MemberMemory } from '../common/member-memory.ts';
 import type { MemberConfig } from '../config.ts';
 import { Member } from '../member.ts';
 import type { PeerHandler, PeerTransport, SnapshotStream } from '../peers/peer-transport.ts';
@@ -54,7 +56,7 @@ export function manualMember(
     peers,
     backends: stores,
     disk,
-    memoryLimitBytes,
+    memory: memoryLimitBytes === undefined ? undefined : new MemberMemory(clock, { limitBytes: memoryLimitBytes }),
     random: new SeededRandom(1),
     checksum: crc32c,
     logger: silentLogger,

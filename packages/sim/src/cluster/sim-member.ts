@@ -2,6 +2,7 @@
  * One member of a simulated cluster, whose disks persist across restarts. It runs the production
  * Member class; only the Runtime is simulated.
  */
+
 import type { BackendFactory, MemoryBackendFactory } from '@quorate/backend';
 import {
   type CrashPointName,
@@ -13,7 +14,14 @@ import {
   silentLogger,
   silentMeter,
 } from '@quorate/base';
-import { Member, type MemberConfig, type PasswordHasher, type Runtime, StartError } from '@quorate/server';
+import {
+  Member,
+  type MemberConfig,
+  MemberMemory,
+  type PasswordHasher,
+  type Runtime,
+  StartError,
+} from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
@@ -370,8 +378,9 @@ export class SimMember {
     // A store that syncs more slowly than the log exposes any missing wait for it.
     const storeFactor = vary(50);
     const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
+    const clock = this.clock.forProcess(simProcess.guard);
     return {
-      clock: this.clock.forProcess(simProcess.guard),
+      clock,
       random,
       disk: new SimDisk(this.disk, {
         wait: (access) => {
@@ -395,7 +404,7 @@ export class SimMember {
       onRejected: (error) => this.fail(error, simProcess),
       onFatal: (error) => this.fail(error, simProcess),
       // A tiny log window comes with tiny write buffers, so that backpressure is common too.
-      memoryLimitBytes: 16 * this.config.logWindowBytesMax,
+      memory: new MemberMemory(clock, { limitBytes: 16 * this.config.logWindowBytesMax }),
       onChanges: (revision, changes) => {
         if (!simProcess.alive) return;
         truth.record(this.name, revision, changes, scheduler.nowMs);

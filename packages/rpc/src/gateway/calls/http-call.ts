@@ -1,17 +1,15 @@
-/**
- * The base class of gateway calls. Handles metadata, deadlines and cancellation when the client
- * disconnects.
- */
+/** The base class of gateway calls, which reads their metadata and their request from HTTP. */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { Clock, Logger, Timer } from '@quorate/base';
+import type { Clock, Logger } from '@quorate/base';
 import { JsonError, type MessageReader, Status } from '@quorate/proto';
-import type { Account, ByteBudget } from '../../byte-budget.ts';
-import { CallCharge } from '../../call-charge.ts';
-import { cancelCall, listenForCancel } from '../../cancellation.ts';
-import { type RpcStatus, StatusError, toStatus } from '../../error-status.ts';
+import type { ByteBudget } from '../../calls/byte-budget.ts';
+import type { CallGroup } from '../../calls/call-group.ts';
+import { ServedCall } from '../../calls/served-call.ts';
+import { StatusError } from '../../error-status.ts';
 import { type HttpRequest, type HttpResponse, peerOf } from '../../http.ts';
-import type { Metadata, ServerCall, ServiceMethod } from '../../service.ts';
+import type { Metadata, ServiceMethod } from '../../service.ts';
 import { parseTimeoutMs } from '../../timeout.ts';
+import { jsonBytesMax, requestMessage } from './request-message.ts';
 
 /** Settings and services shared by all calls of a gateway. */
 export interface CallContext {
@@ -28,51 +26,32 @@ export interface Exchange {
   readonly method: ServiceMethod;
   readonly request: HttpRequest;
   readonly response: HttpResponse;
+  /** The calls of the request's connection. */
+  readonly group: CallGroup;
   /** Reads the body of a call that takes a single request. */
   readonly readText: (request: HttpRequest, context: CallContext) => Promise<string>;
 }
 
-export abstract class HttpCall implements ServerCall {
-  readonly path: string;
-  readonly metadata: Metadata;
-  readonly timeoutMs: number | undefined;
-  cancelled = false;
-  cancelListeners: (() => void)[] | undefined;
-  readonly charge: CallCharge | undefined;
-  protected readonly method: ServiceMethod;
+/** What Node.js buffers of a request that is not being read. */
+const unreadBytesMax = 32 * 1024;
+
+export abstract class HttpCall extends ServedCall {
   protected readonly request: HttpRequest;
   protected readonly response: HttpResponse;
   protected readonly context: CallContext;
-  #isOver = false;
-  #deadline: Timer | undefined;
+  readonly #readText: Exchange['readText'];
 
   /** Throws StatusError if the request headers are invalid. */
-  constructor({ method, request, response }: Exchange, context: CallContext) {
-    this.path = method.path;
-    this.metadata = metadataOf(request.headers);
-    this.timeoutMs = timeoutOf(request.headers);
-    this.method = method;
+  constructor({ method, request, response, group, readText }: Exchange, context: CallContext) {
+    super(group, method, metadataOf(request.headers), timeoutOf(request.headers));
     this.request = request;
     this.response = response;
     this.context = context;
-    const { socket } = request;
-    const progress = (): number => socket.bytesRead + socket.bytesWritten - socket.writableLength;
-    this.charge = context.budget && new CallCharge(context.budget, { progress, evict: () => response.destroy() });
-    response.on('close', () => this.#cancel());
+    this.#readText = readText;
+    response.on('close', () => this.close());
     // The 'close' event follows and handles cleanup.
     response.on('error', () => {});
     request.on('error', () => {});
-    if (this.timeoutMs === undefined) return;
-    const late = new StatusError(Status.DEADLINE_EXCEEDED, 'context deadline exceeded');
-    this.#deadline = context.clock.after(this.timeoutMs, () => this.abort(late));
-  }
-
-  get account(): Account | undefined {
-    return this.charge?.account;
-  }
-
-  park(): void {
-    this.charge?.park();
   }
 
   get peer(): string {
@@ -87,44 +66,37 @@ export abstract class HttpCall implements ServerCall {
     return undefined;
   }
 
-  onCancel(fn: () => void): void {
-    listenForCancel(this, fn);
+  /** Reads the call's single request once it fits, and then runs the handler. */
+  begin(): void {
+    // A body of unknown length counts as the largest one until it has been read.
+    const bytesMax = jsonBytesMax(this.context);
+    const declaredBytes = Math.min(Number(this.request.headers['content-length']) >>> 0 || bytesMax, bytesMax);
+    this.admit(declaredBytes, Math.min(declaredBytes, unreadBytesMax), () => {
+      this.#readText(this.request, this.context).then(
+        (text) => this.guard(() => this.#receive(text)),
+        // Reading also fails if the client disconnects, which is not an error of the member.
+        (error: unknown) => (error instanceof StatusError ? this.abort(error) : this.evict()),
+      );
+    });
   }
 
-  /** Does nothing, because gateway responses carry no metadata. */
-  setHeader(): void {}
-  setTrailer(): void {}
-
-  fail(error: unknown): void {
-    if (!this.finish()) return;
-    const mapped = error instanceof JsonError ? new StatusError(Status.INVALID_ARGUMENT, error.message) : error;
-    this.sendError(toStatus(mapped, this.path, this.context.logger));
+  override fail(error: unknown): void {
+    super.fail(error instanceof JsonError ? new StatusError(Status.INVALID_ARGUMENT, error.message) : error);
   }
 
-  /** Fails the call from outside its handler, and notifies the handler through cancellation. */
-  abort(error: unknown): void {
-    if (this.#isOver) return;
-    this.fail(error);
-    cancelCall(this);
+  override clientProgress(): number {
+    const { socket } = this.request;
+    return socket.bytesRead + socket.bytesWritten - socket.writableLength;
   }
 
-  protected abstract sendError(status: RpcStatus): void;
-
-  protected get isOver(): boolean {
-    return this.#isOver;
+  override evict(): void {
+    this.response.destroy();
+    this.close();
   }
 
-  /** Marks the call as finished. Returns false if it already was. */
-  protected finish(): boolean {
-    if (this.#isOver) return false;
-    this.#isOver = true;
-    this.#deadline?.cancel();
-    return true;
-  }
-
-  #cancel(): void {
-    this.charge?.close();
-    if (this.finish()) cancelCall(this);
+  #receive(text: string): void {
+    this.reserved?.acceptRequest(text.length);
+    this.run(requestMessage(this.method, text, this.context));
   }
 }
 

@@ -4,8 +4,8 @@
  * sent.
  */
 import { messageText, ValueSplitter } from '@quorate/proto';
+import { RequestQueue } from '../../calls/request-queue.ts';
 import type { RpcStatus } from '../../error-status.ts';
-import { RequestQueue } from '../../request-queue.ts';
 import type { ClientStream, ServerStream } from '../../service.ts';
 import { HttpCall } from './http-call.ts';
 import { errorLine, httpStatusOf } from './http-status.ts';
@@ -50,7 +50,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   sendHeaders(): void {}
 
   end(): void {
-    if (this.finish()) this.response.end();
+    if (this.respond()) this.response.end();
   }
 
   protected override sendError(status: RpcStatus): void {
@@ -63,18 +63,22 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   #write(line: string): void {
     if (!this.#hasResponded) this.response.setHeader('Content-Type', 'application/json');
     this.#hasResponded = true;
-    this.response.write(line, this.charge && this.#countUnsent);
-    this.#countUnsent();
+    this.response.write(line, this.reserved && this.#countUnsent);
+    this.reserved?.sent(this.queuedBytes);
     // Otherwise, Node.js 24 and later merge all writes of a tick into one chunk.
     if (this.response.writableCorked > 0) this.response.uncork();
   }
 
-  readonly #countUnsent = (): void => this.charge?.setUnsent(this.queuedBytes);
+  readonly #countUnsent = (): void => this.reserved?.setUnsent(this.queuedBytes);
 
   // ---- requests
 
-  /** Starts reading requests from the body. */
-  readRequests(): void {
+  override begin(): void {
+    if (this.method.kind !== 'bidi') {
+      super.begin();
+      return;
+    }
+    this.run(this);
     const splitter = new ValueSplitter((text) => this.#requests.push(text));
     this.request.on('data', (chunk: Buffer) => {
       if (this.isOver) return;
@@ -88,13 +92,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   }
 
   onMessage(fn: (request: unknown) => void): void {
-    this.#requests.onMessage((text) => {
-      try {
-        fn(requestMessage(this.method, text, this.context));
-      } catch (error) {
-        this.abort(error);
-      }
-    });
+    this.#requests.onMessage((text) => this.guard(() => fn(requestMessage(this.method, text, this.context))));
   }
 
   onEnd(fn: () => void): void {

@@ -13,8 +13,8 @@ export class UnaryCall extends HttpCall implements Reply<unknown> {
   }
 
   encoded(bytes: Buffer): void {
-    if (!this.finish()) return;
-    this.charge?.setUnsent(bytes.length);
+    if (!this.respond()) return;
+    this.reserved?.sent(bytes.length);
     const pieces = messagePieces(this.method.response, bytes);
     const first = pieces.next().value ?? '';
     const second = pieces.next();

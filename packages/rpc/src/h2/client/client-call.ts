@@ -27,6 +27,8 @@ export interface ClientCallHost extends ReceivingHost {
 const noTrailers: Buffer = Buffer.alloc(0);
 
 export class ClientCall extends RequestStream implements RpcCall {
+  /** Whether its request must reach the server after those of earlier such calls. */
+  isOrdered = false;
   private readonly host: ClientCallHost;
   private readonly listener: CallListener;
   /** The encoded request headers. */
@@ -35,6 +37,8 @@ export class ClientCall extends RequestStream implements RpcCall {
   private readonly early: Buffer[];
   private earlyBytes = 0;
   private isEndEarly: boolean;
+  /** How much of the request has been passed to the sender. */
+  private sent: 'nothing' | 'headers' | 'prefix' | 'all' = 'nothing';
   private deadline: Timer | undefined = undefined;
   private headSeen = false;
   /** The server's status, reported after all preceding messages are delivered. */
@@ -42,7 +46,7 @@ export class ClientCall extends RequestStream implements RpcCall {
   private ended = false;
   private blocked = false;
 
-  /** Sends nothing until {@link begin}. If `request` is given, it is the only message. */
+  /** Sends nothing until {@link sendRequest}. If `request` is given, it is the only message. */
   constructor(host: ClientCallHost, listener: CallListener, head: Buffer, request: Buffer | undefined) {
     super(0, 0, host, false, -1);
     this.host = host;
@@ -57,19 +61,48 @@ export class ClientCall extends RequestStream implements RpcCall {
     return this.isEndEarly && this.early.length === 1 && this.early[0]!.length >= this.host.sender.streamWindow;
   }
 
-  /** Opens the stream and sends the buffered messages. */
+  /** Assigns its stream. */
   begin(id: number): void {
-    const { sender } = this.host;
-    const { early, isEndEarly } = this;
     this.id = id;
-    this.sendWindow = sender.streamWindow;
-    if (isEndEarly && early.length === 1 && sender.request(this, this.head, early[0]!)) {
-      this.localClosed = true;
-      return;
+    this.sendWindow = this.host.sender.streamWindow;
+  }
+
+  /**
+   * Sends the headers without the message. If the message exceeds the window, it also sends its
+   * length, so that the server can admit it ahead of time. Returns false if flow control prevents that.
+   */
+  announce(): boolean {
+    const { sender } = this.host;
+    if (this.sent === 'nothing') {
+      sender.headers(this.id, this.head, false);
+      this.sent = 'headers';
     }
-    sender.headers(id, this.head, false);
-    for (const message of early) sender.message(this, message);
+    if (this.sent !== 'headers' || !this.exceedsWindow) return true;
+    if (!sender.prefix(this, this.early[0]!.length)) return false;
+    this.sent = 'prefix';
+    return true;
+  }
+
+  /** Sends the headers and the buffered messages, as far as it has not done so. */
+  sendRequest(): void {
+    const { sender } = this.host;
+    const { early, isEndEarly, sent } = this;
+    if (sent === 'all') return;
+    this.sent = 'all';
+    if (sent === 'nothing') {
+      if (isEndEarly && early.length === 1 && sender.request(this, this.head, early[0]!)) {
+        this.localClosed = true;
+        return;
+      }
+      sender.headers(this.id, this.head, false);
+    }
+    // The server must learn of this request before it learns of those that are announced later.
+    if (sent === 'prefix' || (this.isOrdered && sender.congested && sender.prefix(this, early[0]!.length)))
+      sender.data(this, early, early[0]!.length);
+    else for (const message of early) sender.message(this, message);
     if (isEndEarly) sender.end(this, noTrailers);
+    // Its buffered messages may already have been sent.
+    this.sendingProgressed();
   }
 
   /** Sets the deadline timer, which is canceled when the call ends. */

@@ -4,7 +4,7 @@
  */
 import { isIP, type Socket } from 'node:net';
 import { IdTable, microtask, type Timer } from '@quorate/base';
-import { Status } from '@quorate/proto';
+import { orderedWritePaths, Status } from '@quorate/proto';
 import type {
   CallEnd,
   CallListener,
@@ -32,6 +32,7 @@ import { ClientCall } from './client-call.ts';
 import { type ClientFrameHost, ClientFrames } from './client-frames.ts';
 import { describeProtocol, dial, failureOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
+import { UploadQueue } from './upload-queue.ts';
 
 /** Time allowed for the server to read the final frames before the socket is destroyed. */
 const closeGraceMs = 1_000;
@@ -68,8 +69,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
    * removed at once.
    */
   private readonly waiting = new Set<ClientCall>();
-  /** Large requests queued behind `uploadsMax`, in order. Other calls overtake them. */
-  private readonly uploads = new Set<ClientCall>();
+  private readonly uploads: UploadQueue;
   private endTimer: Timer | undefined = undefined;
   private reading = false;
   private flushScheduled = false;
@@ -94,6 +94,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     const output = new Output(new ChunkPool());
     this.sender = new Sender(output, limits.socketBytesMax);
     this.control = new ControlFrames(output);
+    this.uploads = new UploadQueue(this.sender, limits.uploadsMax, (call) => this.tryBegin(call));
     writeClientPreface(output, this.control, limits);
     this.scheduledFlush = () => {
       if (this.flushScheduled) this.flush();
@@ -143,7 +144,9 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   openWithRequest(path: string, request: Buffer, listener: CallListener, options: RpcCallOptions = noOptions): RpcCall {
-    return this.start(new ClientCall(this, listener, this.headers.block(path, options), request), options);
+    const call = new ClientCall(this, listener, this.headers.block(path, options), request);
+    call.isOrdered = orderedWritePaths.has(path);
+    return this.start(call, options);
   }
 
   unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
@@ -154,9 +157,9 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
   flush(): void {
     this.flushScheduled = false;
+    if (this.uploads.size > 0) this.uploads.advance();
     if (this.waiting.size > 0) this.beginWaiting();
     this.writer.write();
-    if (this.uploads.size > 0) this.beginUploads();
   }
 
   finish(): void {
@@ -199,9 +202,12 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
   callEnded(call: ClientCall): void {
     const { id } = call;
+    if (this.uploads.size > 0) {
+      this.uploads.delete(call);
+      this.flushLater();
+    }
     if (id === 0) {
       this.waiting.delete(call);
-      this.uploads.delete(call);
       return;
     }
     if (!(call.localClosed && call.remoteClosed)) {
@@ -212,7 +218,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     call.remoteClosed = true;
     this.streams.delete(id);
     // The call may have ended outside a read, after a resume. Flush to start the next one.
-    if (this.waiting.size + this.uploads.size > 0) this.flushLater();
+    if (this.waiting.size > 0) this.flushLater();
     if (this.streams.count > 0) return;
     this.unrefIfIdle();
     if (this.closingReason !== undefined) this.closeSoon();
@@ -241,8 +247,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       return call;
     }
     if (timeoutMs !== undefined) call.setDeadline(clock.after(timeoutMs, () => call.expire()));
-    if (goesFirst) this.begin(call);
-    else if (this.mayBegin) this.beginOrHold(call);
+    if (goesFirst) this.beginNow(call);
+    else if (this.mayBegin && this.waiting.size === 0) this.beginOrHold(call);
     else this.waiting.add(call);
     return call;
   }
@@ -277,25 +283,26 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   private beginOrHold(call: ClientCall): void {
-    const isCrowded = this.uploads.size > 0 || this.sender.queuedStreams >= this.limits.uploadsMax;
-    if (isCrowded && call.exceedsWindow) this.uploads.add(call);
-    else this.begin(call);
+    if (call.isOrdered || call.exceedsWindow) this.uploads.add(call);
+    else this.beginNow(call);
   }
 
-  private beginUploads(): void {
-    for (const call of this.uploads) {
-      if (this.sender.queuedStreams >= this.limits.uploadsMax || !this.mayBegin || this.isClosed) return;
-      this.uploads.delete(call);
-      this.begin(call);
-    }
+  private beginNow(call: ClientCall): void {
+    this.begin(call);
+    call.sendRequest();
   }
 
+  private tryBegin(call: ClientCall): boolean {
+    if (!this.mayBegin || this.isClosed) return false;
+    this.begin(call);
+    return true;
+  }
+
+  /** Assigns a stream to `call`, which must send its headers before the next call begins. */
   private begin(call: ClientCall): void {
     this.lastStreamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     call.begin(this.lastStreamId);
     this.streams.add(call);
-    // Its buffered messages may already have been sent.
-    call.sendingProgressed();
     if (this.streams.count === 1 && this.options.sleepsWhenIdle === true) {
       this.socket.ref();
       this.keepalive.wake();
@@ -353,7 +360,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.closingReason = reason;
     this.options.onClosed?.(reason, undefined);
     // Queued calls can no longer start.
-    for (const call of [...this.waiting, ...this.uploads]) call.abort(unavailable(reason), 'unprocessed');
+    for (const call of [...this.uploads.unopened, ...this.waiting]) call.abort(unavailable(reason), 'unprocessed');
     if (this.streams.count === 0) this.closeSoon();
   }
 
@@ -382,7 +389,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.handshake.cancel();
     this.keepalive.stop();
     if (isFirstNotice) this.options.onClosed?.(status.message, this.socketError);
-    for (const call of [...this.streams.all(), ...this.waiting, ...this.uploads]) call.abort(status, end);
+    for (const call of [...this.streams.all(), ...this.uploads.unopened, ...this.waiting]) call.abort(status, end);
   }
 }
 

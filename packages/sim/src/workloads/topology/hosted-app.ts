@@ -188,7 +188,7 @@ export class HostedApp extends SimApp {
         while (!(await systemCall(() => directory.tryLock(contender)))) await simProcess.later(100, () => {});
         return { ...simStorage(options), release, abandon: release };
       },
-      shareStorage: (_dataDir, _logs, start) =>
+      shareStorage: (_options, _logs, start) =>
         Promise.resolve<SharedDirectory>({
           dial: () => systemCall(() => this.#dial(simProcess, clock)),
           tryLock: () =>

@@ -1,6 +1,6 @@
 /** Queues the requests of a streaming call, for transports that lack HTTP/2 flow control. */
 import { Fifo } from '@quorate/base';
-import type { ClientStream } from './service.ts';
+import type { ClientStream } from '../service.ts';
 
 export class RequestQueue<Request> implements ClientStream<Request> {
   readonly #isOver: () => boolean;

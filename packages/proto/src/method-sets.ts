@@ -1,0 +1,19 @@
+/** Sets of methods that clients, transports and members must agree on, by path. */
+import { exactlyOnceMethods } from './exactly-once.ts';
+import type { AnyMethod } from './method-info.ts';
+import { methodsByPath, services } from './services.ts';
+
+/** The calls with a single request that may wait indefinitely, such as for a lock. */
+export const parkedPaths: ReadonlySet<string> = pathsOf([...methodsByPath.values()].filter(({ parks }) => parks));
+
+/** The writes whose order a handle keeps. They wait only for the member, never for other clients. */
+export const orderedWritePaths: ReadonlySet<string> = pathsOf(
+  [services.kv, services.lease]
+    .flatMap(({ methods }): AnyMethod[] => Object.values(methods))
+    .filter(({ effect, requestStream }) => effect !== 'read' && !requestStream)
+    .concat(exactlyOnceMethods),
+);
+
+function pathsOf(methods: readonly AnyMethod[]): Set<string> {
+  return new Set(methods.map(({ path }) => path));
+}

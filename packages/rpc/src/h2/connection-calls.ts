@@ -1,0 +1,76 @@
+/** The calls of an HTTP/2 connection, and the memory of the output that has left their streams. */
+import type { Socket } from 'node:net';
+import type { Timer } from '@quorate/base';
+import { CallGroup } from '../calls/call-group.ts';
+import { type Pool, Reservation } from '../calls/pool.ts';
+import type { ServedCall } from '../calls/served-call.ts';
+import type { ServeOptions } from '../server-options.ts';
+import type { DeadlineWheel } from './deadline-wheel.ts';
+
+/** The connection interface that its group of calls uses. */
+export interface GroupHost {
+  readonly options: ServeOptions;
+  readonly socket: Socket;
+  readonly wheel: DeadlineWheel;
+  /** Time of the current socket read. */
+  readonly nowMs: number;
+  readonly closed: boolean;
+  fail(reason: string): void;
+}
+
+export class ConnectionCalls extends CallGroup {
+  /**
+   * Bytes received of requests that did not arrive in one frame. A client may send those one after
+   * another, so any of them counts as progress for all.
+   */
+  uploadedBytes = 0;
+  readonly #host: GroupHost;
+  #output: Reservation | undefined;
+  /** The progress of the socket at the previous check for stalls. */
+  #checkedBytes = -1;
+
+  constructor(host: GroupHost) {
+    super(host.options);
+    this.#host = host;
+    host.socket.on('drain', () => this.countOutput(0));
+  }
+
+  /** Bytes that the socket has passed to the kernel. */
+  get flushedBytes(): number {
+    const { socket } = this.#host;
+    return socket.bytesWritten - socket.writableLength;
+  }
+
+  /** Counts the socket's backlog, and the `outputBytes` that are yet to be written to it. */
+  countOutput(outputBytes: number): void {
+    if (this.account === undefined) return;
+    const { closed, socket } = this.#host;
+    // No event reports that a smaller backlog has been written.
+    const socketBytes = socket.writableNeedDrain ? socket.writableLength : 0;
+    this.#output ??= new Reservation(this.account.responses);
+    this.#output.resize(closed ? 0 : outputBytes + socketBytes);
+  }
+
+  override startDeadline(call: ServedCall, timeoutMs: number): Timer {
+    return this.#host.wheel.set(call, this.#host.nowMs, timeoutMs);
+  }
+
+  override close(): void {
+    super.close();
+    this.#output?.resize(0);
+  }
+
+  /** Closes the connection of a client that has stopped reading, if others need its memory. */
+  disconnectFrozen(othersWait: boolean): void {
+    const host = this.#host;
+    if (othersWait && !host.closed) host.fail('the client stopped reading while the member is short of memory');
+  }
+
+  protected override evictStalled(pool: Pool, othersWait: boolean): void {
+    super.evictStalled(pool, othersWait);
+    if (pool !== this.account!.responses.pool) return;
+    const { flushedBytes } = this;
+    if (this.#host.socket.writableNeedDrain && flushedBytes === this.#checkedBytes) this.disconnectFrozen(othersWait);
+    this.#checkedBytes = flushedBytes;
+  }
+}

@@ -1,0 +1,55 @@
+import { ManualClock } from '@quorate/base/testing';
+import { Account, CallMemory } from '@quorate/rpc';
+import { expect, test } from 'vitest';
+import { MemberMemory, memorySizes } from './member-memory.ts';
+
+const megabytes = (bytes: number): number => Math.round(bytes / 1e6);
+
+test.for([
+  { limit: 256, response: 52, list: 78 },
+  { limit: 512, response: 137, list: 206 },
+  { limit: 1_000, response: 300, list: 450 },
+])('a single call may use much of the free memory of a $limit MB limit', ({ limit, response, list }) => {
+  const { responseBytesMax, listBytesMax } = memorySizes(limit * 1e6, 70e6);
+  expect([responseBytesMax, listBytesMax].map(megabytes)).toEqual([response, list]);
+});
+
+test('the buffers of a member whose application leaves it 256 MB are those of a 256 MB limit', () => {
+  const { logWindowBytes, stagedBytes, backlogBytes, requestBytes, responseBytes } = memorySizes(256e6);
+  const buffers = { logWindowBytes, stagedBytes, backlogBytes, requestBytes, responseBytes };
+  expect(memorySizes(1_000e6, 744e6 + 100e6)).toMatchObject(buffers);
+});
+
+test('ordinary calls fit in a process that has no memory left', () => {
+  const { requestBytes, responseBytesMax, writeBytes } = memorySizes(1_000e6, 1_100e6);
+  expect(Math.min(requestBytes, responseBytesMax, writeBytes)).toBeGreaterThan(3e6);
+});
+
+function measured() {
+  const clock = new ManualClock();
+  let usedBytes = 70e6;
+  const memory = new MemberMemory(clock, { limitBytes: 1_000e6, usedBytes: () => usedBytes });
+  const freeAfter = (seconds: number, usedMegabytes: number): number => {
+    usedBytes = usedMegabytes * 1e6;
+    for (let i = 0; i < seconds; i++) {
+      clock.advance(1_000);
+      memory.tick();
+    }
+    return megabytes(memory.sizes.freeBytes);
+  };
+  return { memory, freeAfter };
+}
+
+test('follows the memory of the application within a second', () => {
+  const { memory, freeAfter } = measured();
+  expect([freeAfter(1, 800), megabytes(memory.budget.sizes.listBytesMax), freeAfter(1, 300)]).toEqual([200, 140, 700]);
+});
+
+test('does not count the garbage of its own calls, unless that memory stays in use', () => {
+  const { memory, freeAfter } = measured();
+  freeAfter(1, 400);
+  const call = new CallMemory(new Account(memory.budget, false, () => {}), false);
+  call.tryReserve(100e6);
+  call.close();
+  expect([freeAfter(3, 600), freeAfter(300, 600)]).toEqual([600, 400]);
+});

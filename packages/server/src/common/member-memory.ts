@@ -1,0 +1,130 @@
+/**
+ * Divides a memory limit among the buffers that grow with the load. Their sizes follow the memory
+ * that the application, the key index and the container's other processes leave free.
+ */
+import type { Clock, Meter } from '@quorate/base';
+import { type BudgetSizes, ByteBudget } from '@quorate/rpc';
+
+/** Upper bounds in bytes. Each component also has its own default, and uses the smaller one. */
+export interface MemorySizes extends BudgetSizes {
+  /** The memory that is free while the member is idle. */
+  readonly freeBytes: number;
+  /** Applied entries that the log keeps in memory. */
+  readonly logWindowBytes: number;
+  /** Staged rows that trigger a store commit. Apply pauses at four times as much. */
+  readonly stagedBytes: number;
+  /** Committed entries that are waiting to be applied. Beyond this, the log stops growing. */
+  readonly backlogBytes: number;
+  /** What applying one write may take beyond its request, such as the tombstones of a delete. */
+  readonly writeBytes: number;
+}
+
+export interface MemoryLimit {
+  readonly limitBytes: number;
+  /** Measures the memory that counts toward the limit. Default: only the member uses it. */
+  readonly usedBytes?: (() => number) | undefined;
+}
+
+/** What a member uses without any load, with a margin. */
+const idleBytes = 100_000_000;
+/** Calls get at least their share of this limit, below which Node.js cannot run. */
+const callLimitBytesMin = 64 * 1024 * 1024;
+/** Node.js and the buffers take most of a limit of this size. Beyond it, most memory is free. */
+const smallLimitBytes = 256_000_000;
+/** V8 collects buffers once they have grown by this much. */
+const bufferGarbageBytes = 64 * 1024 * 1024;
+const sampleIntervalMs = 1_000;
+/** The part of the garbage allowance that remains after each sample. */
+const garbageDecay = 0.95;
+
+export class MemberMemory {
+  readonly budget: ByteBudget;
+  readonly #clock: Clock;
+  readonly #limit: MemoryLimit;
+  #sizes: MemorySizes;
+  /** The estimated memory use without the member's calls and their garbage. */
+  #restingBytes = 0;
+  /** An upper bound on the memory of recent calls, which V8 may not have collected yet. */
+  #garbageBytes = 0;
+  #sampledAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: Clock, limit: MemoryLimit) {
+    this.#clock = clock;
+    this.#limit = limit;
+    this.#sizes = memorySizes(limit.limitBytes);
+    this.budget = new ByteBudget(clock, this.#sizes);
+    this.tick();
+  }
+
+  /** The current sizes. Read them at each use, because they change. */
+  get sizes(): MemorySizes {
+    return this.#sizes;
+  }
+
+  /**
+   * Adapts the sizes to the free memory, at most once per second. Growth that recent calls can
+   * explain is ignored, so that the member's own load does not shrink its limits.
+   */
+  tick(): void {
+    const { limitBytes, usedBytes: measure } = this.#limit;
+    if (measure === undefined) return;
+    const nowMs = this.#clock.nowMs();
+    if (nowMs - this.#sampledAtMs < sampleIntervalMs) return;
+    this.#sampledAtMs = nowMs;
+    const peakBytes = this.budget.takePeakBytes();
+    const newGarbageBytes = 2 * peakBytes + Math.min(16 * peakBytes, bufferGarbageBytes);
+    this.#garbageBytes = Math.max(garbageDecay * this.#garbageBytes, newGarbageBytes);
+    const usedBytes = measure();
+    this.#restingBytes = Math.min(Math.max(this.#restingBytes, usedBytes - this.#garbageBytes), usedBytes);
+    this.#sizes = memorySizes(limitBytes, this.#restingBytes);
+    this.budget.resize(this.#sizes);
+  }
+
+  observe(meter: Meter): void {
+    const { budget } = this;
+    const requests = [() => budget.sizes.requestBytes, () => budget.requests.totalBytes] as const;
+    const pools = {
+      requests,
+      responses: [() => budget.sizes.responseBytes, () => budget.totalResponseBytes],
+      parked: [() => budget.sizes.requestLimitBytes, () => budget.parked.totalBytes],
+      // A deprecated alias: the requests of other processes' handles are in the same pool.
+      forwarded: requests,
+    } as const;
+    for (const [pool, [size, used]] of Object.entries(pools)) {
+      const labels = { pool };
+      meter.observedGauge({ name: 'quorate_call_budget_bytes', help: 'Size of the budget for calls.', labels }, size);
+      const help = 'Memory of admitted and waiting calls.';
+      meter.observedGauge({ name: 'quorate_call_budget_used_bytes', help, labels }, used);
+    }
+  }
+}
+
+/**
+ * Returns the sizes for a process that uses `restingBytes` of `limitBytes` while its member is idle.
+ * The buffers get about a third of the member's share, because each leaves copies behind until the
+ * next garbage collection. They have a minimum, so that ordinary calls succeed in a full process.
+ */
+export function memorySizes(limitBytes: number, restingBytes = 0): MemorySizes {
+  const unusedBytes = Math.max(limitBytes - idleBytes, 0);
+  const freeBytes = Math.min(Math.max(limitBytes - restingBytes, 0), unusedBytes);
+  const shareBytes = Math.min(freeBytes + idleBytes, limitBytes);
+  const callBytes = Math.max(shareBytes, callLimitBytesMin);
+  const smallBytes = Math.min(callBytes, smallLimitBytes);
+  const spareBytes = callBytes - smallBytes;
+  // One list can follow another before that is collected, but the resting memory includes garbage.
+  const listBytes = Math.min(unusedBytes / 2, 0.7 * freeBytes);
+  return {
+    freeBytes,
+    logWindowBytes: shareBytes / 16,
+    stagedBytes: shareBytes / 128,
+    backlogBytes: shareBytes / 32,
+    lightBytes: 64 * 1024,
+    requestBytes: callBytes / 32,
+    requestLimitBytes: callBytes / 8 + 0.15 * spareBytes,
+    responseBytes: callBytes / 8,
+    largeResponseBytes: Math.max(Math.min(unusedBytes / 2, 0.45 * freeBytes), callBytes / 8),
+    responseBytesMax: Math.max((2 / 3) * listBytes, callBytes / 8),
+    listBytesMax: Math.max(listBytes, callBytes / 8),
+    writeBytes: smallBytes / 3 + (2 / 3) * spareBytes,
+  };
+}

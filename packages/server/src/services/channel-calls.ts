@@ -1,0 +1,252 @@
+/** The calls of a channel within one process, which deliver responses and errors to their callers. */
+import { Deferred } from '@quorate/base';
+import { RpcError } from '@quorate/client';
+import {
+  type Attempt,
+  type AttemptListener,
+  deadlineError,
+  decodeResponse,
+  embeddedEndpoint as endpoint,
+  ReadAhead,
+  valuesOnlyHeader,
+} from '@quorate/client/internal';
+import { KvError, PutResponse, Status } from '@quorate/proto';
+import {
+  CallGroup,
+  type CallGroupOptions,
+  type Reply,
+  type ResponseMemory,
+  type RpcStatus,
+  ServedCall,
+  type ServerStream,
+  type ServiceMethod,
+} from '@quorate/rpc';
+import { type Credentials, OwnMetadata } from '../auth/access.ts';
+
+/** A call that is passed on for another process. */
+export interface ForwardedAttempt extends Attempt {
+  /** The memory of that process's call, which holds the request and will hold the response. */
+  readonly memory?: ResponseMemory | undefined;
+}
+
+const noMetadata = new OwnMetadata();
+const requireLeader = new OwnMetadata({ hasleader: 'true' });
+const valuesOnly = new OwnMetadata({ [valuesOnlyHeader]: 'true' });
+const requireLeaderValuesOnly = new OwnMetadata({ hasleader: 'true', [valuesOnlyHeader]: 'true' });
+
+export class ChannelCalls extends CallGroup {
+  /** Undefined for the embedding application. */
+  readonly credentials: Credentials | undefined;
+
+  constructor(options: CallGroupOptions, credentials: Credentials | undefined) {
+    super(options);
+    this.credentials = credentials;
+  }
+}
+
+/** Uses `private` because `#` fields slow down construction. */
+export abstract class ChannelCall extends ServedCall {
+  readonly signal: AbortSignal | undefined;
+  onClose: (() => void) | undefined = undefined;
+  declare protected readonly group: ChannelCalls;
+  private readonly forwarded: ResponseMemory | undefined;
+
+  constructor(calls: ChannelCalls, method: ServiceMethod, { metadata, timeoutMs, signal, memory }: ForwardedAttempt) {
+    super(calls, method, calls.credentials?.metadata ?? ownMetadataOf(metadata), timeoutMs);
+    this.signal = signal;
+    this.forwarded = memory;
+    signal?.addEventListener('abort', this);
+  }
+
+  get peer(): string {
+    return endpoint;
+  }
+
+  get commonName(): string | undefined {
+    return this.group.credentials?.commonName;
+  }
+
+  override get memory(): ResponseMemory | undefined {
+    return this.forwarded ?? this.reserved;
+  }
+
+  /** Whether a write has to wait for the byte budget. A forwarded one has already done so. */
+  get needsAdmission(): boolean {
+    return this.reserved !== undefined && this.forwarded === undefined;
+  }
+
+  /** Runs the handler with an encoded request. */
+  receive(request: Buffer): void {
+    try {
+      this.run(this.method.request.decode(request));
+    } catch (error) {
+      this.crash(error);
+    }
+  }
+
+  /** Handles the abort event of the caller's signal. */
+  handleEvent(): void {
+    this.drop(this.signal?.reason);
+  }
+
+  override expire(): void {
+    this.drop(deadlineError({ endpoint, sent: !this.isReceiving }));
+  }
+
+  /** Fails the call because the member has stopped. */
+  stop(): void {
+    const details = 'the member has stopped';
+    this.drop(new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: !this.isReceiving }));
+  }
+
+  override close(): void {
+    const { onClose } = this;
+    this.onClose = undefined;
+    this.signal?.removeEventListener('abort', this);
+    onClose?.();
+    super.close();
+  }
+
+  protected sendError({ code: status, message: details }: RpcStatus, error: unknown): void {
+    // An etcd error is recreated from its message.
+    const cause = error instanceof KvError ? undefined : { cause: error };
+    this.close();
+    this.reject(new RpcError({ status, details, endpoint, sent: true }, cause));
+  }
+
+  protected abstract reject(error: unknown): void;
+
+  /** Cancels the handler, and passes `error` to the caller as it is. */
+  private drop(error: unknown): void {
+    if (this.isOver) return;
+    this.close();
+    this.reject(error);
+  }
+}
+
+abstract class UnaryCall extends ChannelCall implements Reply<unknown> {
+  ok(response: unknown): void {
+    this.encoded(this.method.response.encode(response));
+  }
+
+  abstract encoded(bytes: Buffer): void;
+
+  pieces(pieces: readonly Buffer[]): void {
+    this.encoded(Buffer.concat(pieces));
+  }
+}
+
+export class EncodedCall extends UnaryCall {
+  readonly response: Deferred<Buffer> = new Deferred<Buffer>();
+
+  encoded(bytes: Buffer): void {
+    if (!this.respond()) return;
+    this.close();
+    this.response.resolve(bytes);
+  }
+
+  protected reject(error: unknown): void {
+    this.response.reject(error);
+  }
+}
+
+/** A call through `InProcessChannel`. */
+export class DecodedCall extends UnaryCall {
+  readonly response: Promise<unknown>;
+  private resolve!: (response: unknown) => void;
+  private readonly listener: AttemptListener;
+
+  constructor(calls: ChannelCalls, method: ServiceMethod, attempt: Attempt, listener: AttemptListener) {
+    super(calls, method, attempt);
+    this.listener = listener;
+    this.response = new Promise((resolve) => {
+      this.resolve = resolve;
+    });
+  }
+
+  /** Messages other than the response of a put may share state with the member. */
+  get takesMessages(): boolean {
+    return this.method.response === PutResponse;
+  }
+
+  override ok(response: unknown): void {
+    if (this.takesMessages) this.deliver(response);
+    else super.ok(response);
+  }
+
+  encoded(bytes: Buffer): void {
+    this.deliver(decodeResponse(bytes, this.method.response));
+  }
+
+  protected reject(error: unknown): void {
+    this.resolve(this.listener.failed(error));
+  }
+
+  private deliver(response: unknown): void {
+    if (!this.respond()) return;
+    this.close();
+    this.listener.succeeded();
+    this.resolve(response);
+  }
+}
+
+export class StreamCall extends ChannelCall implements ServerStream<unknown> {
+  #isFull = false;
+  #onDrain: (() => void) | undefined;
+  readonly #flow = {
+    pause: (): void => {
+      this.#isFull = true;
+    },
+    resume: (): void => {
+      if (!this.#isFull) return;
+      this.#isFull = false;
+      if (!this.isOver) this.#onDrain?.();
+    },
+    cancel: (): void => this.leave(),
+  };
+  readonly #unread = new ReadAhead(() => this.#flow);
+  readonly responses: ReadAhead['responses'] = this.#unread.responses;
+
+  get queuedBytes(): number {
+    return this.#unread.waitingBytes;
+  }
+
+  /** Cancels the call for the caller, whose responses end without an error. */
+  leave(): void {
+    this.responses.drop();
+    this.close();
+  }
+
+  send(response: unknown): boolean {
+    return this.sendEncoded(this.method.response.encode(response));
+  }
+
+  sendEncoded(bytes: Buffer): boolean {
+    if (!this.isOver) this.#unread.push(bytes);
+    // From here on, the response is the application's memory.
+    this.reserved?.sent(0);
+    return !this.#isFull;
+  }
+
+  onDrain(fn: () => void): void {
+    this.#onDrain = fn;
+  }
+
+  sendHeaders(): void {}
+
+  end(): void {
+    if (!this.respond()) return;
+    this.close();
+    this.responses.end();
+  }
+
+  protected reject(error: unknown): void {
+    this.responses.fail(error);
+  }
+}
+
+function ownMetadataOf(metadata: Attempt['metadata']): OwnMetadata {
+  const isValuesOnly = metadata[valuesOnlyHeader] === 'true';
+  if (metadata['hasleader'] === 'true') return isValuesOnly ? requireLeaderValuesOnly : requireLeader;
+  return isValuesOnly ? valuesOnly : noMetadata;
+}
