@@ -16,8 +16,6 @@ export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
 export {
   checkArgumentCount,
-  checkNames,
-  checkOnly,
   isCollection,
   normalizeOptions,
   type OptionTable,

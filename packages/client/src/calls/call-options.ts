@@ -2,7 +2,6 @@
 
 import { noOptions, type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { RetryMode } from './call-retry.ts';
-import { isValuesOnly, valuesOnly } from './values-only.ts';
 
 /** Options that apply to a single call. */
 export interface CallOptions {
@@ -32,10 +31,8 @@ export const callNames: OptionTable<CallOptions> = {
 const callOptionNames = Object.keys(callNames) as (keyof CallOptions)[];
 
 /** Parses the options of a call. Methods that make several calls do so before the first one. */
-export function parseCallOptions(call: CallOptions | undefined): CallOptions {
-  if (call === undefined || call === null || call === noOptions) return noOptions;
-  const parsed = parseOptions('a call', call, callNames);
-  return isValuesOnly(call) ? valuesOnly(parsed) : parsed;
+export function parseCallOptions(call: CallOptions = noOptions): CallOptions {
+  return parseOptions('a call', call, callNames);
 }
 
 /** Like `parseOptions`, for an operation whose options may include those of its call. */

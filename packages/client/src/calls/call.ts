@@ -29,6 +29,7 @@ export class Call implements WaitLimits, AttemptListener {
   bytes: Buffer = emptyBytes;
   mode: RetryMode = 'safe';
   isRead = false;
+  isValuesOnly = false;
   /** The endpoint that the caller chose, if any. */
   only: Slot | undefined = undefined;
   /** Set for a write that may get a request ID. */

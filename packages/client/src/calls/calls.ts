@@ -225,6 +225,7 @@ export class Calls implements Caller {
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
     call.mode = this.#isInternal ? 'never' : (call.options.retry ?? 'safe');
     call.isRead = isReadOnly;
+    call.isValuesOnly = isValuesOnly(options);
     return call;
   }
 
@@ -391,8 +392,8 @@ export class Calls implements Caller {
     return explanation === undefined ? failure : deadlineError({ endpoint, sent, cause, explanation });
   }
 
-  #attempt({ options, deadlineMs }: Call, credentials: Credentials): Attempt {
-    const metadata = isValuesOnly(options) ? withValuesOnlyHeader(credentials) : credentials;
+  #attempt({ options, deadlineMs, isValuesOnly }: Call, credentials: Credentials): Attempt {
+    const metadata = isValuesOnly ? withValuesOnlyHeader(credentials) : credentials;
     return {
       timeoutMs: deadlineMs === undefined ? undefined : Math.max(deadlineMs - this.clock.nowMs(), 0),
       signal: options.signal,

@@ -27,8 +27,8 @@ export function valuesOnly(call: CallOptions = noOptions): CallOptions {
   return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
 }
 
-export function isValuesOnly(call: MarkedOptions): boolean {
-  return call[mark] === true;
+export function isValuesOnly(call: MarkedOptions | null): boolean {
+  return call?.[mark] === true;
 }
 
 /** Returns the metadata of a marked call. */

@@ -94,14 +94,6 @@ export function normalizeOptions<Options extends object>(options: Options, known
   return (copyOptions(undefined, options ?? noOptions, known, false) ?? noOptions) as Options;
 }
 
-/** @deprecated Use {@link parseOptions} and its result. */
-export const checkNames: (...args: Parameters<typeof parseOptions>) => void = parseOptions;
-
-/** @deprecated Use {@link parseStrictOptions} and its result. */
-export function checkOnly(what: string, options: unknown, known: AnyOptions): void {
-  parseStrictOptions(what, options as object, known);
-}
-
 /** Throws TypeError if an unknown option is a misspelling, or belongs to another function. */
 function rejectMisplaced(what: string, name: string, known: AnyOptions, elsewhere: AnyOptions | undefined): void {
   const intended = Object.keys(known).find((one) => isMisspelling(normalize(name), normalize(one)));
