@@ -146,6 +146,11 @@ const saboteurs = {
   'false dead letters': breakWorkOptions(({ onFailed }) => ({
     onFailed: (failure) => onFailed?.({ ...failure, isDead: true }),
   })),
+  'repeated reports': breakWorkOptions(({ onCompleted }) => ({
+    onCompleted: ({ job, result }) => {
+      for (const token of [job.token, 0]) onCompleted?.({ job: { ...job, token }, result });
+    },
+  })),
   'lost slots': breakWorkOptions(() => ({ concurrency: 1 })),
   'unnoticed crashes': breakWatches((response, cluster) => {
     const events = response.events.filter(({ kv }) => !String(kv?.key).includes('/worker/'));
@@ -269,6 +274,7 @@ const cases: [workload: string, saboteur: keyof typeof saboteurs, ...violations:
   ['client-queue', 'stuck handlers', 'waiting for the worker of'],
   ['client-queue', 'ignored timeouts', 'has outlasted its timeout'],
   ['client-queue', 'false dead letters', 'is reported as dead'],
+  ['client-queue', 'repeated reports', 'is reported twice', 'after losing its claim'],
   ['client-queue', 'lost slots', 'to use all of its'],
   ['client-scheduler', 'wrong records', 'the schedule went back', 'precedes its expression', 'is not the time to run next'],
   ['client-scheduler', 'extra runs', 'before the previous one had finished'],
