@@ -403,7 +403,7 @@ function isPlain(request: RangeRequest): boolean {
  * Returns whether any revision filter is set. 0 disables a filter; any other value, even a negative
  * one, is a bound.
  */
-function hasFilter(request: RangeRequest): boolean {
+export function hasFilter(request: RangeRequest): boolean {
   return (
     request.minModRevision !== 0 ||
     request.maxModRevision !== 0 ||

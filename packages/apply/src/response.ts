@@ -95,7 +95,7 @@ export function resultBytesOf(outcome: Outcome): number {
 }
 
 /** Estimated size of an operation's response without its key-values. */
-const partBytes = 32;
+export const partBytes = 32;
 
 function bytesOf(parts: OpParts): number {
   if (parts.op === 'put') return partBytes + (parts.prevKv?.length ?? 0);

@@ -94,3 +94,14 @@ test('incremental and one-step apply produce the same state and responses for an
     { numRuns: 100 },
   );
 });
+
+test('a call stops between entries once it has staged many bytes, and the next one continues', async () => {
+  const machine = await Machine.open();
+  const value = 'v'.repeat(3 * 1024 * 1024);
+  const entries = [1, 2, 3, 4].map((index) => entry(index, index, { put: put('k', value) }));
+  const call = () => [machine.loop.apply(entries), machine.loop.appliedIndex, machine.store.currentRevision];
+  expect([call(), call()]).toEqual([
+    [false, 3, 4],
+    [true, 4, 5],
+  ]);
+});

@@ -90,6 +90,12 @@ export class WriteSessions {
     return session?.secret === secret && session.username === username ? session : undefined;
   }
 
+  /** Returns whether an attempt of the write `id` has changed the state. */
+  isApplied(id: RequestId, username: string): boolean {
+    const slot = this.find(id, username)?.slots.get(id.slot);
+    return slot?.sequence === id.sequence && slot.revision !== 0;
+  }
+
   /**
    * Records the attempt `id` of a write of the kind `op`, applied at `index`. `outcome` is
    * undefined if the attempt changed nothing.

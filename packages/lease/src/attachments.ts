@@ -5,10 +5,13 @@
  */
 import { type Key, KeyMap } from '@quorate/base';
 
-/** An object that keys can be attached to. {@link Attachments} manages its field. */
+/** An object that keys can be attached to. {@link Attachments} manages its fields. */
 export interface Holder {
   /** The most recently attached key. */
   lastKey: Attachment | undefined;
+  keyCount: number;
+  /** Total length of the attached keys. */
+  keyBytes: number;
 }
 
 /** A key's node in its holder's linked list. */
@@ -38,6 +41,8 @@ export class Attachments<H extends Holder> {
     const attachment: Attachment = { key, holder, earlier: holder.lastKey, later: undefined };
     if (holder.lastKey !== undefined) holder.lastKey.later = attachment;
     holder.lastKey = attachment;
+    holder.keyCount++;
+    holder.keyBytes += key.length;
     this.#byKey.set(key, attachment);
   }
 
@@ -49,6 +54,8 @@ export class Attachments<H extends Holder> {
     if (earlier !== undefined) earlier.later = later;
     if (later !== undefined) later.earlier = earlier;
     else holder.lastKey = earlier;
+    holder.keyCount--;
+    holder.keyBytes -= key.length;
     this.#byKey.delete(key);
   }
 }

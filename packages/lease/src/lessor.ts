@@ -39,6 +39,7 @@ interface Lease extends TimedLease, Holder {}
 
 /** Number of rows read per batch at startup. */
 const restoreChunk = 10_000;
+const noKeys = { keyCount: 0, keyBytes: 0 } as const;
 
 export class Lessor {
   readonly #backend: Backend;
@@ -165,6 +166,11 @@ export class Lessor {
   eachKeyOf(id: LeaseId): Iterable<Key> {
     const lease = this.#leases.get(id);
     return lease === undefined ? [] : keysOf(lease);
+  }
+
+  /** Returns the current number and total length of a lease's keys. An unknown lease has none. */
+  totalsOf(id: LeaseId): Readonly<Pick<Holder, 'keyCount' | 'keyBytes'>> {
+    return this.#leases.get(id) ?? noKeys;
   }
 
   // Remaining time.
@@ -297,6 +303,8 @@ export class Lessor {
       epoch: 0,
       expiryMs: Number.POSITIVE_INFINITY,
       lastKey: undefined,
+      keyCount: 0,
+      keyBytes: 0,
       dueMs: 0,
       queue: undefined,
       heapIndex: 0,

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Store } from './store.ts';
 import { decode, Fixture, text } from './testing/fixture.ts';
-import type { Change, LeaseAttachments, RangeOptions } from './types.ts';
+import type { Change, LeaseAttachments, RangeOptions, WriteTxn } from './types.ts';
 
 /** One key per revision: a=2 b=3 c=4 d=5 e=6. */
 async function fiveKeys(): Promise<Fixture> {
@@ -557,4 +557,28 @@ describe('opening', () => {
     expect(() => f.store.read()).toThrow('store used after close');
     expect(() => f.store.write()).toThrow('store used after close');
   });
+});
+
+test('a large delete stores the same rows and changes as individual deletes, and is compacted alike', async () => {
+  const keys = Array.from({ length: 300 }, (_, i) => `k${1_000 + i}`.padEnd(i % 100 === 0 ? 600 : i % 200, '\xff'));
+  const outcomeOf = async (remove: (txn: WriteTxn) => void) => {
+    const f = await Fixture.open();
+    for (const key of keys) f.put(key);
+    const txn = f.store.write();
+    txn.put('a', Buffer.from('before'), 0n);
+    remove(txn);
+    txn.put(keys[1]!, Buffer.from('after'), 0n);
+    txn.end();
+    const changes = txn.changes.map(({ type, key, record, modRevision, sub }) => [type, key, text([record]), modRevision, sub]);
+    const rows = f.backend.range(buckets.key, { from: '' }).map(({ key, value }) => key + text([value]));
+    const sizes = [f.backend.stagedCount, f.backend.stagedBytes, f.store.historyBytes];
+    await f.clock.settle(f.store.compact(f.put('z')).done);
+    return { changes, rows, sizes, index: [...f.store.dumpIndex()] };
+  };
+  const individually = await outcomeOf((txn) => {
+    for (const key of keys) txn.deleteRange(key, undefined);
+  });
+  expect([individually.changes.length, individually.index.length]).toEqual([302, 3]);
+  expect(await outcomeOf((txn) => txn.deleteRange('k', 'l'))).toEqual(individually);
+  expect(await outcomeOf((txn) => txn.deleteKeys(keys))).toEqual(individually);
 });
