@@ -35,7 +35,7 @@ interface Scenario {
 
 const ok = /^ok$/;
 const tooMany = /too many requests/;
-const applied = /the write was applied at revision N, but its response does not fit/;
+const responseTooLarge = /quorate: the response does not fit/;
 
 const scenarios: readonly Scenario[] = [
   {
@@ -70,7 +70,7 @@ const scenarios: readonly Scenario[] = [
   {
     name: 'a transaction that writes and reads 200 MB',
     storedMegabytes: 200,
-    outcomes: [applied],
+    outcomes: [responseTooLarge],
     run: ({ repeat }) =>
       repeat(3, (client) => client.kv.txn({ success: [op.put('mark', 'x'), op.get('big/', { prefix: true })] })),
   },
@@ -94,7 +94,7 @@ const scenarios: readonly Scenario[] = [
   {
     name: 'a range delete of 200 MB with previous values',
     storedMegabytes: 0,
-    outcomes: [applied],
+    outcomes: [responseTooLarge],
     run: ({ clients, repeat }) => {
       let round = 0;
       return repeat(1, async () => {

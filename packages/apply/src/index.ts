@@ -24,11 +24,10 @@ export {
   withNewClusterMark,
 } from './membership-store.ts';
 export { measureRange, RangeScan, rangeResponse, type ScanStep } from './range.ts';
-export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
+export { exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { ResponseLimit } from './response-limit.ts';
 export { responseSizeOf } from './response-size.ts';
 export { readonlyTxnResponse } from './txn.ts';
 export { type WriteCost, writeCostOf } from './write-cost.ts';
-export { deleteMemoryBytes, txnMemoryBytes } from './write-memory.ts';
 export { createdByKey, WriteSessions } from './write-sessions.ts';

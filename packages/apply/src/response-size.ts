@@ -107,7 +107,11 @@ class SizeCounter {
     this.rows(keyOf(key), rangeEndOf(rangeEnd), request);
   }
 
-  private rows(from: Key, end: Key | undefined, { revision = 0, limit = 0, keysOnly }: Partial<RangeRequest> = {}): void {
+  private rows(
+    from: Key,
+    end: Key | undefined,
+    { revision = 0, limit = 0, keysOnly }: Partial<RangeRequest> = {},
+  ): void {
     if (revision <= 0 && this.deleted.some((other) => overlap(other, { from, end: end ?? `${from}\0` }))) return;
     let count = 0;
     const visit = (keyBytes: number, recordBytes: number): boolean => {

@@ -57,7 +57,8 @@ export function writeCostOf(
   if (put !== undefined) counter.put(put);
   else if (deleteRange !== undefined) counter.deleteRange(deleteRange);
   else if (txn !== undefined) counter.txn(txn);
-  else return leaseRevoke === undefined ? free : { ...free, addedBytes: deletionBytes(leases.totalsOf(leaseRevoke.id)) };
+  else
+    return leaseRevoke === undefined ? free : { ...free, addedBytes: deletionBytes(leases.totalsOf(leaseRevoke.id)) };
   return counter;
 }
 

@@ -75,6 +75,15 @@ describe('the commit schedule', () => {
     expect([commitCount, isBehind[2], isBehind[5]]).toEqual([1, false, true]);
   });
 
+  test('with a lower size limit, is behind until a commit of many rows has finished', async () => {
+    const onFatal = (error: unknown): void => void fatal.push(error);
+    schedule = new CommitSchedule({ backend, clock, opsMax: 50, bytesMax: () => 1_000, onFatal });
+    touch(1, 70);
+    expect([backend.stagedCount, schedule.isBehind]).toEqual([0, true]);
+    await clock.run(3);
+    expect([schedule.durableMark, schedule.isBehind]).toEqual([1, false]);
+  });
+
   test('commits immediately when the batch limit is reached', async () => {
     touch(8, 49);
     await clock.run(1);

@@ -569,7 +569,13 @@ test('a large delete stores the same rows and changes as individual deletes, and
     remove(txn);
     txn.put(keys[1]!, Buffer.from('after'), 0n);
     txn.end();
-    const changes = txn.changes.map(({ type, key, record, modRevision, sub }) => [type, key, text([record]), modRevision, sub]);
+    const changes = txn.changes.map(({ type, key, record, modRevision, sub }) => [
+      type,
+      key,
+      text([record]),
+      modRevision,
+      sub,
+    ]);
     const rows = f.backend.range(buckets.key, { from: '' }).map(({ key, value }) => key + text([value]));
     const sizes = [f.backend.stagedCount, f.backend.stagedBytes, f.store.historyBytes];
     await f.clock.settle(f.store.compact(f.put('z')).done);

@@ -61,6 +61,7 @@ import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
+import { WriteGate } from './services/write-gate.ts';
 import { type Booted, boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
@@ -235,17 +236,19 @@ export class Member implements MemberServices {
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
-    const limits = { maxTxnOps, warningApplyMs, memory };
+    const writes = new WriteGate({ ...calls, memory });
     this.kv = new KvServer({
       ...calls,
-      ...limits,
+      maxTxnOps,
+      warningApplyMs,
+      writes,
       localReads: consensus.localReads,
       space,
       historyReaders,
       listThreads,
     });
     const timeoutMs = requestTimeoutMs(config);
-    this.leases = new LeaseServer({ ...calls, keeper, peers, space, electionMs, timeoutMs });
+    this.leases = new LeaseServer({ ...calls, keeper, peers, space, writes, electionMs, timeoutMs });
     const { watchProgressIntervalMs: progressIntervalMs } = config;
     this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });
     const keys = keyServices({ kv: this.kv, leases: this.leases, watch: this.watch });

@@ -14,6 +14,8 @@ export interface ResponseMemory {
   readonly responseBytesMax: number;
   /** The size of the largest response that is passed to `Reply.pieces`. */
   readonly listBytesMax: number;
+  /** The size of the reservation for the next response. */
+  readonly reservedBytes: number;
   /** Whether responses are waiting for memory, so that a new one probably has to wait too. */
   readonly isContended: boolean;
   /**
@@ -121,6 +123,10 @@ export class CallMemory implements ResponseMemory {
 
   get listBytesMax(): number {
     return this.sendsPieces ? this.account.budget.sizes.listBytesMax : this.responseBytesMax;
+  }
+
+  get reservedBytes(): number {
+    return this.building?.bytes ?? 0;
   }
 
   get isContended(): boolean {

@@ -6,7 +6,7 @@
 import type { AuthListener } from '@quorate/apply';
 import { type Action, type AuthStore, anonymous, type Caller, decide, rootName, type Subjects } from '@quorate/auth';
 import { InternalRaftRequest, KvError, type KvErrorCode, type RequestId } from '@quorate/proto';
-import type { Metadata, Reply } from '@quorate/rpc';
+import type { Metadata, Reply, ResponseMemory } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
@@ -24,6 +24,8 @@ export interface Credentials {
   readonly peer?: string;
   /** Identifies an exactly-once write. */
   readonly requestId?: RequestId | undefined;
+  /** Holds the memory that is reserved for the response. Undefined without a memory limit. */
+  readonly memory?: ResponseMemory | undefined;
 }
 
 /**
@@ -201,7 +203,7 @@ export class Access implements AuthListener {
     caller: Caller,
   ): void {
     try {
-      this.#options.proposals.propose(request, done, 0, caller);
+      this.#options.proposals.propose(request, done, 0, caller).memory = call?.memory;
     } catch (error) {
       if (!(error instanceof KvError && error.code === 'notCapable')) throw error;
       this.#proposeAgreed(call, request, reply);

@@ -45,6 +45,13 @@ test('follows the memory of the application within a second', () => {
   expect([freeAfter(1, 800), megabytes(memory.budget.sizes.listBytesMax), freeAfter(1, 300)]).toEqual([200, 140, 700]);
 });
 
+test('a write may take most of the memory that is free right now', () => {
+  let usedBytes = 100e6;
+  const memory = new MemberMemory(new ManualClock(), { limitBytes: 256e6, usedBytes: () => usedBytes });
+  usedBytes = 200e6;
+  expect([memory.sizes.writeBytes, memory.measureWriteBytes()].map(megabytes)).toEqual([140, 50]);
+});
+
 test('does not count the garbage of its own calls, unless that memory stays in use', () => {
   const { memory, freeAfter } = measured();
   freeAfter(1, 400);

@@ -76,8 +76,14 @@ export class MemberMemory {
     this.#garbageBytes = Math.max(garbageDecay * this.#garbageBytes, newGarbageBytes);
     const usedBytes = measure();
     this.#restingBytes = Math.min(Math.max(this.#restingBytes, usedBytes - this.#garbageBytes), usedBytes);
-    this.#sizes = memorySizes(limitBytes, this.#restingBytes);
+    this.#sizes = memorySizes(limitBytes, this.#restingBytes, usedBytes);
     this.budget.resize(this.#sizes);
+  }
+
+  /** Returns `writeBytes` from a new measurement, because a large write may just have taken much. */
+  measureWriteBytes(): number {
+    const { limitBytes, usedBytes: measure } = this.#limit;
+    return memorySizes(limitBytes, this.#restingBytes, measure?.()).writeBytes;
   }
 
   observe(meter: Meter): void {
@@ -103,8 +109,9 @@ export class MemberMemory {
  * Returns the sizes for a process that uses `restingBytes` of `limitBytes` while its member is idle.
  * The buffers get about a third of the member's share, because each leaves copies behind until the
  * next garbage collection. They have a minimum, so that ordinary calls succeed in a full process.
+ * `usedBytes` is the measured use including garbage, which a write cannot count on being collected.
  */
-export function memorySizes(limitBytes: number, restingBytes = 0): MemorySizes {
+export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: number): MemorySizes {
   const unusedBytes = Math.max(limitBytes - idleBytes, 0);
   const freeBytes = Math.min(Math.max(limitBytes - restingBytes, 0), unusedBytes);
   const shareBytes = Math.min(freeBytes + idleBytes, limitBytes);
@@ -125,6 +132,9 @@ export function memorySizes(limitBytes: number, restingBytes = 0): MemorySizes {
     largeResponseBytes: Math.max(Math.min(unusedBytes / 2, 0.45 * freeBytes), callBytes / 8),
     responseBytesMax: Math.max((2 / 3) * listBytes, callBytes / 8),
     listBytesMax: Math.max(listBytes, callBytes / 8),
-    writeBytes: smallBytes / 3 + (2 / 3) * spareBytes,
+    writeBytes:
+      usedBytes === undefined
+        ? smallBytes / 3 + (2 / 3) * spareBytes
+        : Math.max(0.9 * (limitBytes - usedBytes), callBytes / 8),
   };
 }

@@ -26,6 +26,7 @@ import {
   Writer,
 } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
+import type { ByteBudget, ResponseMemory } from '@quorate/rpc';
 import { RequestTimes } from '../common/request-times.ts';
 import type { Leadership } from './leadership.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
@@ -63,6 +64,8 @@ export class Proposal {
   readonly done: ProposalDone;
   /** False once completed. A completed proposal is no longer passed to Raft. */
   waiting = true;
+  /** The caller's memory, which may hold a reservation for the response. */
+  memory: ResponseMemory | undefined = undefined;
 
   constructor(id: number, request: EncodedRequest, startedMs: number, done: ProposalDone) {
     this.id = id;
@@ -181,9 +184,17 @@ export class Proposals {
     return this.#options.rawNode.committedIndex - this.#options.state.appliedIndex > applyLagMax;
   }
 
-  /** Returns whether a caller is waiting for request `id`. */
-  isPending(id: number): boolean {
-    return this.#pending.get(id - this.#idsBefore) !== undefined;
+  /**
+   * Returns the size of the largest response to build for request `id`, or 0 if no caller is
+   * waiting for it. It may take what its caller has reserved, and what `budget` has free.
+   */
+  responseBytesMax(id: number, budget: ByteBudget | undefined): number {
+    const proposal = this.#pending.get(id - this.#idsBefore);
+    if (proposal === undefined) return 0;
+    if (budget === undefined) return Number.POSITIVE_INFINITY;
+    const reservedBytes = proposal.memory?.reservedBytes ?? 0;
+    const grownBytes = Math.min(reservedBytes + budget.immediateResponseBytes, budget.sizes.responseBytesMax);
+    return Math.max(reservedBytes, grownBytes);
   }
 
   /**

@@ -27,6 +27,7 @@ import type { Leadership } from '../consensus/leadership.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuery, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
+import type { WriteCall, WriteGate } from '../services/write-gate.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { KeepAliveStream } from './keep-alive-stream.ts';
@@ -41,6 +42,7 @@ export interface LeaseServerOptions {
   readonly peers: Pick<PeerTransport, 'forwardLease'>;
   readonly space: SpaceGate;
   readonly access: Access;
+  readonly writes: WriteGate;
   readonly state: () => StateMachine;
   readonly electionMs: number;
   /** Timeout in milliseconds for a response from the leader. */
@@ -64,8 +66,8 @@ export class LeaseServer {
   /**
    * Chooses the ID and effective TTL before proposing, so that all members apply the same values.
    */
-  grant(request: LeaseGrantRequest, reply: Reply<LeaseGrantResponse>, call?: Credentials): void {
-    const { space, electionMs, access } = this.#options;
+  grant(request: LeaseGrantRequest, reply: Reply<LeaseGrantResponse>, call?: WriteCall): void {
+    const { space, electionMs, writes } = this.#options;
     this.#granted.add(call?.peer);
     try {
       if (!space.admits(leaseGrantCost, call?.requestId)) {
@@ -74,7 +76,7 @@ export class LeaseServer {
       }
       const id = request.id === noLease ? this.#pickId() : request.id;
       const ttl = Math.max(request.ttl, minimumTtl(electionMs));
-      access.propose(call, InternalRaftRequest.create({ leaseGrant: { id, ttl } }), reply);
+      writes.propose(call, InternalRaftRequest.create({ leaseGrant: { id, ttl } }), reply);
     } catch (error) {
       reply.fail(error);
     }
@@ -94,10 +96,9 @@ export class LeaseServer {
     };
   }
 
-  revoke(request: LeaseRevokeRequest, reply: Reply<LeaseRevokeResponse>, call?: Credentials): void {
-    const { access } = this.#options;
+  revoke(request: LeaseRevokeRequest, reply: Reply<LeaseRevokeResponse>, call?: WriteCall): void {
     try {
-      access.propose(call, InternalRaftRequest.create({ leaseRevoke: request }), reply);
+      this.#options.writes.propose(call, InternalRaftRequest.create({ leaseRevoke: request }), reply);
     } catch (error) {
       reply.fail(error);
     }

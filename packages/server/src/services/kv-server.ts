@@ -8,15 +8,11 @@ import {
   checkPutRequest,
   checkRangeRequest,
   checkTxnRequest,
-  costOf,
-  deleteMemoryBytes,
   isReadonlyTxn,
   isSerializableTxn,
-  txnMemoryBytes,
 } from '@quorate/apply';
 import type { Clock, Key, Logger, Meter, Problem } from '@quorate/base';
 import { valuesOnlyHeader } from '@quorate/client/internal';
-import type { ReadTxn } from '@quorate/mvcc';
 import {
   type CompactionRequest,
   type CompactionResponse,
@@ -29,14 +25,12 @@ import {
   type RangeRequest,
   type RangeResponse,
   type RangeStreamResponse,
-  Status,
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
 import { putCost, txnCost } from '@quorate/quota';
-import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
-import type { MemberMemory } from '../common/member-memory.ts';
 import type { LocalReads } from '../consensus/local-reads.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadDone, ReadIndex } from '../consensus/read-index.ts';
@@ -49,6 +43,7 @@ import { ExpensiveReads } from './expensive-reads.ts';
 import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
 import { ReservedReply } from './reserved-reply.ts';
+import type { WriteCall, WriteGate } from './write-gate.ts';
 
 export interface KvServerOptions {
   readonly clock: Clock;
@@ -68,8 +63,7 @@ export interface KvServerOptions {
   /** `--warning-apply-duration` in milliseconds. */
   readonly warningApplyMs: number;
   readonly listThreads?: ListThreads | undefined;
-  /** Undefined without a memory limit. */
-  readonly memory?: MemberMemory | undefined;
+  readonly writes: WriteGate;
 }
 
 export class KvServer {
@@ -125,7 +119,7 @@ export class KvServer {
     else this.#linearizable(request, call, stream, run);
   }
 
-  put(request: PutRequest, reply: Reply<PutResponse>, call?: Credentials): void {
+  put(request: PutRequest, reply: Reply<PutResponse>, call?: WriteCall): void {
     try {
       const cost = putCost(request);
       if (!this.#options.space.admits(cost, call?.requestId)) {
@@ -133,27 +127,22 @@ export class KvServer {
         return;
       }
       checkPutRequest(request);
-      this.#options.access.propose(call, InternalRaftRequest.create({ put: request }), reply);
+      this.#options.writes.propose(call, InternalRaftRequest.create({ put: request }), reply);
     } catch (error) {
       reply.fail(error);
     }
   }
 
-  deleteRange(request: DeleteRangeRequest, reply: Reply<DeleteRangeResponse>, call?: Credentials): void {
+  deleteRange(request: DeleteRangeRequest, reply: Reply<DeleteRangeResponse>, call?: WriteCall): void {
     try {
       checkDeleteRangeRequest(request);
-      const proposal = InternalRaftRequest.create({ deleteRange: request });
-      if (this.#exceedsMemory(deleteMemoryBytes, request)) {
-        this.#options.access.check(call, 'propose', proposal);
-        throw writeTooLarge();
-      }
-      this.change(proposal, reply, call);
+      this.#options.writes.propose(call, InternalRaftRequest.create({ deleteRange: request }), reply);
     } catch (error) {
       reply.fail(error);
     }
   }
 
-  txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {
+  txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: WriteCall & ReadCall): void {
     try {
       const cost = txnCost(request);
       if (!this.#options.space.admits(cost, call?.requestId)) {
@@ -162,11 +151,7 @@ export class KvServer {
       }
       checkTxnRequest(request, this.#options.maxTxnOps);
       if (!isReadonlyTxn(request)) {
-        if (this.#exceedsMemory(txnMemoryBytes, request)) {
-          this.#options.access.check(call, 'txn', request);
-          throw writeTooLarge();
-        }
-        this.#options.access.propose(call, InternalRaftRequest.create({ txn: request }), reply);
+        this.#options.writes.propose(call, InternalRaftRequest.create({ txn: request }), reply);
         return;
       }
       const timed = this.#times.readonlyTxn(reply);
@@ -198,27 +183,6 @@ export class KvServer {
     } catch (error) {
       reply.fail(error);
     }
-  }
-
-  /** Proposes a request of any kind once the quota admits it, and replies with the result. */
-  change(request: InternalRaftRequest, reply: Reply<unknown>, call?: Credentials): void {
-    const { access, space } = this.#options;
-    try {
-      const cost = costOf(request);
-      if (space.admits(cost, call?.requestId)) access.propose(call, request, reply);
-      else space.wait(cost, reply, () => this.change(request, reply, call), call?.requestId);
-    } catch (error) {
-      reply.fail(error);
-    }
-  }
-
-  /**
-   * Returns whether applying a write could exhaust the memory of the members. Once it is in the
-   * log, none of them can reject it, not even after a restart.
-   */
-  #exceedsMemory<Request>(estimate: (view: ReadTxn, request: Request) => number, request: Request): boolean {
-    const { state, memory } = this.#options;
-    return memory !== undefined && estimate(state().store.read(), request) > memory.sizes.writeBytes;
   }
 
   #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
@@ -284,11 +248,4 @@ function keysOf(request: RangeRequest | TxnRequest): Key[] | undefined {
 
 function isCurrentKey({ rangeEnd, revision }: RangeRequest): boolean {
   return rangeEnd.length === 0 && revision <= 0;
-}
-
-function writeTooLarge(): StatusError {
-  return new StatusError(
-    Status.RESOURCE_EXHAUSTED,
-    "quorate: the write does not fit in the member's memory limit; delete smaller ranges, or change fewer keys per request",
-  );
 }

@@ -105,13 +105,12 @@ test('reads wait while the budget is used up, except for small ones', async () =
   expect(done.sort()).toEqual(['get', 'list', 'stream']);
 });
 
-test('a write whose response cannot fit reports that it was applied', async () => {
+test('a write whose response cannot fit is rejected without an effect', async () => {
   const write = RequestOp.create({ requestPut: PutRequest.create({ key: Buffer.from('a') }) });
-  const revision = member.state.store.currentRevision + 1;
+  const revision = member.state.store.currentRevision;
   await expect(host.until(calls.unary(txn, { success: [write, read({})] }))).rejects.toMatchObject({
-    status: Status.UNKNOWN,
-    sent: true,
-    message: expect.stringContaining(`the write was applied at revision ${revision}`),
+    status: Status.RESOURCE_EXHAUSTED,
+    message: expect.stringContaining('the response does not fit'),
   });
   expect(member.state.store.currentRevision).toBe(revision);
 });
@@ -135,9 +134,9 @@ test('a transaction that would copy too many values is rejected before it is pro
 
 test('a delete of too many keys is rejected before it is proposed, and works in parts', async () => {
   const batch = (first: number) => ({
-    success: Array.from({ length: 125 }, (_, i) => putOf(`d${i % 2}/${first + i}`)),
+    success: Array.from({ length: 125 }, (_, i) => putOf(`d${i % 2}/${first + i}`.padEnd(1_000))),
   });
-  await host.until(Promise.all(Array.from({ length: 352 }, (_, i) => calls.unary(txn, batch(125 * i)))));
+  await host.until(Promise.all(Array.from({ length: 48 }, (_, i) => calls.unary(txn, batch(125 * i)))));
   const between = (key: string, end: string) =>
     DeleteRangeRequest.create({ key: Buffer.from(key), rangeEnd: Buffer.from(end) });
   const halves = [between('d0', 'd1'), between('d1', 'd2')];
@@ -145,5 +144,5 @@ test('a delete of too many keys is rejected before it is proposed, and works in 
   await expect(host.until(calls.unary(deleteRange, between('d', 'e')))).rejects.toMatchObject(tooLarge);
   await expect(host.until(calls.unary(txn, both))).rejects.toMatchObject(tooLarge);
   const responses = await host.until(Promise.all(halves.map((half) => calls.unary(deleteRange, half))));
-  expect(responses.map(({ deleted }) => deleted)).toEqual([63 * 352, 62 * 352]);
+  expect(responses.map(({ deleted }) => deleted)).toEqual([63 * 48, 62 * 48]);
 });

@@ -155,8 +155,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
       authListener,
       hooks: {
         resolve: (requestId, result, nowMs) => proposals.resolve(requestId, result, nowMs),
-        responseBytesMax: (requestId) =>
-          proposals.isPending(requestId) ? (budget?.immediateResponseBytes ?? Number.POSITIVE_INFINITY) : 0,
+        responseBytesMax: (requestId) => proposals.responseBytesMax(requestId, budget),
         headerPrefix: () => headers.prefix(),
         applyConfChange: (entry) => {
           const change = confChangeOf(entry);
