@@ -59,6 +59,8 @@ class GrpcJsTransport implements RpcTransport {
     }
     this.#sockets.add(socket);
     this.#unclassified.add(socket);
+    // Node.js would keep the streams of a half-closed connection open, and their handlers running.
+    socket.once('end', () => socket.destroy());
     socket.once('close', () => {
       this.#sockets.delete(socket);
       this.#unclassified.delete(socket);
