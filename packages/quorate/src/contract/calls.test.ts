@@ -37,11 +37,15 @@ function onCall(phases: readonly string[], listener: (event: CallTraceEvent, pha
   }
 }
 
-describe.each(handleKinds)('%s', (kind) => {
+/** With the smallest limit, a request of more than 8 KiB needs the server's permission to be sent. */
+const limits = { 'no memory limit': -1, 'a memory limit': 64_000_000 };
+const handles = handleKinds.flatMap((kind) => Object.entries(limits).map((limit) => [kind, ...limit] as const));
+
+describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
   let handle: OpenHandle;
   let db: Handle;
   beforeAll(async () => {
-    handle = await openHandle(kind);
+    handle = await openHandle(kind, { memoryBudgetBytes });
     db = handle.db;
   });
   afterAll(() => handle.dispose());
@@ -69,6 +73,39 @@ describe.each(handleKinds)('%s', (kind) => {
       const responses = await Promise.all(Array.from({ length }, (_, i) => db.kv.put('burst', String(i))));
       const revisions = responses.map(({ header }) => header.revision);
       expect(revisions).toEqual(revisions.map((_, i) => revisions[0]! + i));
+    });
+
+    test('applies writes of any size in program order', async () => {
+      const sizes = [10_000, 1, 1_400_000, 1, 100_000, 1_400_000, 10_000, 1_400_000, 1_400_000, 9_000, 0];
+      const responses = await Promise.all(
+        sizes.flatMap((size) => [db.kv.put('sizes', Buffer.alloc(size)), db.kv.delete('sizes', { prevKv: true })]),
+      );
+      const revisions = responses.map(({ header }) => header.revision);
+      expect(revisions).toEqual(revisions.map((_, i) => revisions[0]! + i));
+      expect(responses.flatMap((it) => ('prevKvs' in it ? it.prevKvs[0]!.value.length : []))).toEqual(sizes);
+    });
+
+    test('keeps the order of more large writes than a connection sends at a time', async () => {
+      const put = (_: unknown, i: number) => db.kv.put('many', Buffer.alloc(i % 3 === 0 ? 1 : 12_000));
+      const revisions = (await Promise.all(Array.from({ length: 400 }, put))).map(({ header }) => header.revision);
+      expect(revisions).toEqual(revisions.map((_, i) => revisions[0]! + i));
+    });
+  });
+
+  describe('large values', () => {
+    test('returns them to concurrent reads, lists and watches', async () => {
+      const values = [1, 2, 3].map((byte) => Buffer.alloc(1_000_000, byte));
+      await using watcher = db.watch('large/', { prefix: true });
+      await watcher.created;
+      await db.bytes.putAll(values.map((value, i) => [`large/${i}`, value] as const));
+      const reads = [0, 1, 2, 0, 1, 2].map((i) => db.kv.get(`large/${i}`));
+      const lists = [0, 1, 2].map(() => db.kv.get('large/', { prefix: true }));
+      const kvs = (await Promise.all([...reads, ...lists])).flatMap((response) => response.kvs);
+      for await (const response of watcher) {
+        if (response.kind === 'events') kvs.push(...response.events.map(({ kv }) => kv!));
+        if (kvs.length === 18) break;
+      }
+      expect(kvs.map(({ value }, i) => value.equals(values[i % 3]!))).toEqual(Array(18).fill(true));
     });
   });
 

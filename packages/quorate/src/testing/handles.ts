@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
-import { Client, type OpenOptions, open, type Quorate } from '../index.ts';
+import { Client, type OpenOptions, open, type Quorate, type Tuning } from '../index.ts';
 
 export type Handle = Quorate | Client;
 
@@ -26,11 +26,11 @@ export interface OpenHandle {
   dispose(): Promise<void>;
 }
 
-export async function openHandle(kind: HandleKind): Promise<OpenHandle> {
+export async function openHandle(kind: HandleKind, tuning: Tuning = {}): Promise<OpenHandle> {
   const directory = mkdtempSync(join(tmpdir(), 'contract-'));
   const opened: Handle[] = [];
   const db = await connect(kind, directory, async (options) => {
-    const member = await open({ ...options, logger: silentLogger });
+    const member = await open({ ...options, tuning, logger: silentLogger });
     opened.unshift(member);
     return member;
   });
