@@ -27,6 +27,7 @@ import { StoredEntries } from './cache/stored-entries.ts';
 import { callLimits } from './shared/call-limits.ts';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
+import { deletePrefix } from './shared/delete-prefix.ts';
 
 /** Options of a cache. */
 export interface CacheOptions {
@@ -187,7 +188,7 @@ export class Cache<Value = unknown> {
 
   /** Deletes all entries. */
   async clear(limits: Limits = {}): Promise<void> {
-    await this.#db.kv.delete(this.#prefix, { prefix: true }, parseStrictOptions('clear', limits, limitNames));
+    await deletePrefix(this.#db, this.#prefix, parseStrictOptions('clear', limits, limitNames));
     this.#loads.clear();
     this.#copies.clear();
   }

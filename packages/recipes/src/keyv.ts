@@ -9,6 +9,7 @@ import { inspect } from 'node:util';
 import { compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { valuesOnly, warn, warnOnce } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
+import { deletePrefix } from './shared/delete-prefix.ts';
 import { ttlMax } from './shared/lease-ttl.ts';
 
 /** One entry of a `setMany` call. */
@@ -117,10 +118,10 @@ export class KeyvStore extends EventEmitter {
       warn(message);
       throw new Error(message);
     }
-    await this.#db.kv.delete(prefixOf(this.namespace), { prefix: true });
+    await deletePrefix(this.#db, prefixOf(this.namespace));
     if (!this.namespace) return;
     const scope = unprefixedScope(this.namespace);
-    await this.#db.kv.delete(scope.values, { prefix: true });
+    await deletePrefix(this.#db, scope.values);
     const { kvs } = await this.#db.kv.get(prefix, { prefix: true, keysOnly: true, limit: 1 });
     if (kvs.length === 0) return;
     // What remains may include legacy values. A full store rejects the marker, but must

@@ -192,8 +192,8 @@ export class Queue<Data = any> {
   }
 
   /**
-   * Adds a job for each item, up to 1,000 concurrently. It is not atomic: after a rejection, some
-   * jobs may have been added.
+   * Adds a job for each item, up to 1,000 or 16 MiB at a time. It is not atomic: after a rejection,
+   * some jobs may have been added.
    */
   addAll(jobs: Iterable<Data> | AsyncIterable<Data>, options?: AddAllOptions<Data>): Promise<void>;
   async addAll(
@@ -205,16 +205,17 @@ export class Queue<Data = any> {
     const options = parseStrictOptions('addAll', given, addAllNames);
     const { optionsFor, timeoutMs, signal: callerSignal, ...shared } = options;
     checkFunction('optionsFor', optionsFor);
-    const add = (data: Data, limits: Limits): Promise<boolean> => {
+    const add = (data: Data, limits: Limits, holds: (sizeBytes: number) => void): Promise<boolean> => {
       const own = parseStrictOptions('optionsFor', optionsFor?.(data) ?? {}, jobNames);
       const merged = { ...shared, ...own };
-      return this.#add(this.#newJobId(merged), data, merged, limits);
+      return this.#add(this.#newJobId(merged), data, merged, limits, holds);
     };
     // Limits cost a signal per job.
-    if (timeoutMs === undefined && callerSignal === undefined) return putMany(jobs, (data) => add(data, {}));
+    if (timeoutMs === undefined && callerSignal === undefined)
+      return putMany(jobs, (data, holds) => add(data, {}, holds));
     await this.#withLimits(options, (call) =>
       unlessAborted(
-        putMany(jobs, (data) => add(data, call)),
+        putMany(jobs, (data, holds) => add(data, call, holds)),
         call.signal,
       ),
     );
@@ -386,10 +387,19 @@ export class Queue<Data = any> {
     this.#warnings.add(text);
   }
 
-  #add(id: string, data: Data, options: JobOptions, limits: Limits): Promise<boolean> {
+  #add(
+    id: string,
+    data: Data,
+    options: JobOptions,
+    limits: Limits,
+    holds?: (sizeBytes: number) => void,
+  ): Promise<boolean> {
     const event = this.#traceEvent(id);
-    const add = (): Promise<boolean> =>
-      this.#producer.add(this.#producer.build(id, data, options, copyTraceContext(event?.traceContext)), limits);
+    const add = (): Promise<boolean> => {
+      const job = this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
+      holds?.(job.record.length);
+      return this.#producer.add(job, limits);
+    };
     return event === undefined ? add() : trace(addChannel, event, add);
   }
 

@@ -10,6 +10,7 @@ import { callListener, type OptionTable, parseStrictOptions, valuesOnly } from '
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
+import { deletePrefix } from './shared/delete-prefix.ts';
 import { ttlMax } from './shared/lease-ttl.ts';
 
 /** Options of the driver. */
@@ -59,7 +60,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
       return kvs.map(({ key }) => key.toString().slice(prefix.length));
     },
     clear: async (base = '') => {
-      await db.kv.delete(prefix + base, { prefix: true });
+      await deletePrefix(db, prefix + base);
     },
     watch: (callback) => watchItems(db, prefix, disposed.signal, callback),
     dispose: () => disposed.abort(),

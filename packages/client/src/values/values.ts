@@ -236,8 +236,9 @@ export class Values<Base> {
   }
 
   /**
-   * Writes the entries of a Map, an array of pairs or a generator, up to 1,000 at a time. Keys must
-   * be unique. Rejects with the first error, in which case other entries may have been written.
+   * Writes the entries of a Map, an array of pairs or a generator, up to 1,000 or 16 MiB at a time.
+   * Keys must be unique. Rejects with the first error, in which case other entries may have been
+   * written.
    *
    * @example
    * ```ts
@@ -255,7 +256,13 @@ export class Values<Base> {
     const isComplete = Array.isArray(entries) || entries instanceof Map || entries instanceof Set;
     const copy = ([key, value]: readonly [Bytes, Value]) =>
       [copyBytes(key), this.#codec === jsonCodec ? value : (copyBytes(value as Bytes) as Value)] as const;
-    await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value]) => this.put(key, value, parsed));
+    await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value], holds) => {
+      const encoded = this.#codec.encode(value);
+      const written = this.#write(key, encoded, parsed);
+      // An invalid key or value has no size, and fails the write.
+      holds((key?.length ?? 0) + (encoded?.length ?? 0));
+      return written;
+    });
   }
 
   /**

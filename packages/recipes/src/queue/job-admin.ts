@@ -1,6 +1,8 @@
 /** Inspects, retries and removes the jobs of a queue. */
+
 import { type CallOptions, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { isLeaseNotFound, isNoSpace, TxnBatcher } from '@quorate/client/internal';
+import { deletePrefix } from '../shared/delete-prefix.ts';
 import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
@@ -100,7 +102,7 @@ export class JobAdmin<Data> {
 
   /** Also works in a full store. Returns the number of jobs removed. */
   async clear(state: JobState, call: CallOptions & { readonly signal: AbortSignal }): Promise<number> {
-    if (state === 'dead') return (await this.#db.kv.delete(this.#keys.list('dead'), { prefix: true }, call)).deleted;
+    if (state === 'dead') return deletePrefix(this.#db, this.#keys.list('dead'), call);
     const batcher = new TxnBatcher(this.#db, { signal: call.signal, inFlightMax });
     let removed = 0;
     for await (const entries of this.#entries(state, call)) {

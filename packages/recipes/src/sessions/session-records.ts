@@ -13,6 +13,7 @@
  * skips some writes, and releases before 0.12.0 renew only the lease. A past date therefore
  * destroys a session only if the application assigned it.
  */
+
 import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
 import {
@@ -29,6 +30,7 @@ import {
   withTtlLeases,
 } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
+import { deletePrefix } from '../shared/delete-prefix.ts';
 import { ttlMax } from '../shared/lease-ttl.ts';
 import { expiryMsOf, isRenewedByResponse, maxAgeOf, settingsOf, type WithCookie } from './session-cookie.ts';
 
@@ -222,8 +224,8 @@ export class SessionRecords {
 
   async clear(): Promise<void> {
     this.#lastWrites.clear();
-    await this.#db.kv.delete(prefix, { prefix: true }, this.#call);
-    if (this.#userOf !== undefined) await this.#db.kv.delete(userPrefix, { prefix: true }, this.#call);
+    await deletePrefix(this.#db, prefix, this.#call);
+    if (this.#userOf !== undefined) await deletePrefix(this.#db, userPrefix, this.#call);
   }
 
   /**

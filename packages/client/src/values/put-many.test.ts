@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest';
+import { putMany } from './put-many.ts';
+
+test.for([
+  { sizeBytes: 10, most: 1_000 },
+  { sizeBytes: 1024 * 1024, most: 16 },
+  { sizeBytes: 100 * 1024 * 1024, most: 1 },
+])('keeps $most writes of $sizeBytes bytes in flight', async ({ sizeBytes, most }) => {
+  let [inFlight, peak, done] = [0, 0, 0];
+  await putMany(Array.from({ length: 2 * most + 1 }), async (_, holds) => {
+    holds(sizeBytes);
+    peak = Math.max(peak, ++inFlight);
+    await new Promise(setImmediate);
+    inFlight--;
+    done++;
+  });
+  expect([peak, done]).toEqual([most, 2 * most + 1]);
+});
