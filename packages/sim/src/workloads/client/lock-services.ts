@@ -4,7 +4,7 @@
  * only holder until it releases the name or its lease ends.
  */
 import { sleep } from '@quorate/base';
-import { type CallOptions, Client, RpcError, Session, StatusCode } from '@quorate/client';
+import { type CallOptions, Client, KvError, RpcError, Session, StatusCode } from '@quorate/client';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
@@ -45,7 +45,8 @@ class LockServices extends ClientWorkload {
 
   /** These calls have no request IDs, so even a planned handover of a member can fail them. */
   protected override tolerate(error: unknown): undefined {
-    const isDropped = error instanceof RpcError && error.status === StatusCode.UNAVAILABLE;
+    const isDropped =
+      (error instanceof RpcError || error instanceof KvError) && error.status === StatusCode.UNAVAILABLE;
     if (!isDropped || this.topology.isRemote) super.tolerate(error);
   }
 
