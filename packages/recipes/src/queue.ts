@@ -10,6 +10,7 @@ import { unlessAborted } from '@quorate/base';
 import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
 import {
   checkArgumentCount,
+  eagerGenerator,
   limitNames,
   type OptionTable,
   parseStrictOptions,
@@ -260,12 +261,16 @@ export class Queue<Data = any> {
    * is not a snapshot, so it may miss or repeat a job that changes state.
    */
   list(state: JobState, options?: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined>;
-  async *list(
+  list(
     state: JobState,
     options: ListOptions = {},
     ...extra: unknown[]
   ): AsyncGenerator<JobInfo<Data>, void, undefined> {
-    const { limit = Number.POSITIVE_INFINITY, ...call } = callLimits('list(state, options)', options, extra, listNames);
+    return eagerGenerator(() => this.#list(state, callLimits('list(state, options)', options, extra, listNames)));
+  }
+
+  async *#list(state: JobState, options: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
+    const { limit = Number.POSITIVE_INFINITY, ...call } = options;
     checkState(state);
     if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
       throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
@@ -288,9 +293,12 @@ export class Queue<Data = any> {
    * ```
    */
   dead(options?: ListOptions): AsyncGenerator<DeadJob<Data>, void, undefined>;
-  async *dead(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<DeadJob<Data>, void, undefined> {
-    const own = callLimits('dead(options)', options, extra, listNames);
-    for await (const { id, data, attempts, error } of this.list('dead', own))
+  dead(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<DeadJob<Data>, void, undefined> {
+    return eagerGenerator(() => this.#dead(callLimits('dead(options)', options, extra, listNames)));
+  }
+
+  async *#dead(options: ListOptions): AsyncGenerator<DeadJob<Data>, void, undefined> {
+    for await (const { id, data, attempts, error } of this.list('dead', options))
       yield { id, data, attempts, error: error! };
   }
 

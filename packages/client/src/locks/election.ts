@@ -11,7 +11,7 @@ import {
 import type { CallOptions } from '../calls/call-options.ts';
 import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
-import { parseOptions } from '../common/check-options.ts';
+import { normalizeOptions } from '../common/check-options.ts';
 import { ClosedError, CompactedError } from '../common/errors.ts';
 import { type Limits, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { compare, op } from '../kv/txn.ts';
@@ -171,9 +171,11 @@ export class Election {
    * may be skipped. Rejects when the signal is aborted or a request fails, and ends normally when
    * the client is closed.
    */
-  async *observe(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<LeaderUpdate, void, undefined> {
-    // Other properties are ignored, whatever their names.
-    const { signal } = parseOptions('observe', { signal: options.signal }, { signal: 'signal' });
+  observe(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<LeaderUpdate, void, undefined> {
+    return this.#observe(normalizeOptions(options, { signal: 'signal' }).signal);
+  }
+
+  async *#observe(signal: AbortSignal | undefined): AsyncGenerator<LeaderUpdate, void, undefined> {
     const abort = signal === undefined ? {} : { signal };
     for (let last: KeyValue | undefined; ; ) {
       try {

@@ -1,6 +1,6 @@
 /** A session is a lease that is kept alive. Locks and election candidacies end with it. */
 import { KvError, type KvErrorCode } from '@quorate/proto';
-import { callNames } from '../calls/call-options.ts';
+import { parseCallOptions } from '../calls/call-options.ts';
 import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import { newLeaseId, programName } from '../common/system.ts';
@@ -130,7 +130,7 @@ export class Session implements Contender {
    */
   async close(limits: Limits = {}): Promise<void> {
     this.orphan();
-    const parsed = parseOptions('a call', limits, limitNames, undefined, callNames);
+    const parsed = parseCallOptions(limits);
     try {
       // Revoking is idempotent.
       const revoke = (call: Limits) => this.space.lease.revoke(this.lease, { ...call, retry: 'always' });

@@ -251,7 +251,7 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<void> {
     checkArgumentCount('putAll(entries, options)', extra);
-    const parsed = parseStrictOptions('put', options, saveNames);
+    const parsed = parseConditional<PutValueOptions & Partial<IfRevision>>('put', options, saveNames);
     // A generator's entries do not exist yet. Each is encoded before the next one is requested.
     const isComplete = Array.isArray(entries) || entries instanceof Map || entries instanceof Set;
     const copy = ([key, value]: readonly [Bytes, Value]) =>
