@@ -3,7 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
-import { inheritOwner, memoryLimitBytes, nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import {
   type MemberMemory,
   type NoteKeeper,
@@ -20,9 +20,6 @@ import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
-
-/** A worker and the freed memory that malloc retains for it can take 100 MB of a smaller limit. */
-const listThreadsLimitMin = 500_000_000;
 
 export interface NodeRuntimeOptions {
   readonly dataDir: DataDir;
@@ -56,7 +53,6 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
       });
   };
   for (const directory of [dataDir, walDir]) directory?.watch({ onReplaced: onFatal, onDeleted });
-  const limitBytes = memoryLimitBytes();
   return {
     clock: nodeClock,
     random: nodeRandom,
@@ -72,7 +68,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     pastRevisions: pastRevisionsFile(dataDir.pinned, logger),
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
-    listThreads: (limitBytes ?? listThreadsLimitMin) < listThreadsLimitMin ? undefined : new NodeListThreads(logger),
+    listThreads: new NodeListThreads(logger),
     memory: options.memory,
     checkStorage: stopsIfDeleted ? deletionCheck(dataDir.pinned) : undefined,
     onRejected,

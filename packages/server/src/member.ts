@@ -246,6 +246,7 @@ export class Member implements MemberServices {
       space,
       historyReaders,
       listThreads,
+      memory,
     });
     const timeoutMs = requestTimeoutMs(config);
     this.leases = new LeaseServer({ ...calls, keeper, peers, space, writes, electionMs, timeoutMs });

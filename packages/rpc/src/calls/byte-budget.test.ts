@@ -85,11 +85,16 @@ describe('the rule', () => {
     expect(log).toEqual(['evict', 'started']);
   });
 
-  test('a slow download delays only the responses for which there is no memory', () => {
-    const { budget, hold } = setUp();
+  test('a slow download delays no ordinary response, and large ones briefly if there is memory', () => {
+    const { clock, budget, log, wait, hold } = setUp();
     hold(open(budget), 60 * mib);
     const fits = (bytes: number): boolean => callOn(open(budget)).tryReserve(bytes);
-    expect([20 * mib, 100_000, mib, 8 * mib].map(fits)).toEqual([false, true, true, true]);
+    expect([100_000, mib, 8 * mib].map(fits)).toEqual([true, true, false]);
+    const first = wait(open(budget), 'first', 8 * mib);
+    clock.advance(2 * stallCheckMs);
+    expect(log).toEqual(['first']);
+    first.close();
+    expect([20 * mib, 8 * mib].map(fits)).toEqual([false, true]);
   });
 
   test('smaller lists do not starve the largest one', () => {
@@ -121,7 +126,7 @@ describe('the rule', () => {
     const { clock, budget, log, wait, hold } = setUp();
     hold(open(budget), 60 * mib);
     wait(open(budget), 'started', 20 * mib);
-    clock.advance(1);
+    clock.advance(60_000);
     log.push('resized');
     budget.resize({ ...budget.sizes, largeResponseBytes: 80 * mib });
     clock.advance(0);

@@ -13,9 +13,9 @@ export interface BudgetSizes {
   readonly requestBytes: number;
   /** Requests in flight and those that wait for them. Beyond this, calls are rejected. */
   readonly requestLimitBytes: number;
-  /** Responses that are being built or sent, unless they are large. */
+  /** Responses that are being built or sent. Large ones, above an eighth of this, get as much again. */
   readonly responseBytes: number;
-  /** Large responses, each of which would take more than an eighth of `responseBytes`. */
+  /** Large responses including slow downloads. A single one can be larger. */
   readonly largeResponseBytes: number;
   /** The largest response. It exists twice while it is encoded. */
   readonly responseBytesMax: number;
@@ -29,7 +29,7 @@ export class ByteBudget {
   readonly parked: Pool;
   readonly responses: Pool;
   /** Kept apart, so that a slow download delays no ordinary response. */
-  readonly largeResponses: Pool;
+  readonly largeResponses: LargeItemPool;
   #sizes: BudgetSizes;
 
   constructor(clock: Clock, sizes: BudgetSizes) {
@@ -73,7 +73,8 @@ export class ByteBudget {
     this.requests.resize({ capacityBytes: sizes.requestBytes, lightBytes });
     this.parked.resize({ capacityBytes: sizes.requestLimitBytes, lightBytes });
     this.responses.resize({ capacityBytes: sizes.responseBytes, lightBytes });
-    this.largeResponses.resize({ capacityBytes: sizes.largeResponseBytes, lightBytes: 0 });
+    this.largeResponses.limitBytes = sizes.largeResponseBytes;
+    this.largeResponses.resize({ capacityBytes: sizes.responseBytes, lightBytes: 0 });
   }
 
   /** Returns an upper bound on the memory that calls have held since the previous call. */

@@ -160,7 +160,7 @@ export class Pool extends Counter {
   /** Starts the waiters that fit in a later turn, because bytes are also released during apply. */
   #wake(): void {
     if (this.waiting.size === 0) return;
-    this.#check ??= this.#clock.after(stallCheckMs, this.#checkProgress);
+    this.#check ??= this.#clock.after(stallCheckMs, () => this.checkProgress());
     if (this.#isWakeDue) return;
     this.#isWakeDue = true;
     this.#clock.soon(this.#startWaiters);
@@ -174,25 +174,45 @@ export class Pool extends Counter {
     for (const share of turns) if (left > 0 && share.startNext() && --left > 0) turns.push(share);
   };
 
-  readonly #checkProgress = (): void => {
+  protected checkProgress(): void {
     this.#check = undefined;
     const stalled = [...this.waiting].filter((share) => share.checkStalled());
     for (const share of stalled.length > 0 ? [...this.#heavy] : [])
       share.evictStalled(this, stalled.length > 1 || stalled[0] !== share);
     this.#wake();
-  };
+  }
 }
 
 /**
  * A pool whose items can be as large as the pool itself, or larger. Such an item needs an empty
  * pool, so later ones must not overtake it.
+ *
+ * The capacity bounds the garbage of items that come and go. Slow downloads produce none, so once
+ * they have blocked the pool for a check, they count only toward {@link limitBytes}.
  */
 export class LargeItemPool extends Pool {
+  limitBytes = 0;
+  #slowBytes = 0;
+  #hasGrown = false;
+
   override fits(share: Share, bytes: number, heldBytes: number): boolean {
-    const { capacityBytes } = this.size;
     if (heldBytes === 0 && (this.#firstInLine() ?? share) !== share) return false;
+    const { capacityBytes } = this.size;
+    const otherBytes = this.usedBytes - heldBytes;
+    if (otherBytes > 0 && otherBytes + bytes > this.limitBytes) return false;
     const ownBytes = share.usedBytes - heldBytes;
-    return ownBytes + Math.min(bytes, capacityBytes) <= capacityBytes - this.usedBytes + heldBytes;
+    return ownBytes + Math.min(bytes, capacityBytes) <= capacityBytes - otherBytes + this.#slowBytes;
+  }
+
+  protected override changed(bytes: number): void {
+    this.#hasGrown ||= bytes > 0;
+    this.#slowBytes = Math.min(this.#slowBytes, this.usedBytes);
+  }
+
+  protected override checkProgress(): void {
+    if (!this.#hasGrown) this.#slowBytes = this.usedBytes;
+    this.#hasGrown = false;
+    super.checkProgress();
   }
 
   /** Skips the shares that hold memory, which may be waiting for their own slow client. */

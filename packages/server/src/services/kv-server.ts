@@ -31,6 +31,7 @@ import {
 import { putCost, txnCost } from '@quorate/quota';
 import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
+import type { MemberMemory } from '../common/member-memory.ts';
 import type { LocalReads } from '../consensus/local-reads.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadDone, ReadIndex } from '../consensus/read-index.ts';
@@ -63,6 +64,8 @@ export interface KvServerOptions {
   /** `--warning-apply-duration` in milliseconds. */
   readonly warningApplyMs: number;
   readonly listThreads?: ListThreads | undefined;
+  /** Undefined without a memory limit. */
+  readonly memory?: MemberMemory | undefined;
   readonly writes: WriteGate;
 }
 

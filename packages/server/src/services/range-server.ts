@@ -31,6 +31,7 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import type { MemberMemory } from '../common/member-memory.ts';
 import { SliceQueue } from '../common/slice-queue.ts';
 import { responseTooLarge } from '../consensus/reply.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
@@ -48,6 +49,8 @@ export interface RangeServerOptions {
   readonly expensive: Pick<ExpensiveReads, 'record'>;
   /** Workers that read large ranges. Default: the main thread reads them. */
   readonly listThreads?: ListThreads | undefined;
+  /** Undefined without a memory limit. */
+  readonly memory?: MemberMemory | undefined;
 }
 
 /** The call that a read serves. Reads from within the member have neither field. */
@@ -60,6 +63,8 @@ export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'memory' 
 const slice = { sizeBytesMax: 256 * 1024, keysMax: 250 } as const;
 /** Limits for the first slice when workers are available to read the rest of a large range. */
 const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
+/** A worker and the freed memory that malloc retains for it can take 100 MB. */
+const listThreadsFreeBytesMin = 400_000_000;
 /** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
 const measuredKeysMax = 2_000;
 /** Time budget per turn for a read-only transaction. */
@@ -156,7 +161,9 @@ export class RangeServer {
       bytes += piece.length;
       reserved?.reserve(bytes + scan.sorterBytes, 'growing');
     };
-    const { clock, expensive, listThreads } = this.#options;
+    const { clock, expensive, memory } = this.#options;
+    const isShortOfMemory = memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin;
+    const listThreads = isShortOfMemory ? undefined : this.#options.listThreads;
     let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
     /** When the scan went past its first slice. */
     let sinceMs: number | undefined;
