@@ -61,7 +61,6 @@ import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
-import { WriteGate } from './services/write-gate.ts';
 import { type Booted, boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
@@ -72,6 +71,7 @@ import { PastRevisions, type RevisionSample } from './state/past-revisions.ts';
 import { SpaceGate } from './state/space-gate.ts';
 import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
+import { WriteGate } from './state/write-gate.ts';
 
 /** The lower layers. Each component's options type names those that it uses. */
 interface Layers {

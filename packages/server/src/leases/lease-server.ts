@@ -27,9 +27,9 @@ import type { Leadership } from '../consensus/leadership.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuery, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
-import type { WriteCall, WriteGate } from '../services/write-gate.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
+import type { WriteCall, WriteGate } from '../state/write-gate.ts';
 import { KeepAliveStream } from './keep-alive-stream.ts';
 import type { LeaseKeeper } from './lease-keeper.ts';
 

@@ -40,11 +40,11 @@ import type { ListThreads } from '../runtime.ts';
 import type { HistoryReaders } from '../state/history-readers.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
+import type { WriteCall, WriteGate } from '../state/write-gate.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
 import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
 import { ReservedReply } from './reserved-reply.ts';
-import type { WriteCall, WriteGate } from './write-gate.ts';
 
 export interface KvServerOptions {
   readonly clock: Clock;

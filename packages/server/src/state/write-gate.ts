@@ -16,7 +16,7 @@ import { type Account, type Reply, type ServerCall, StatusError } from '@quorate
 import type { Access, Credentials } from '../auth/access.ts';
 import type { MemberMemory } from '../common/member-memory.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
-import type { StateMachine } from '../state/state-machine.ts';
+import type { StateMachine } from './state-machine.ts';
 
 export interface WriteGateOptions {
   readonly clock: Clock;
