@@ -1,8 +1,8 @@
-export { Account, type BudgetSizes, ByteBudget } from './calls/byte-budget.ts';
+export { Account, type BudgetSizes, ByteBudget } from './budget/byte-budget.ts';
+export { CallMemory, callOverheadBytes, type ResponseMemory } from './budget/call-memory.ts';
+export { Reservation, Share } from './budget/pool.ts';
 export { CallGroup, type CallGroupOptions } from './calls/call-group.ts';
-export { CallMemory, callOverheadBytes, type ResponseMemory } from './calls/call-memory.ts';
 export { cancelCall, listenForCancel } from './calls/cancellation.ts';
-export { Reservation, Share } from './calls/pool.ts';
 export { RequestQueue } from './calls/request-queue.ts';
 export { ServedCall } from './calls/served-call.ts';
 export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';

@@ -4,7 +4,7 @@
  */
 import { type Clock, FatalError, type Meter } from '@quorate/base';
 import { KvError, Status, type StatusCode } from '@quorate/proto';
-import type { ResponseMemory } from './calls/call-memory.ts';
+import type { ResponseMemory } from './budget/call-memory.ts';
 import { cancelCall, listenForCancel } from './calls/cancellation.ts';
 import { statusCodeOf } from './error-status.ts';
 import { MethodStats } from './method-stats.ts';

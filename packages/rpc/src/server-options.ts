@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
-import type { ByteBudget } from './calls/byte-budget.ts';
+import type { ByteBudget } from './budget/byte-budget.ts';
 import type { RpcStatus } from './error-status.ts';
 import type { HttpListener } from './http.ts';
 

@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Codec } from '@quorate/proto';
-import type { ResponseMemory } from './calls/call-memory.ts';
+import type { ResponseMemory } from './budget/call-memory.ts';
 
 /**
  * Request metadata. Names are lowercase, the first value wins, and binary (`-bin`) values are

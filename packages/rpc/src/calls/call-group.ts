@@ -1,8 +1,20 @@
 /** The open calls of one connection, and what they share. Closing the group ends all of them. */
 import type { Clock, Logger, Timer } from '@quorate/base';
-import { Account, type ByteBudget } from './byte-budget.ts';
-import type { Pool } from './pool.ts';
-import type { ServedCall } from './served-call.ts';
+import { Account, type ByteBudget } from '../budget/byte-budget.ts';
+import type { Pool } from '../budget/pool.ts';
+
+/** The part of a call that its group uses. */
+export interface GroupedCall {
+  /** Links in the group's list of open calls. */
+  previous: GroupedCall | undefined;
+  next: GroupedCall | undefined;
+  readonly isUploading: boolean;
+  readonly unsentBytes: number;
+  clientProgress(): number;
+  evict(othersWait: boolean): void;
+  expire(): void;
+  close(): void;
+}
 
 export interface CallGroupOptions {
   readonly clock: Clock;
@@ -23,9 +35,9 @@ export class CallGroup {
    * The newest call of an intrusive linked list. A Set would live in the old generation and point to
    * young objects, which adds GC work for every call.
    */
-  #last: ServedCall | undefined;
+  #last: GroupedCall | undefined;
   /** The progress of each call's client at the previous check for stalls. */
-  #progress: WeakMap<ServedCall, number> | undefined;
+  #progress: WeakMap<GroupedCall, number> | undefined;
 
   constructor({ clock, logger, budget, isEmbedded = false }: CallGroupOptions) {
     this.logger = logger;
@@ -40,8 +52,8 @@ export class CallGroup {
   }
 
   /** Returns the calls from the oldest to the newest. */
-  all(): ServedCall[] {
-    const calls: ServedCall[] = [];
+  all(): GroupedCall[] {
+    const calls: GroupedCall[] = [];
     for (let call = this.#last; call !== undefined; call = call.previous) calls.push(call);
     return calls.reverse();
   }
@@ -51,20 +63,20 @@ export class CallGroup {
     for (const call of this.all()) call.close();
   }
 
-  /** Starts the timer that expires `call`. For {@link ServedCall}. */
-  startDeadline(call: ServedCall, timeoutMs: number): Timer {
+  /** Starts the timer that expires `call`. For the call itself. */
+  startDeadline(call: GroupedCall, timeoutMs: number): Timer {
     return this.#clock.after(timeoutMs, call.expire.bind(call));
   }
 
-  /** For {@link ServedCall}. */
-  add(call: ServedCall): void {
+  /** For the call itself. */
+  add(call: GroupedCall): void {
     call.previous = this.#last;
     if (this.#last !== undefined) this.#last.next = call;
     this.#last = call;
   }
 
-  /** For {@link ServedCall}. */
-  delete(call: ServedCall): void {
+  /** For the call itself. */
+  delete(call: GroupedCall): void {
     const { previous, next } = call;
     if (previous !== undefined) previous.next = next;
     if (next !== undefined) next.previous = previous;

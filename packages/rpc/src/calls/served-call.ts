@@ -10,23 +10,22 @@
  */
 import type { Timer } from '@quorate/base';
 import { parkedPaths, Status } from '@quorate/proto';
+import { CallMemory, type ResponseMemory } from '../budget/call-memory.ts';
 import { type RpcStatus, StatusError, toStatus } from '../error-status.ts';
 import type { Metadata, ServerCall, ServiceMethod } from '../service.ts';
-import type { CallGroup } from './call-group.ts';
-import { CallMemory, type ResponseMemory } from './call-memory.ts';
+import type { CallGroup, GroupedCall } from './call-group.ts';
 import { cancelCall, listenForCancel } from './cancellation.ts';
 
 /** Uses `private` because `#` fields slow down construction. */
-export abstract class ServedCall implements ServerCall {
+export abstract class ServedCall implements ServerCall, GroupedCall {
   readonly path: string;
   readonly metadata: Metadata;
   readonly timeoutMs: number | undefined;
   readonly method: ServiceMethod;
   cancelled = false;
   cancelListeners: (() => void)[] | undefined = undefined;
-  /** Links in the group's list of open calls. */
-  previous: ServedCall | undefined = undefined;
-  next: ServedCall | undefined = undefined;
+  previous: GroupedCall | undefined = undefined;
+  next: GroupedCall | undefined = undefined;
   protected readonly group: CallGroup;
   /** Undefined without a memory limit. */
   protected readonly reserved: CallMemory | undefined;

@@ -6,7 +6,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { type Duplex, Readable, Writable } from 'node:stream';
 import { type WebSocket, WebSocketServer } from 'ws';
 import type { HttpListener, HttpRequest, HttpResponse } from '../http.ts';
-import type { CallContext } from './calls/http-call.ts';
+import type { CallContext } from './calls/call-context.ts';
 import { jsonBytesMax } from './calls/request-message.ts';
 
 export class WebSockets {

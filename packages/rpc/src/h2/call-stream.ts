@@ -6,14 +6,20 @@ import type { RequestHead } from './request-head.ts';
 import { RequestStream } from './request-stream.ts';
 import { messagePrefixBytes } from './responses.ts';
 
+/** The connection interface that a stream and its call use. */
+export interface StreamHost extends CallHost {
+  /** Called when the stream has sent its last frame. */
+  callEnded(stream: CallStream): void;
+}
+
 export class CallStream extends RequestStream {
-  private readonly host: CallHost;
+  private readonly host: StreamHost;
   private readonly call: Call;
   /** The size of the request that waits for the byte budget, or -1. */
   private heldBackBytes = -1;
 
   /** `method` is the method that `head` requests. */
-  constructor(id: number, head: RequestHead, method: ServiceMethod, host: CallHost) {
+  constructor(id: number, head: RequestHead, method: ServiceMethod, host: StreamHost) {
     super(id, host.sender.streamWindow, host, head.isGzip, head.contentBytes);
     this.host = host;
     this.call = new Call(this, head, method, host);

@@ -12,16 +12,15 @@ import {
 } from '../error-status.ts';
 import type { ServeOptions } from '../server-options.ts';
 import type { ClientStream, Reply, ServerStream, ServiceMethod } from '../service.ts';
-import type { CallStream } from './call-stream.ts';
 import type { ConnectionCalls } from './connection-calls.ts';
 import { type FieldText, withField } from './hpack-encoder.ts';
 import type { RequestHead } from './request-head.ts';
-import type { ReceivingHost } from './request-stream.ts';
+import type { ReceivingHost, RequestStream } from './request-stream.ts';
 import { headBlock, trailersBlock, trailersOnlyBlock } from './responses.ts';
 import type { Sender } from './sender.ts';
 import { streamQueueBytesMax } from './stream.ts';
 
-/** The connection interface that a call and its stream use. */
+/** The connection interface that a call uses. */
 export interface CallHost extends ReceivingHost {
   readonly options: ServeOptions;
   readonly peer: string;
@@ -34,14 +33,12 @@ export interface CallHost extends ReceivingHost {
   /** Schedules a flush of the output. */
   flushLater(): void;
   resetStream(streamId: number): void;
-  /** Called when the stream has sent its last frame. */
-  callEnded(stream: CallStream): void;
 }
 
 const ignore = (): void => {};
 
 export class Call extends ServedCall implements Reply<unknown>, ServerStream<unknown>, ClientStream<unknown> {
-  private readonly stream: CallStream;
+  private readonly stream: RequestStream;
   private readonly host: CallHost;
   private readonly isGzip: boolean;
   private headers: FieldText[] | undefined = undefined;
@@ -53,7 +50,7 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
   private endListener: () => void = ignore;
   private drainListener: () => void = ignore;
 
-  constructor(stream: CallStream, head: RequestHead, method: ServiceMethod, host: CallHost) {
+  constructor(stream: RequestStream, head: RequestHead, method: ServiceMethod, host: CallHost) {
     // The calls of embedded handles are passed on to a channel, which joins the pieces of a response.
     super(host.calls, method, head, head.timeoutMs, host.options.isEmbedded !== true);
     this.stream = stream;

@@ -1,9 +1,8 @@
 /** The calls of an HTTP/2 connection, and the memory of the output that has left their streams. */
 import type { Socket } from 'node:net';
 import type { Timer } from '@quorate/base';
-import { CallGroup } from '../calls/call-group.ts';
-import { type Pool, Reservation } from '../calls/pool.ts';
-import type { ServedCall } from '../calls/served-call.ts';
+import { type Pool, Reservation } from '../budget/pool.ts';
+import { CallGroup, type GroupedCall } from '../calls/call-group.ts';
 import type { ServeOptions } from '../server-options.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
 
@@ -51,7 +50,7 @@ export class ConnectionCalls extends CallGroup {
     this.#output.resize(closed ? 0 : outputBytes + socketBytes);
   }
 
-  override startDeadline(call: ServedCall, timeoutMs: number): Timer {
+  override startDeadline(call: GroupedCall, timeoutMs: number): Timer {
     return this.#host.wheel.set(call, this.#host.nowMs, timeoutMs);
   }
 

@@ -10,7 +10,7 @@
  */
 import type { Socket } from 'node:net';
 import { IdTable, type Timer } from '@quorate/base';
-import type { ByteBudget } from '../calls/byte-budget.ts';
+import type { ByteBudget } from '../budget/byte-budget.ts';
 import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
 import { commonNameOf } from '../tls/client-rules.ts';

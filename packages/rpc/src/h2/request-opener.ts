@@ -4,7 +4,7 @@
  * tables in sync.
  */
 import type { IdTable } from '@quorate/base';
-import type { ByteBudget } from '../calls/byte-budget.ts';
+import type { ByteBudget } from '../budget/byte-budget.ts';
 import type { HttpListener } from '../http.ts';
 import type { ServiceMethod } from '../service.ts';
 import type { CallHost } from './call.ts';
@@ -21,7 +21,7 @@ import { headersTooLargeBlock, rejectionBlock, trailersOnlyBlock } from './respo
 export type ServedStream = CallStream | HttpExchange;
 
 /** The connection interface used to open streams. */
-export interface OpenerHost extends Omit<CallHost, 'callEnded'>, Omit<HttpHost, 'options' | 'limits' | 'callEnded'> {
+export interface OpenerHost extends CallHost, Omit<HttpHost, 'options' | 'limits' | 'callEnded'> {
   readonly streams: IdTable<ServedStream>;
   /** Handles plain HTTP requests, which are rejected if it is undefined. */
   readonly http: HttpListener | undefined;

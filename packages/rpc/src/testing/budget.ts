@@ -1,6 +1,6 @@
 /** Builds byte budgets for tests. */
 import type { Clock } from '@quorate/base';
-import { type BudgetSizes, ByteBudget } from '../calls/byte-budget.ts';
+import { type BudgetSizes, ByteBudget } from '../budget/byte-budget.ts';
 
 /** Returns a budget whose pools have `poolBytes` each, and whose hard limit for requests is four times that. */
 export function budgetOf(clock: Clock, poolBytes: number, sizes: Partial<BudgetSizes> = {}): ByteBudget {

@@ -1,25 +1,14 @@
 /** The base class of gateway calls, which reads their metadata and their request from HTTP. */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { Clock, Logger } from '@quorate/base';
-import { JsonError, type MessageReader, Status } from '@quorate/proto';
-import type { ByteBudget } from '../../calls/byte-budget.ts';
+import { JsonError, Status } from '@quorate/proto';
 import type { CallGroup } from '../../calls/call-group.ts';
 import { ServedCall } from '../../calls/served-call.ts';
 import { StatusError } from '../../error-status.ts';
 import { type HttpRequest, type HttpResponse, peerOf } from '../../http.ts';
 import type { Metadata, ServiceMethod } from '../../service.ts';
 import { parseTimeoutMs } from '../../timeout.ts';
+import type { CallContext } from './call-context.ts';
 import { jsonBytesMax, requestMessage } from './request-message.ts';
-
-/** Settings and services shared by all calls of a gateway. */
-export interface CallContext {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly reader: MessageReader;
-  /** Maximum size of an encoded request message. */
-  readonly receiveBytesMax: number;
-  readonly budget?: ByteBudget | undefined;
-}
 
 /** An HTTP request and its response. */
 export interface Exchange {

@@ -6,7 +6,7 @@ import { Status, ValueSplitter } from '@quorate/proto';
 import { StatusError, tooLargeText } from '../../error-status.ts';
 import type { HttpRequest } from '../../http.ts';
 import type { ServiceMethod } from '../../service.ts';
-import type { CallContext } from './http-call.ts';
+import type { CallContext } from './call-context.ts';
 
 /**
  * Allowed ratio of JSON size to message size. Base64 adds a third, and some libraries escape

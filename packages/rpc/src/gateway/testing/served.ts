@@ -3,7 +3,7 @@
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
 import { silentLogger } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
-import type { ByteBudget } from '../../calls/byte-budget.ts';
+import type { ByteBudget } from '../../budget/byte-budget.ts';
 import { serveH2 } from '../../h2/grpc-server.ts';
 import { Port } from '../../port.ts';
 import { serveDefaults } from '../../server-options.ts';

@@ -22,10 +22,8 @@ import {
   serveH2,
 } from '@quorate/rpc';
 import { Gateway } from '@quorate/rpc/gateway';
+import { Forwarder, MemberChannel, memorySizes } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { memorySizes } from '../common/member-memory.ts';
-import { Forwarder } from '../replica/forwarder.ts';
-import { MemberChannel } from './member-channel.ts';
 
 const timeoutMs = 600_000;
 const eventually = (check: () => void): Promise<void> => vi.waitFor(check, { timeout: 30_000, interval: 2 });
