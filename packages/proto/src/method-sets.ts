@@ -3,8 +3,13 @@ import { exactlyOnceMethods } from './exactly-once.ts';
 import type { AnyMethod } from './method-info.ts';
 import { methodsByPath, services } from './services.ts';
 
+/** The stream that a process keeps open to the owner of its shared data directory. */
+export const attachPath = '/quoratepb.SharedDirectory/Attach';
+
 /** The calls with a single request that may wait indefinitely, such as for a lock. */
-export const parkedPaths: ReadonlySet<string> = pathsOf([...methodsByPath.values()].filter(({ parks }) => parks));
+export const parkedPaths: ReadonlySet<string> = pathsOf([...methodsByPath.values()].filter(({ parks }) => parks)).add(
+  attachPath,
+);
 
 /** The writes whose order a handle keeps. They wait only for the member, never for other clients. */
 export const orderedWritePaths: ReadonlySet<string> = pathsOf(

@@ -3,6 +3,7 @@
  * unknown fields. An incompatible change needs new paths, to which other versions respond with
  * UNIMPLEMENTED.
  */
+import { attachPath } from '@quorate/proto';
 import type { LeaveMode, ReplicaStatus } from './replica.ts';
 
 /** The options that a process opened the directory with, by name. */
@@ -21,7 +22,7 @@ export interface OwnerState {
 export type Operation = 'compacted' | LeaveMode;
 
 export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
-  attach: '/quoratepb.SharedDirectory/Attach',
+  attach: attachPath,
   compacted: '/quoratepb.SharedDirectory/Compacted',
   leave: '/quoratepb.SharedDirectory/Leave',
   leaveIfSpare: '/quoratepb.SharedDirectory/LeaveIfSpare',
