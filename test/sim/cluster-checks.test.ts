@@ -1,6 +1,7 @@
 /** Feeds a violation to each check of the cluster's state and progress. */
 import { buckets } from '@quorate/backend';
 import { AlarmType, AuthRoleAddRequest, SessionRecord, services } from '@quorate/proto';
+import { Account, Reservation } from '@quorate/rpc';
 import type { Member, StateMachine } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { at, type Case, errors, members, override, responses, type Tamper, violationOf } from './tampering.ts';
@@ -66,6 +67,9 @@ const cases: Case[] = [
   [/to finish a read/, raftStatus({ pendingReads: 1 })],
   [/to finish replication/, raftStatus({ progress: new Map([[1n, { match: 0 } as never]]) })],
   [/waiting for a response from m\d/, ({ requests }) => override(requests, 'stream', neverResponds(requests))],
+  [/to release its budget, with 1 bytes of requests, 0 of responses and 0 of parked/, leak('requests')],
+  [/to release its budget, with 0 bytes of requests, 1 of responses and 0 of parked/, leak('largeResponses')],
+  [/to release its budget, with .* 1 of parked calls, which should have 0/, leak('parked')],
   [/waiting for a stable leader/, (cluster) => override(cluster, 'leaderOf', () => undefined)],
   [/a write on m\d kept failing/, errors(deleteRange, 'timeout')],
   [
@@ -100,6 +104,11 @@ function inMemoryOnly(change: (state: StateMachine) => unknown): Tamper {
     change(state);
     Reflect.deleteProperty(state.backend, 'put');
   });
+}
+
+/** Reserves a byte that no call owns. */
+function leak(pool: 'requests' | 'parked' | 'largeResponses'): Tamper {
+  return members(({ budget }) => new Reservation(new Account(budget!, false, () => {})[pool]).resize(1));
 }
 
 function onFirst(change: (member: Member) => void): Tamper {

@@ -17,6 +17,7 @@ const usage = `Usage: npm run sim -- [options]
   --seed N          run only seed N
   --workload NAME   always include this workload: ${workloadTypes.map(({ name }) => name).join(', ')}
   --local-reads     turn local reads on in every seed, with their workload where it fits
+  --tiny-budget     shrink the members' byte budgets in every seed that allows it, so that calls wait
   --only LIST       with --seed, run only these workloads and fault numbers
   --no-shrink       print a failure without shrinking it
   --keep-going      continue after a failure, and print one line for each
@@ -58,8 +59,8 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
   add('clusters', 1);
   announce(seed);
   try {
-    const { workload, 'local-reads': localReads } = flags;
-    const report = await runSeed({ seed, workload, localReads, only, onCluster: (one) => (current = one) });
+    const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget } = flags;
+    const report = await runSeed({ seed, workload, localReads, tinyBudget, only, onCluster: (one) => (current = one) });
     for (const [name, value] of report.tallies) add(name, value);
     sometimes.add(report.sometimes);
   } catch (error) {
@@ -94,6 +95,7 @@ function parseFlags() {
     workload: { type: 'string' },
     only: { type: 'string' },
     'local-reads': { type: 'boolean' },
+    'tiny-budget': { type: 'boolean' },
     'no-shrink': { type: 'boolean' },
     'keep-going': { type: 'boolean' },
     sometimes: { type: 'boolean' },

@@ -31,14 +31,17 @@ test('shrinks a failure to the fault that causes it, and prints the timeline and
   };
   let failure: unknown;
   for (let seed = 1; failure === undefined && seed < 100; seed++)
-    await runSeed({ seed, workload: 'kv', onCluster }).catch((error) => (failure = error));
+    await runSeed({ seed, workload: 'kv', tinyBudget: true, onCluster }).catch((error) => (failure = error));
   expect(failure).toBeInstanceOf(SeedFailure);
 
   const { message, options } = await shrinkSeed(failure as SeedFailure);
 
   expect(options.only!.length).toBeLessThanOrEqual(3);
   expect(message).toMatch(/^seed \d+ failed: a member paused\n[\s\S]* s \* m\d pauses for \d+ ms\n/);
-  expect(message).toContain(`replay: npm run sim -- --seed ${options.seed} --workload kv --only ${options.only}`);
+  expect(message).toContain(
+    `replay: npm run sim -- --seed ${options.seed} --workload kv --tiny-budget --only ${options.only}`,
+  );
+  expect(message).toContain(`budget: ${JSON.stringify(drawSettings(options.seed, 'kv', options).tinyBudget)}`);
   await expect(runSeed(options)).rejects.toThrow(message);
 });
 

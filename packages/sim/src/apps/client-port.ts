@@ -1,7 +1,7 @@
 /** The client port of a simulated member's process, with the services and guards that kvd has. */
 import { type Clock, silentMeter } from '@quorate/base';
 import { Status, StatusRequest } from '@quorate/proto';
-import { type ServiceMethod, StatusError, type UnaryHandler, unknownMethodText } from '@quorate/rpc';
+import { type CallGroup, type ServiceMethod, StatusError, type UnaryHandler, unknownMethodText } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices } from '@quorate/server';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
@@ -9,18 +9,23 @@ import type { SimMember } from '../cluster/sim-member.ts';
 export class ClientPort {
   readonly process: SimProcess;
   readonly clock: Clock;
+  /** Returns the group for the calls of a new connection. */
+  readonly accept: () => CallGroup;
   /** Called when the process dies, one for each open connection. */
   readonly deathListeners: Set<() => void> = new Set();
   /** Ends the process. Unless a fault explains the error, the run fails. */
   readonly exit: (error: unknown) => void;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
 
-  /** Serves a member, or the given methods instead. */
+  /** Serves a member, or the given methods of its peer port instead. */
   constructor(host: SimMember, served: Member | ServiceMethod[]) {
     const simProcess = host.process!;
     this.process = simProcess;
     this.exit = (error) => host.fail(error, simProcess);
     this.clock = host.clock.forProcess(simProcess.guard);
+    const calls = host.calls!;
+    // The callers of a peer port are the embedded handles of other replicas.
+    this.accept = () => calls.connect(this.clock, Array.isArray(served));
     const options = { clock: this.clock, meter: silentMeter, guards: [] };
     const methods = Array.isArray(served) ? served : guardedMethods(served, memberServices(served), options).methods;
     this.#methods = new Map(methods.map((method) => [method.path, method]));

@@ -144,9 +144,7 @@ export class SimApp {
 
   /** Kills the process, like SIGKILL. */
   crash(): void {
-    if (!this.alive) return;
-    this.#process!.kill();
-    for (const connection of [...this.#connections]) connection.close('the process died');
+    if (this.alive) this.#process!.kill();
   }
 
   /** Pauses the process, like SIGSTOP or a long garbage collection. */

@@ -6,18 +6,18 @@
 import { type Clock, type Random, silentLogger, type Timer } from '@quorate/base';
 import type { ChannelConnection, ConnectionEvents } from '@quorate/client/internal';
 import { KvError, Status } from '@quorate/proto';
-import { type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
+import { type CallGroup, type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
 import type { SimProcess } from '../cluster/process.ts';
 import { type FaultyConnection, type ProcessEvents, processEventsOf } from '../cluster/process-events.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
 import { type MessageFaults, noMessageFaults, strikes } from './message-faults.ts';
+import { NetworkCall, type ResponsePath } from './network-call.ts';
 import { Pipe, type Route } from './pipe.ts';
-import { ServedCall } from './served-call.ts';
 
 /** What a connection needs from the process that accepts it. */
-export type ListeningPort = Pick<ClientPort, 'process' | 'clock' | 'deathListeners' | 'methodOf'> &
+export type ListeningPort = Pick<ClientPort, 'process' | 'accept' | 'deathListeners' | 'methodOf'> &
   Partial<Pick<ClientPort, 'exit'>>;
 
 /** Both ends of a connection and the network between them. */
@@ -57,6 +57,8 @@ interface Established {
 
 const connectTimeoutMs = 20_000;
 const redialMs = 100;
+/** Time after which a member's keepalive detects a client that is gone. */
+const memberKeepaliveMs = 20_000;
 const dropped: RpcStatus = { code: Status.UNAVAILABLE, message: 'Connection dropped' };
 
 export class SimConnection implements ChannelConnection, FaultyConnection {
@@ -64,12 +66,14 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
   readonly #events: ConnectionEvents;
   readonly #processEvents: ProcessEvents;
   readonly #windowBytes: number;
-  /** The calls that are open at the client, and at the member. */
+  /** The calls that are open at the client. */
   readonly #calls = new Set<FailCall>();
-  readonly #served = new Set<ServedCall>();
+  /** The calls that are open at the member. Undefined unless its end of the connection is open. */
+  #served: CallGroup | undefined;
   #established: Established | undefined;
   #timer: Timer;
   #lastReadMs = 0;
+  #arrivals = 0;
   #isFinishing = false;
   #isClosed = false;
 
@@ -81,6 +85,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     this.#windowBytes = link.random.below(4) === 0 ? 512 : 1024 * 1024;
     this.#timer = link.clock.after(connectTimeoutMs, () => this.close('connection timed out'));
     link.connections.add(this);
+    link.process.onDeath(() => this.close('the process died'));
     link.scheduler.after(link.up.delayMs(), () => this.#dial());
   }
 
@@ -99,9 +104,13 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
       while (!isPaused && !isDelayed && unread.length > 0 && this.#calls.has(finish)) unread.shift()!();
     };
     const timesOut = method.kind === 'unary' && strikes(this.#link.random, this.#faults.timeoutPerMille);
-    const respond = (deliver: () => void): void =>
+    /** Undefined until the headers reach the member. */
+    let served: NetworkCall | undefined;
+    const respond = (arrived: () => void, deliver: () => void): void =>
       this.#send(down, () => {
         this.#lastReadMs = this.#link.clock.nowMs();
+        this.#arrivals++;
+        arrived();
         unread.push(deliver);
         // Only this call waits, so the responses of others overtake it.
         const delayMs = isDelayed ? 0 : this.#drawDelayMs();
@@ -115,40 +124,48 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     const finish: FailCall = (status, end) => {
       if (!this.#calls.delete(finish)) return;
       deadline?.cancel();
-      if (end === 'aborted') up.send(() => this.#cancel(served));
+      if (end === 'aborted') up.send(() => served?.close());
       if (status.code !== Status.OK) this.#publish('response', path, `fails with status ${status.code}`);
       listener.onEnd(status, end);
       if (this.#isFinishing) this.finish();
     };
-    const served: ServedCall = new ServedCall(
-      method,
-      { path, peer: this.#link.peer, metadata, timeoutMs },
-      {
-        exit: port.exit,
-        windowBytes: this.#windowBytes,
-        splitsEvents: this.#link.random.below(2) === 0,
-        message: (bytes) => {
-          if (timesOut) return;
-          this.#publish('response', path, 'is sent', bytes);
-          respond(() => {
-            this.#publish('response', path, 'arrives', bytes);
-            if (served.consumed(bytes.length)) up.send(() => served.drain());
-            listener.onMessage(bytes);
-          });
-        },
-        end: (status) => {
-          this.#served.delete(served);
-          const isLost = timesOut && status.code === Status.OK;
-          respond(() => finish(isLost ? toStatus(new KvError('timeout'), path, silentLogger) : status, 'completed'));
-        },
+    const responses: ResponsePath = {
+      exit: port.exit,
+      windowBytes: this.#windowBytes,
+      splitsEvents: this.#link.random.below(2) === 0,
+      message: (bytes) => {
+        const arrived = (): void => served!.arrived(bytes.length);
+        if (timesOut) {
+          arrived();
+          served!.consumed(bytes.length);
+          return;
+        }
+        this.#publish('response', path, 'is sent', bytes);
+        respond(arrived, () => {
+          this.#publish('response', path, 'arrives', bytes);
+          if (served!.consumed(bytes.length)) up.send(() => served!.drain());
+          listener.onMessage(bytes);
+        });
       },
-    );
+      end: (status) => {
+        const isLost = timesOut && status.code === Status.OK;
+        respond(
+          () => served!.statusArrived(),
+          () => finish(isLost ? toStatus(new KvError('timeout'), path, silentLogger) : status, 'completed'),
+        );
+      },
+      reset: (status) => down.send(() => finish(status, 'aborted')),
+      arrivals: () => this.#arrivals,
+      disconnect: () => this.#disconnect(),
+    };
     const expire = (): void => finish({ code: Status.DEADLINE_EXCEEDED, message: 'deadline exceeded' }, 'aborted');
     const deadline = Number.isFinite(timeoutMs) ? this.#link.clock.after(timeoutMs!, expire) : undefined;
     this.#calls.add(finish);
     up.send(() => {
-      this.#served.add(served);
-      served.start(port.clock);
+      served =
+        this.#served &&
+        new NetworkCall(this.#served, method, { peer: this.#link.peer, metadata, timeoutMs }, responses);
+      served?.begin();
     });
     return {
       queuedBytes: 0,
@@ -161,13 +178,13 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
           this.#publish('request', path, 'arrives', bytes);
           const request = method.request.decode(bytes);
           this.#link.onRequest?.(path, request);
-          served.receive(request);
+          served?.receive(request, bytes.length);
         });
         if (method.kind === 'unary' && strikes(this.#link.random, this.#faults.latePerMille))
           this.reset(logUniform(this.#link.random, 50, 1_500));
         return true;
       },
-      end: () => up.send(() => served.halfClose()),
+      end: () => up.send(() => served?.halfClose()),
       cancel: () => finish({ code: Status.CANCELLED, message: 'the caller canceled' }, 'aborted'),
       pause: () => {
         isPaused = true;
@@ -221,10 +238,12 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     this.#isClosed = true;
     this.#timer.cancel();
     this.#link.connections.delete(this);
-    this.#established?.port.deathListeners.delete(this.#memberDied);
-    this.#established?.up.send(() => {
-      for (const served of [...this.#served]) this.#cancel(served);
-    });
+    if (this.#established !== undefined) {
+      const { port, up } = this.#established;
+      port.deathListeners.delete(this.#memberDied);
+      up.send(this.#closeServed);
+      this.#link.scheduler.after(memberKeepaliveMs, port.process.guard(this.#closeServed));
+    }
     if (!this.#link.process.alive) return;
     this.#events.onClosed(reason, undefined);
     for (const fail of [...this.#calls]) fail(dropped, 'lost');
@@ -261,6 +280,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     const up = new Pipe(this.#link.up, port.process);
     const down = new Pipe(this.#link.down, this.#link.process);
     this.#established = { port, up, down };
+    this.#served = port.accept();
     port.deathListeners.add(this.#memberDied);
     // The server preface comes from the process, so a paused member accepts no connection.
     up.send(() =>
@@ -318,8 +338,18 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     }
   }
 
-  #cancel(served: ServedCall): void {
-    this.#served.delete(served);
-    served.cancel();
+  /** Closes the member's end, and discards the responses in flight. */
+  #disconnect(): void {
+    if (this.#served === undefined) return;
+    const { down } = this.#established!;
+    this.#closeServed();
+    down.clear();
+    down.send(() => this.close('read ECONNRESET'));
   }
+
+  readonly #closeServed = (): void => {
+    const served = this.#served;
+    this.#served = undefined;
+    served?.close();
+  };
 }

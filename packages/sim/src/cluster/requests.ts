@@ -2,10 +2,11 @@
  * Sends requests to a member's services, below the client and its retries. It tracks the open ones,
  * because a running member must eventually respond to each.
  */
-import { FatalError, type MemberId, silentMeter } from '@quorate/base';
+import { type MemberId, silentMeter } from '@quorate/base';
 import { KvError, type KvErrorCode, type MethodInfo, type MoveLeaderResponse, services } from '@quorate/proto';
-import type { ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
+import type { CallGroup, ServerCall, ServiceMethod } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
+import { type Caller, DirectCall } from './direct-call.ts';
 import type { SimMember } from './sim-member.ts';
 
 /** `down`: the request was not sent. `crashed`: the member died before it responded. */
@@ -27,6 +28,9 @@ export const probe: { readonly key: Buffer } = { key: Buffer.from('probe') };
 /** Errors after which a request may still have taken effect, or may yet do so. */
 const ambiguous = /^(timeout|leaderChanged$|stopped$|crashed$|other$)/;
 
+/** The calls to a member take turns on this many connections, which compete for its byte budget. */
+const connectionCount = 3;
+
 export function isAmbiguous(error: RequestError): boolean {
   return ambiguous.test(error);
 }
@@ -34,6 +38,7 @@ export function isAmbiguous(error: RequestError): boolean {
 export class Requests {
   readonly #open = new Set<{ readonly host: SimMember; readonly path: string }>();
   readonly #handlers = new WeakMap<Member, Map<string, ServiceMethod>>();
+  readonly #connections = new WeakMap<Member, CallGroup[]>();
 
   /** Describes the oldest request that is still open, if any. */
   get unanswered(): string | undefined {
@@ -75,14 +80,49 @@ export class Requests {
     metadata: Metadata,
     receive: (result: Result<Response>) => boolean,
   ): () => void {
-    const member = host.running;
-    if (member === undefined) {
+    if (host.running === undefined) {
       receive({ error: 'down' });
       return () => {};
     }
-    const call = new Call(host, method, metadata, receive);
-    host.process!.guard(() => call.start(this.#handlerOf(host, member, method.path), method.request.create(request)))();
-    return () => call.cancel();
+    let isOpen = true;
+    const cancel = (): void => {
+      isOpen = false;
+      call.leave();
+    };
+    const deliver = (result: Result<Response>): boolean => {
+      if (isOpen && (!receive(result) || result.error !== undefined)) cancel();
+      return true;
+    };
+    const call = this.open(host, method, metadata, {
+      receive: (response) => deliver({ response }),
+      ended: (error) => deliver({ error: error instanceof KvError ? error.code : 'other' }),
+    });
+    host.process!.onDeath(() => deliver({ error: 'crashed' }));
+    call.request(method.request.create(request));
+    return cancel;
+  }
+
+  /** Opens a call to a running member, without sending a request. */
+  open<Request, Response>(
+    host: SimMember,
+    method: AnyMethod<Request, Response>,
+    metadata: Metadata,
+    caller: Caller<Response>,
+  ): DirectCall<Request, Response> {
+    const member = host.running!;
+    const handler = this.#handlerOf(host, member, method.path);
+    return new DirectCall(this.#nextConnection(host, member), handler, metadata, host, caller);
+  }
+
+  #nextConnection(host: SimMember, member: Member): CallGroup {
+    const groups = this.#connections.get(member) ?? [];
+    this.#connections.set(member, groups);
+    const group =
+      groups.length < connectionCount
+        ? host.calls!.connect(host.clock.forProcess(host.process!.guard))
+        : groups.shift()!;
+    groups.push(group);
+    return group;
   }
 
   #handlerOf(host: SimMember, member: Member, path: string): ServiceMethod {
@@ -99,98 +139,5 @@ export class Requests {
       for (const method of guarded.methods) if (!handlers.has(method.path)) handlers.set(method.path, method);
     }
     return handlers.get(path)!;
-  }
-}
-
-/** The server's side of a call: its context, and its reply or response stream. */
-class Call<Request, Response> implements ServerCall {
-  readonly path: string;
-  readonly metadata: Metadata;
-  readonly peer = 'simulator';
-  readonly timeoutMs = undefined;
-  readonly commonName = undefined;
-  readonly queuedBytes = 0;
-  cancelled = false;
-  readonly #host: SimMember;
-  readonly #process: NonNullable<SimMember['process']>;
-  readonly #method: AnyMethod<Request, Response>;
-  readonly #receive: (result: Result<Response>) => boolean;
-  readonly #cancelListeners: (() => void)[] = [];
-
-  constructor(
-    host: SimMember,
-    method: AnyMethod<Request, Response>,
-    metadata: Metadata,
-    receive: (result: Result<Response>) => boolean,
-  ) {
-    this.path = method.path;
-    this.metadata = metadata;
-    this.#host = host;
-    this.#process = host.process!;
-    this.#method = method;
-    this.#receive = receive;
-    this.#process.onDeath(() => this.#deliver({ error: 'crashed' }));
-  }
-
-  start({ kind, handler }: ServiceMethod, request: Request): void {
-    let take: (request: Request) => void = () => {};
-    const requests: ClientStream<Request> = { onMessage: (fn) => (take = fn), onEnd() {}, pause() {}, resume() {} };
-    try {
-      (handler as (...args: unknown[]) => void)(kind === 'bidi' ? requests : request, this, this);
-      take(request);
-    } catch (error) {
-      this.fail(error);
-    }
-  }
-
-  cancel(): void {
-    if (this.cancelled) return;
-    this.cancelled = true;
-    for (const listener of this.#cancelListeners) void this.#process.later(0, listener);
-  }
-
-  onCancel(listener: () => void): void {
-    this.#cancelListeners.push(listener);
-  }
-
-  setHeader(): void {}
-  setTrailer(): void {}
-  sendHeaders(): void {}
-  onDrain(): void {}
-
-  ok(response: Response): void {
-    this.#deliver({ response });
-  }
-
-  encoded(bytes: Buffer): void {
-    this.ok(this.#method.response.decode(Buffer.from(bytes)));
-  }
-
-  pieces(pieces: readonly Buffer[]): void {
-    this.encoded(Buffer.concat(pieces));
-  }
-
-  send(response: Response): boolean {
-    this.ok(response);
-    return true;
-  }
-
-  sendEncoded(bytes: Buffer): boolean {
-    this.encoded(bytes);
-    return true;
-  }
-
-  end(): void {
-    this.#deliver({ error: 'other' });
-  }
-
-  fail(error: unknown): void {
-    // The real server exits on a fatal error. A TypeError is a bug in a handler.
-    if (error instanceof FatalError || error instanceof TypeError) this.#host.fail(error, this.#process);
-    this.#deliver({ error: error instanceof KvError ? error.code : 'other' });
-  }
-
-  #deliver(result: Result<Response>): void {
-    if (!this.cancelled && (!this.#receive(result) || result.error !== undefined)) this.cancel();
   }
 }

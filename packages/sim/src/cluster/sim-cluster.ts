@@ -13,6 +13,7 @@ import { checkSentBytes } from './sent-entries.ts';
 import { normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { SometimesAssertions } from './sometimes.ts';
+import { budgetShrinker, type TinyBudget } from './tiny-budget.ts';
 import { Trace } from './trace.ts';
 
 /** Member settings that differ from the defaults. */
@@ -29,6 +30,8 @@ export interface SimClusterOptions {
   readonly config: SimConfig;
   /** Whether disk latencies differ between hosts, between log and store, and between operations. */
   readonly variesDisks?: boolean;
+  /** Shrinks the byte budget of every member. */
+  readonly tinyBudget?: TinyBudget | undefined;
 }
 
 export class SimCluster {
@@ -60,11 +63,13 @@ export class SimCluster {
   readonly ids: readonly MemberId[];
   readonly #seed: number;
   readonly #variesDisks: boolean;
+  readonly #onBudget: SimMemberOptions['onBudget'];
   #createdCount = 0;
 
   constructor(options: SimClusterOptions) {
     this.#seed = options.seed;
     this.#variesDisks = options.variesDisks ?? false;
+    this.#onBudget = options.tinyBudget && budgetShrinker(options.tinyBudget, this.sometimes);
     this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
     this.trace = new Trace(this.scheduler);
@@ -111,6 +116,7 @@ export class SimCluster {
       hits,
       onCrashPoint: (name) => this.onCrashPoint?.(member, name),
       onStarted: (started) => this.onMemberStarted?.(started),
+      onBudget: this.#onBudget,
       variesDisk: this.#variesDisks,
     });
     member.diskDelayMs = this.normalDiskMs;
@@ -276,6 +282,19 @@ export class SimCluster {
     });
     const [first, ...others] = this.members;
     return others.flatMap(({ name, running }) => compareReplicas(name, running!, first!.name, first!.running!));
+  }
+
+  /**
+   * Waits until each member's byte budget has been empty once, apart from its parked calls.
+   * Applications may still make calls, but a leaked byte never goes away.
+   */
+  async waitForEmptyBudgets(): Promise<void> {
+    for (const host of [...this.members]) {
+      await this.waitFor(() => {
+        const usage = host.running && host.calls!.describeUsage();
+        return usage && `${host.name} to release its budget, with ${usage}`;
+      });
+    }
   }
 
   /** Checks that every alarm caused by a fault was disarmed automatically. */

@@ -14,6 +14,7 @@ import {
   silentLogger,
   silentMeter,
 } from '@quorate/base';
+import type { ByteBudget } from '@quorate/rpc';
 import {
   Member,
   type MemberConfig,
@@ -26,6 +27,7 @@ import { crc32c } from '@quorate/wal';
 import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
+import { MemberCalls } from './member-calls.ts';
 import { SimProcess } from './process.ts';
 import { logUniform } from './random.ts';
 import type { ReferenceHistory } from './reference-history.ts';
@@ -50,6 +52,8 @@ export interface SimMemberOptions {
   readonly onCrashPoint?: (name: CrashPointName) => void;
   /** Called whenever a member has started. */
   readonly onStarted?: (member: Member) => void;
+  /** Called with the byte budget of each new process, before its first call. */
+  readonly onBudget?: ((budget: ByteBudget) => void) | undefined;
   /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisk?: boolean;
   /** Peer discovery for automatic bootstrap. */
@@ -129,6 +133,7 @@ export class SimMember {
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
   readonly #actions = new Map<Moment, () => void>();
   #process: SimProcess | undefined;
+  #calls: MemberCalls | undefined;
   #member: Member | undefined;
   #program: Program | undefined;
   #published: Member | undefined;
@@ -187,6 +192,11 @@ export class SimMember {
     return this.#process;
   }
 
+  /** The calls of the current or last process. Like its storage, their budget outlives its members. */
+  get calls(): MemberCalls | undefined {
+    return this.#calls;
+  }
+
   /** Whether the running member has joined its cluster, after which kvd serves clients. */
   get isPublished(): boolean {
     return this.#published !== undefined && this.#published === this.running;
@@ -211,9 +221,15 @@ export class SimMember {
     this.#process = simProcess;
     this.#member = undefined;
     this.#startError = undefined;
+    // A tiny log window comes with tiny write buffers, so that backpressure is common too.
+    const memory = new MemberMemory(this.clock.forProcess(simProcess.guard), {
+      limitBytes: 16 * config.logWindowBytesMax,
+    });
+    this.#calls = new MemberCalls(memory.budget);
+    this.#options.onBudget?.(memory.budget);
     this.#program = this.#options.program?.({
       process: simProcess,
-      runtime: () => this.#runtime(simProcess),
+      runtime: () => this.#runtime(simProcess, memory),
       setMember: (member) => {
         if (member !== undefined) this.#started(simProcess, member);
         else if (simProcess.alive) this.#member = undefined;
@@ -222,7 +238,7 @@ export class SimMember {
     });
     if (this.#program !== undefined) return;
     const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
-    Member.start({ ...config, rebuildStore }, this.#runtime(simProcess)).then(
+    Member.start({ ...config, rebuildStore }, this.#runtime(simProcess, memory)).then(
       (member) => this.#started(simProcess, member),
       (error: unknown) => this.fail(error, simProcess),
     );
@@ -372,7 +388,7 @@ export class SimMember {
     scheduler.after(fraction * delayMs, () => this.#diskStall.pass(simProcess.guard(run)));
   }
 
-  #runtime(simProcess: SimProcess): Runtime {
+  #runtime(simProcess: SimProcess, memory: MemberMemory): Runtime {
     const { scheduler, random, network, truth, logger } = this.#options;
     const vary = (max: number): number => (this.#options.variesDisk === true ? logUniform(random, 1, max) : 1);
     // A store that syncs more slowly than the log exposes any missing wait for it.
@@ -403,8 +419,7 @@ export class SimMember {
       passwords: plainPasswords,
       onRejected: (error) => this.fail(error, simProcess),
       onFatal: (error) => this.fail(error, simProcess),
-      // A tiny log window comes with tiny write buffers, so that backpressure is common too.
-      memory: new MemberMemory(clock, { limitBytes: 16 * this.config.logWindowBytesMax }),
+      memory,
       onChanges: (revision, changes) => {
         if (!simProcess.alive) return;
         truth.record(this.name, revision, changes, scheduler.nowMs);

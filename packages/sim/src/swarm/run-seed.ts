@@ -16,14 +16,12 @@ import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
 import { RecoveryDrills } from './recovery-drills.ts';
-import { drawSettings, type SeedSettings } from './settings.ts';
+import { drawSettings, type ForcedSettings, type SeedSettings } from './settings.ts';
 
-export interface SeedOptions {
+export interface SeedOptions extends ForcedSettings {
   readonly seed: number;
   /** A workload that runs even if the seed does not draw it. */
   readonly workload?: string | undefined;
-  /** Turns local reads on even if the seed does not draw them. */
-  readonly localReads?: boolean | undefined;
   /** The workload names and fault numbers to run, as shrinking found them. Default: all. */
   readonly only?: readonly string[] | undefined;
   /** Receives the cluster before it starts. */
@@ -54,10 +52,12 @@ export class SeedFailure extends Error {
     const flags = [`--seed ${seed}`];
     if (workload !== undefined) flags.push(`--workload ${workload}`);
     if (options.localReads === true) flags.push('--local-reads');
+    if (options.tinyBudget === true) flags.push('--tiny-budget');
     if (only !== undefined) flags.push(`--only ${only.join() || 'none'}`);
     const lines = [
       `seed ${seed} failed: ${violation}`,
       `members: ${settings.size}; workloads: ${settings.workloads.map(({ name }) => name).join(', ') || 'none'}`,
+      ...(settings.tinyBudget === undefined ? [] : [`budget: ${JSON.stringify(settings.tinyBudget)}`]),
       cluster.trace.timeline(),
       `at ${(cluster.scheduler.nowMs / 1_000).toFixed(3)} s: ${cluster.describe()}`,
       `replay: npm run sim -- ${flags.join(' ')}`,
@@ -72,7 +72,7 @@ export class SeedFailure extends Error {
 /** Runs a seed. Rejects with SeedFailure if it finds a violation. */
 export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   const { seed, workload, only } = options;
-  const all = drawSettings(seed, workload, options.localReads);
+  const all = drawSettings(seed, workload, options);
   const workloads = all.workloads.filter(({ name }) => only?.includes(name) ?? true);
   // A workload's own faults cannot run without it.
   const known = [faultTypes, connectionFaults, ...workloads.map(({ faults = [] }) => faults)].flat();
@@ -93,7 +93,7 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
 /** Removes as many faults and workloads as possible from a failing seed. */
 export async function shrinkSeed(failure: SeedFailure): Promise<SeedFailure> {
   const { options } = failure;
-  const { workloads, plan } = drawSettings(options.seed, options.workload, options.localReads);
+  const { workloads, plan } = drawSettings(options.seed, options.workload, options);
   let smallest = failure;
   await shrink(options.only ?? [...workloads.map(({ name }) => name), ...plan.map(({ id }) => String(id))], (only) =>
     runSeed({ ...options, only }).then(
@@ -194,6 +194,7 @@ class SeedRun {
   /** Checks the converged members. Alarms that faults caused must be disarmed automatically. */
   async #checkMembers(): Promise<void> {
     const { cluster } = this;
+    await cluster.waitForEmptyBudgets();
     await cluster.converge();
     await cluster.waitFor(() => (cluster.converged() ? cluster.checkAlarms()[0]?.concat(' disarmed') : 'convergence'));
     assertNoViolations(await cluster.compareReplicas());

@@ -7,6 +7,7 @@ import { memberDefaults } from '@quorate/server';
 import { connectionFaults } from '../apps/connection-faults.ts';
 import { chance, evenChance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { SimConfig } from '../cluster/sim-cluster.ts';
+import { drawTinyBudget, type TinyBudget } from '../cluster/tiny-budget.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
 import { addClientTriggers, drawFaultTypes, planFaults, planReactions } from '../faults/plan.ts';
@@ -19,9 +20,18 @@ export interface SeedSettings {
   readonly config: SimConfig;
   readonly isLowLatency: boolean;
   readonly variesDisks: boolean;
+  readonly tinyBudget: TinyBudget | undefined;
   readonly workloads: readonly WorkloadType[];
   readonly faultsMs: number;
   readonly plan: readonly PlannedFault[];
+}
+
+/** Settings that apply even if the seed does not draw them. */
+export interface ForcedSettings {
+  /** Turns on local reads and their workload. */
+  readonly localReads?: boolean | undefined;
+  /** Shrinks the members' byte budgets, so that calls wait for memory. */
+  readonly tinyBudget?: boolean | undefined;
 }
 
 /**
@@ -34,8 +44,9 @@ const clientKinds: readonly string[] = ['remote', 'embedded', 'shared-directory'
 /** In bytes, ascending. A member's other memory limits scale with its log window. */
 const logWindowSizes = [500, 4_000, 2 ** 26];
 
-/** `required` names a workload that must run. `localReads` forces that setting and its workload. */
-export function drawSettings(seed: number, required?: string, localReads = false): SeedSettings {
+/** `required` names a workload that must run. */
+export function drawSettings(seed: number, required?: string, forced: ForcedSettings = {}): SeedSettings {
+  const { localReads = false } = forced;
   const workloads = drawWorkloads(seed, required, localReads);
   const random = forkRandom(seed, 'settings');
   const testsClient = workloads.some((type) => type.testsClient === true);
@@ -79,7 +90,12 @@ export function drawSettings(seed: number, required?: string, localReads = false
   // A slow store with the smallest write buffers applies less than the client workloads write. Its
   // member would lag more and more, and an application that embeds it could never complete a call.
   const variesDisks = chance(random, 60) && !(testsClient && config.logWindowBytesMax === logWindowSizes[0]);
-  return { size, config, isLowLatency, variesDisks, workloads, faultsMs, plan };
+  const budgetRandom = forkRandom(seed, 'budget');
+  const isTiny =
+    (chance(budgetRandom, 37) || forced.tinyBudget === true) &&
+    !workloads.some((type) => type.needsFullBudget === true);
+  const tinyBudget = isTiny ? drawTinyBudget(budgetRandom) : undefined;
+  return { size, config, isLowLatency, variesDisks, tinyBudget, workloads, faultsMs, plan };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */

@@ -12,13 +12,14 @@ import {
   WatchCreateRequest,
   WatchCreateRequestFilterType,
   WatchRequest,
-  WatchResponse,
+  type WatchResponse,
+  watchService,
 } from '@quorate/proto';
-import type { ServerCall, ServerStream } from '@quorate/rpc';
 import type { Member } from '@quorate/server';
+import type { DirectCall } from '../cluster/direct-call.ts';
 import { chance, pick } from '../cluster/random.ts';
 import type { ReferenceHistory } from '../cluster/reference-history.ts';
-import { rootMetadata } from '../cluster/requests.ts';
+import { type Requests, rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { MarkReached, SometimesAssertions } from '../cluster/sometimes.ts';
 import type { Scheduler } from '../scheduler.ts';
@@ -29,6 +30,7 @@ export interface WatchClientOptions {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly members: readonly SimMember[];
+  readonly requests: Requests;
   readonly truth: ReferenceHistory;
   readonly sometimes: SometimesAssertions;
 }
@@ -37,7 +39,7 @@ export interface WatchClientOptions {
 interface Connection {
   readonly host: SimMember;
   readonly member: Member;
-  /** Returns false, dropping the request, if the member has paused reading. */
+  /** Returns false, dropping the request, if the member cannot process it now. */
   send(request: WatchRequest): boolean;
   cancel(): void;
 }
@@ -60,9 +62,9 @@ export const watchWorkload: WorkloadType = {
   name: 'watches',
   percent: 50,
   start({ cluster, scheduler, random, tally }) {
-    const { members, truth, sometimes } = cluster;
+    const { members, requests, truth, sometimes } = cluster;
     const clients = [1, 2, 3].map(
-      (i) => new WatchClient({ name: `watcher ${i}`, scheduler, random, members, truth, sometimes }),
+      (i) => new WatchClient({ name: `watcher ${i}`, scheduler, random, members, requests, truth, sometimes }),
     );
     for (const client of clients) client.start();
     let target = 0;
@@ -205,47 +207,30 @@ class WatchClient {
   }
 
   #open(host: SimMember, member: Member): Connection {
-    let take: (request: WatchRequest) => void = () => {};
-    let cancelled: () => void = () => {};
-    let drained: () => void = () => {};
-    const { guard } = host.process!;
-    let isPaused = false;
-    let isOver = false;
+    const call: DirectCall<WatchRequest, WatchResponse> = this.#options.requests.open(
+      host,
+      watchService.methods.watch,
+      rootMetadata,
+      {
+        receive: (response) => {
+          if (host.running === member) this.#receive(connection, response);
+          return this.#takesMore(() => call.drain());
+        },
+        ended: () => {
+          if (this.#connection === connection) this.#connection = undefined;
+        },
+      },
+    );
     const connection: Connection = {
       host,
       member,
       send: (request) => {
-        if (isPaused || host.serving !== member) return false;
-        guard(() => take(request))();
+        if (host.serving !== member) return false;
+        call.request(request);
         return true;
       },
-      cancel: () => {
-        isOver = true;
-        guard(() => cancelled())();
-      },
+      cancel: () => call.leave(),
     };
-    const requests = {
-      onMessage: (fn: (request: WatchRequest) => void) => (take = fn),
-      onEnd: () => {},
-      pause: () => (isPaused = true),
-      resume: () => (isPaused = false),
-    };
-    const call = { metadata: rootMetadata, onCancel: (fn: () => void) => (cancelled = fn) } as unknown as ServerCall;
-    const stream = {
-      sendHeaders: () => {},
-      onDrain: (fn: () => void) => (drained = fn),
-      sendEncoded: (bytes: Buffer) => {
-        if (!isOver && host.running === member) this.#receive(connection, WatchResponse.decode(bytes));
-        return this.#takesMore(() => {
-          if (!isOver) guard(drained)();
-        });
-      },
-      fail: () => {
-        isOver = true;
-        if (this.#connection === connection) this.#connection = undefined;
-      },
-    } as unknown as ServerStream<WatchResponse>;
-    member.watch.watch(requests, call, stream);
     return connection;
   }
 

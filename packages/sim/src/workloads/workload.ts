@@ -25,6 +25,11 @@ export interface WorkloadType {
   readonly changesMembers?: boolean;
   /** Whether it cannot run together with a workload that changes members. */
   readonly needsFixedMembers?: boolean;
+  /**
+   * Whether its time limits hold even while a client is frozen. It then never gets a tiny budget,
+   * which such a client would fill until it is evicted.
+   */
+  readonly needsFullBudget?: boolean;
   /** Cluster sizes to draw from, if it needs particular ones. */
   readonly sizes?: readonly number[];
   /** Workload-specific fault types, which make up about half of the plan. */

@@ -32,6 +32,7 @@ export const standbyWorkload: WorkloadType = {
   excludes: ['clock-drift'],
   sizes: [1, 1, 1, 1, 1, 1, 1, 3],
   faultsMsMin: 14_000,
+  needsFullBudget: true,
   // The members' background work costs CPU time, and other workloads cover it.
   settings: () => ({
     snapshotCount: 10_000,

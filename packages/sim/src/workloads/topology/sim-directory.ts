@@ -3,7 +3,7 @@
  * process that holds the lock, and stops with it.
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
-import type { ServiceMethod } from '@quorate/rpc';
+import type { CallGroup, ServiceMethod } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
 import type { ListeningPort } from '../../apps/sim-connection.ts';
 import { SimProcess } from '../../cluster/process.ts';
@@ -84,7 +84,10 @@ export class SimDirectory {
     };
     const byPath = new Map(methods.map((method) => [method.path, method]));
     const exit = (error: unknown): void => this.#host?.fail(error);
-    this.#socket = { process: simProcess, clock, deathListeners, exit, methodOf: (path) => byPath.get(path)! };
+    const methodOf = (path: string): ServiceMethod => byPath.get(path)!;
+    const calls = this.sim.calls!;
+    const accept = (): CallGroup => calls.connect(clock, true);
+    this.#socket = { process: simProcess, accept, deathListeners, exit, methodOf };
     simProcess.onDeath(disconnect);
     return {
       close: async (limitMs) => {

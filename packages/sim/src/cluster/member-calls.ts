@@ -1,0 +1,55 @@
+/** The calls that a simulated member's process serves, and the check that they release its memory. */
+import { type Clock, silentLogger } from '@quorate/base';
+import { parkedPaths } from '@quorate/proto';
+import { type ByteBudget, CallGroup, callOverheadBytes, ServedCall } from '@quorate/rpc';
+
+export class MemberCalls {
+  readonly #budget: ByteBudget;
+  readonly #groups: CallGroup[] = [];
+
+  constructor(budget: ByteBudget) {
+    this.#budget = budget;
+  }
+
+  /** Returns the group for the calls of a new connection. */
+  connect(clock: Clock, isEmbedded = false): CallGroup {
+    const group = new CallGroup({ clock, logger: silentLogger, budget: this.#budget, isEmbedded });
+    this.#groups.push(group);
+    return group;
+  }
+
+  /** Describes the memory in use, unless it is exactly the requests of the open parked calls. */
+  describeUsage(): string | undefined {
+    const { requests, parked, totalResponseBytes, totalBytes } = this.#budget;
+    const calls = this.#groups.flatMap((group) => group.all() as SimCall[]);
+    const parkedBytes = calls.reduce((bytes, call) => bytes + call.parkedBytes, 0);
+    if (totalBytes === parkedBytes && parked.totalBytes === parkedBytes) return undefined;
+    const parkedText = `${parked.totalBytes} of parked calls, which should have ${parkedBytes}`;
+    return `${requests.totalBytes} bytes of requests, ${totalResponseBytes} of responses and ${parkedText}`;
+  }
+}
+
+/** What the simulator's transports share. */
+export abstract class SimCall extends ServedCall {
+  #requestBytes = 0;
+
+  get commonName(): undefined {
+    return undefined;
+  }
+
+  /** What the call should hold while it waits indefinitely. It does not consult the budget. */
+  get parkedBytes(): number {
+    const isParked = parkedPaths.has(this.path) && !this.isReceiving && !this.isOver;
+    return isParked ? this.#requestBytes + callOverheadBytes : 0;
+  }
+
+  protected get hasRequestStream(): boolean {
+    return this.method.kind === 'bidi' || this.method.kind === 'clientStream';
+  }
+
+  /** Runs the handler with its only request, once the budget admits it. */
+  protected submit(request: unknown, sizeBytes: number): void {
+    this.#requestBytes = sizeBytes;
+    this.admit(sizeBytes, sizeBytes, () => this.run(request));
+  }
+}

@@ -1,0 +1,34 @@
+/** Planted bugs in the byte budget of calls. They were written together with its checks. */
+import type { PlantedBug } from '../planted-bug.ts';
+
+const origin = 'the invariants of the call lifecycle';
+
+export const bugs: readonly PlantedBug[] = [
+  {
+    id: 'closed-call-keeps-unsent-bytes',
+    kind: 'liveness',
+    origin,
+    fault: 'The unsent responses of a canceled call or a lost connection stay reserved forever.',
+    file: 'packages/rpc/src/calls/call-memory.ts',
+    from: '    this.setUnsent(0);\n    this.isClosed = true;',
+    to: '    this.isClosed = true;',
+  },
+  {
+    id: 'released-memory-wakes-no-waiter',
+    kind: 'liveness',
+    origin,
+    fault: 'A call that waits for memory is not woken when another call releases it.',
+    file: 'packages/rpc/src/calls/pool.ts',
+    from: '    if (bytes < 0) this.#wake();\n',
+    to: '',
+  },
+  {
+    id: 'waiter-is-woken-once',
+    kind: 'liveness',
+    origin,
+    fault: 'A pool starts its waiters only once, so later ones wait forever.',
+    file: 'packages/rpc/src/calls/pool.ts',
+    from: '    this.#isWakeDue = false;\n    const turns',
+    to: '    const turns',
+  },
+];
