@@ -17,7 +17,7 @@ const everySecond = { cron: '* * * * * *', missed: 'all' } as const;
 const keep = { keepResultMs: 600_000 };
 const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i);
 
-for (const [version, commit] of Object.entries({ '0.9.0': '514571d9', '0.10.0': 'af4bd500' })) {
+for (const [version, commit] of Object.entries({ '0.9.0': '514571d9', '0.10.0': 'af4bd500', '0.11.0': 'ab931549' })) {
   const released = releasedBuild(commit);
   const hasResults = version !== '0.9.0';
 

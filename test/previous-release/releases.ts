@@ -9,7 +9,7 @@ export interface Release {
   readonly files: readonly string[];
   /** Tests in these files that are not run, because they use internals or inject slow faults. */
   readonly omitted: readonly string[];
-  /** Text to replace in its tests and pages: our own messages and workspace names may change. */
+  /** Text to replace in its tests and pages: our own messages and internal names may change. */
   readonly renamed: Readonly<Record<string, string>>;
   readonly exceptions: readonly Exception[];
   /** The exact number of tests that pass, so that none is lost unnoticed. */
@@ -29,9 +29,56 @@ export interface Exception {
 const testsIn = (directory: string, names: string): string[] =>
   names.split(' ').map((name) => `${directory}/${name}.test.ts`);
 
-const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot';
+const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot for 10 s';
+const releasesSlot = 'a handler that timed out releases its slot after 10 s, so that later work runs as in 0.10.0';
 
 export const releases: readonly Release[] = [
+  {
+    version: '0.11.0',
+    commit: 'ab931549',
+    files: [
+      ...testsIn('packages/client/src', 'admin/auth calls/login calls/prefixing-caller client'),
+      ...testsIn('packages/client/src', 'kv/txn leases/lease space/mirror watches/store-check watches/watch'),
+      ...testsIn('packages/client/src/locks', 'election lock-ticket mutex session with-lock'),
+      ...testsIn('packages/client/src/values', 'atomically value-updates values'),
+      ...testsIn('packages/quorate/src', 'auth await-using contract/buffers contract/calls fake-timers history'),
+      ...testsIn('packages/quorate/src', 'ports quorate shared standby tracing'),
+      ...testsIn('packages/recipes/src', 'cache metrics queue queue/tracing rate-limiter'),
+      ...testsIn('test', 'standard-schema e2e/client-docs e2e/integrations e2e/recipe-calls e2e/scheduler'),
+    ],
+    omitted: [
+      'retries reports a client-side error such as an invalid certificate',
+      'a logger without `with`, such as console, gets each message with all its fields',
+      'keeps only the strings of a trace context',
+      'sessions and cached values stay available while the leader is killed',
+    ],
+    renamed: {
+      'new Values(client, textCodec)': 'client.text',
+      'new Values(client, jsonCodec)': 'client.json',
+      'new Values(client, bytesCodec)': 'client.bytes',
+    },
+    exceptions: [
+      {
+        test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
+        failure: 'expected 1 to be +0',
+        kind: 'conflict',
+        reason: 'the promise is the value again, as in 0.10.0',
+      },
+      {
+        test: 'failures keeps the slot of a handler that timed out, and reports one that stays stuck',
+        failure: 'expected { ready: +0, delayed: +0',
+        kind: 'conflict',
+        reason: releasesSlot,
+      },
+      {
+        test: 'shows a schedule that is blocked by a handler that timed out',
+        failure: "to include 'quorate_schedule_failed_runs",
+        kind: 'conflict',
+        reason: releasesSlot,
+      },
+    ],
+    passed: 1_232,
+  },
   {
     version: '0.10.0',
     commit: 'af4bd500',
