@@ -1,3 +1,6 @@
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import {
   clusterService,
   KeyValue,
@@ -11,7 +14,7 @@ import {
   Status,
   TxnRequest,
 } from '@quorate/proto';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { commands } from './commands/index.ts';
 import { FakeCluster } from './testing/fake-io.ts';
 import { fromText } from './text/bytes.ts';
@@ -216,6 +219,23 @@ describe('the environment', () => {
     const env = { ...others, KVCTL_DATA_DIR: 'missing-directory' };
     const { code, stderr, requests } = await cluster().run('get k', { env });
     expect([code, stderr, requests.length]).toEqual([0, `Warning: ignoring KVCTL_DATA_DIR, because ${reason}\n`, 1]);
+  });
+
+  test.skipIf(process.platform === 'win32').each([
+    ['stopped', 2],
+    ['unreadable', 1],
+  ])('fails with a hint if the directory of KVCTL_DATA_DIR is %s', async (name, code) => {
+    const root = mkdtempSync(join(tmpdir(), 'kvctl-'));
+    onTestFinished(() => rmSync(root, { recursive: true }));
+    mkdirSync(join(root, 'stopped'));
+    writeFileSync(join(root, 'stopped', 'opened-shared'), '');
+    // Unlike missing permissions, a link to itself also stops root.
+    symlinkSync('unreadable', join(root, 'unreadable'));
+    expect(await cluster().run('get k', { env: { KVCTL_DATA_DIR: join(root, name) } })).toMatchObject({
+      code,
+      requests: [],
+      stderr: expect.stringContaining('\nHint: KVCTL_DATA_DIR names this directory.'),
+    });
   });
 
   test('rejects a variable whose flag is also set', async () => {

@@ -40,6 +40,8 @@ If it is still full, delete keys and repeat, or raise --quota-backend-bytes on t
 To prevent this, start kvd with --auto-compaction-on-nospace.
 `;
 
+const dataDirHint = 'Hint: KVCTL_DATA_DIR names this directory. To use endpoints, unset it or pass --endpoints.\n';
+
 interface SessionOptions {
   readonly terminal: Terminal;
   readonly line: CommandLine;
@@ -61,8 +63,10 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
   const { SocketPath } = await import('@quorate/runtime');
   const socket = new SocketPath(toText(dataDir));
   try {
-    if (!(await socket.exists()))
-      throw new ExitError(Exit.badConnection, `no process has opened ${dataDir} with shared: true`);
+    if (!(await socket.exists())) {
+      const hint = globals.isDataDirOptional ? dataDirHint : '';
+      throw new ExitError(Exit.badConnection, `no process has opened ${dataDir} with shared: true`, hint);
+    }
     const anonymous = { user: '', password: '', authJwtToken: '', cert: '', key: '', cacert: '', discoverySrv: '' };
     const endpoints = [fromText(`unix://${socket.address}`)];
     await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, options, body);
@@ -78,7 +82,10 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
 async function selectedDataDir({ dataDir, isDataDirOptional }: Globals, terminal: Terminal): Promise<ByteString> {
   if (!isDataDirOptional) return dataDir;
   const { isSharedDataDir } = await import('@quorate/runtime');
-  if (await isSharedDataDir(toText(dataDir))) return dataDir;
+  const isShared = await isSharedDataDir(toText(dataDir)).catch((error: unknown) => {
+    throw new ExitError(Exit.error, fromText(errorText(error)), dataDirHint);
+  });
+  if (isShared) return dataDir;
   terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because no process has opened ${dataDir} with shared: true\n`);
   return '';
 }
