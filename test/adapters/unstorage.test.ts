@@ -17,7 +17,9 @@ const key = fc.constantFrom('a', 'a:b', 'a/b/ü', 'ab', 'mount:a', 'mount:a:b');
 const base = fc.constantFrom('', 'a', 'a:b', 'mount', 'mount:a');
 const value = fc.constantFrom<StorageValue>('text', '', '1', 0, false, null, { list: [1] });
 // Below 20 seconds, keys share no leases and expire on time.
-const options = fc.record({ ttl: fc.constantFrom(undefined, 0, 2, 15, 1e10 + 1, Number.POSITIVE_INFINITY) });
+const options = fc.record({
+  ttl: fc.constantFrom(undefined, 0, 2, 15, 1e10 + 1, Number.POSITIVE_INFINITY, Number.NaN),
+});
 const items = fc.uniqueArray(fc.record({ key, value, options }), { selector: (item) => item.key });
 const bytes = fc.uint8Array({ max: 127, maxLength: 3 }).map((array) => Buffer.from(array));
 const callOf = (method: keyof Storage, ...args: fc.Arbitrary<unknown>[]) =>

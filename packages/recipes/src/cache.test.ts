@@ -278,6 +278,7 @@ describe('a cache', () => {
     await expect(here.set('1', 1, { tll: 5 } as never)).rejects.toThrow('set has no option "tll"');
     await expect(here.set('1', 1, 60 as never)).rejects.toThrow('set takes its options as an object, not 60');
     await expect(here.get('1', { ttl: 5 } as never)).rejects.toThrow('get has no option "ttl"');
+    await expect(here.get('1', () => 1, { loaderTimeoutMs: true } as never)).rejects.toThrow('loaderTimeoutMs must be');
     await expect(Reflect.apply(here.set, here, ['1', 1, {}, 'EX'])).rejects.toThrow("extra argument: 'EX'");
   });
 

@@ -289,6 +289,6 @@ function checkEntryTtl(ttl: number): void {
 }
 
 function checkLoaderTimeout(timeoutMs: number | undefined): void {
-  if (timeoutMs !== undefined && timeoutMs <= 0)
+  if (timeoutMs !== undefined && !(typeof timeoutMs === 'number' && timeoutMs > 0))
     throw new TypeError(`loaderTimeoutMs must be a number above 0, not ${inspect(timeoutMs)}`);
 }

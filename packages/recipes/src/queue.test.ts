@@ -195,7 +195,8 @@ describe('add', () => {
     await expect(queue.add('a', { priority: 5_000 })).rejects.toThrow('priority must be an integer from -4999 to 4999');
     await expect(queue.add('a', { delay: 5 } as object)).rejects.toThrow('it is called delayMs');
     await expect(queue.add('a', { id: {} } as object)).rejects.toThrow('id must be a string');
-    await expect(queue.add('a', { attemptTimeoutMs: 0 })).rejects.toThrow('attemptTimeoutMs must be');
+    for (const attemptTimeoutMs of [0, true, new Date(5)])
+      await expect(queue.add('a', { attemptTimeoutMs } as object)).rejects.toThrow('attemptTimeoutMs must be');
     await expect(untyped['add']!('mail', {}, { delay: 5 })).rejects.toThrow('unexpected extra argument: { delay: 5 }');
     await expect(untyped['get']!()).rejects.toThrow('id must be a string');
     await expect(untyped['clear']!({ states: 'dead' })).rejects.toThrow('it is called state');

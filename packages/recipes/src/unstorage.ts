@@ -40,7 +40,10 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
   const limits = (item: TransactionOptions | undefined): PutValueOptions => {
-    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: item?.['ttl'] }, optionNames);
+    const given = item?.['ttl'];
+    // Like 0, the NaN that `Number()` makes of an unset value means no expiry.
+    if (Number.isNaN(given)) return {};
+    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: given }, optionNames);
     return ttl && ttl <= ttlMax ? { ttl } : {};
   };
   return {

@@ -81,6 +81,6 @@ export function toJobId(id: unknown): string {
 }
 
 function checkAttemptTimeout({ attemptTimeoutMs = 1 }: Pick<JobOptions, 'attemptTimeoutMs'>): void {
-  if (attemptTimeoutMs > 0) return;
+  if (typeof attemptTimeoutMs === 'number' && attemptTimeoutMs > 0) return;
   throw new RangeError(`attemptTimeoutMs must be a number of milliseconds above 0, not ${inspect(attemptTimeoutMs)}`);
 }
