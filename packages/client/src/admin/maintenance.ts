@@ -17,7 +17,7 @@ import {
   type SnapshotResponse,
   type StatusResponse,
 } from '@quorate/proto';
-import { type CallOptions, parseCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions, parseLenientCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf, requestOf } from '../common/check-options.ts';
 
@@ -128,7 +128,7 @@ export class Maintenance {
   }
 
   #callTo(endpoint: string | undefined, call: CallOptions | undefined): CallOptions {
-    return { ...parseCallOptions(call), endpoint: endpoint ?? this.#onlyEndpoint() };
+    return { ...parseLenientCallOptions(call), endpoint: endpoint ?? this.#onlyEndpoint() };
   }
 
   #onlyEndpoint(): string {

@@ -35,6 +35,14 @@ export function parseCallOptions(call: CallOptions = noOptions): CallOptions {
   return parseOptions('a call', call, callNames);
 }
 
+/**
+ * Like {@link parseCallOptions}, but ignores an argument that is not an object, such as the index in
+ * `ids.map(lease.keepAliveOnce, lease)`.
+ */
+export function parseLenientCallOptions(call: CallOptions | undefined): CallOptions {
+  return typeof call === 'object' ? parseCallOptions(call) : noOptions;
+}
+
 /** Like `parseOptions`, for an operation whose options may include those of its call. */
 export function parseOperation<Options extends object>(
   what: string,
@@ -55,5 +63,5 @@ export function resolveCallOptions(options: object, call: CallOptions | undefine
   const names = callOptionNames.filter((name) => name in options);
   if (names.length === 0) return call ?? undefined;
   const found = names.map((name) => [name, (options as CallOptions)[name]]);
-  return { ...Object.fromEntries(found), ...parseCallOptions(call) };
+  return { ...Object.fromEntries(found), ...parseLenientCallOptions(call) };
 }

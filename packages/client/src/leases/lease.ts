@@ -9,7 +9,12 @@ import {
   leaseService,
 } from '@quorate/proto';
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
-import { type CallOptions, parseCallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
+import {
+  type CallOptions,
+  parseLenientCallOptions,
+  parseOperation,
+  resolveCallOptions,
+} from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { SharedLeases, warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { withStack } from '../common/caller-stack.ts';
@@ -106,7 +111,7 @@ export class Lease {
    * idempotent, so it is retried on other endpoints unless `retry` is `never`.
    */
   async keepAliveOnce(id: Id, call?: CallOptions): Promise<LeaseKeepAliveResponse> {
-    const parsed = parseCallOptions(call);
+    const parsed = parseLenientCallOptions(call);
     const retry = parsed.retry === 'never' ? 'never' : 'always';
     const renew = (signal: AbortSignal | undefined): Promise<LeaseKeepAliveResponse> =>
       this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...parsed, signal, retry });

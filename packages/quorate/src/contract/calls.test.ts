@@ -378,6 +378,14 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
     });
   });
 
+  test('ignores the index that `map` passes to keepAliveOnce and status', async () => {
+    const { lease, maintenance } = db;
+    const { id } = await lease.grant(60);
+    const renewals = await Promise.all([id].map(lease.keepAliveOnce as (id: bigint) => Promise<unknown>, lease));
+    const statuses = await Promise.all([undefined].map(maintenance.status as () => Promise<unknown>, maintenance));
+    expect([renewals, statuses]).toMatchObject([[{ id, ttl: 60 }], [{ isLearner: false }]]);
+  });
+
   // This test runs last.
   test('closing ends loops, aborts locks, and rejects later calls with ClosedError', async () => {
     const blocked = failureOf(db.rpc.lock.lock(await heldLock('closing')));
