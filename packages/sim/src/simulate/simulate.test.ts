@@ -6,7 +6,7 @@ import timerPromises from 'node:timers/promises';
 import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, test, vi } from 'vitest';
 import type { LivelockLimit } from './livelocks.ts';
 import { type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
 import { ScenarioRun } from './scenario-run.ts';
@@ -40,6 +40,15 @@ const restores: (() => void)[] = [];
 afterEach(() => restores.pop()?.());
 
 describe('virtual time', () => {
+  test('rejects while fake timers are active, and runs once they are restored', async () => {
+    const options = { ...calm, run: () => sleep(1) };
+    restores.push(() => vi.useRealTimers());
+    vi.useFakeTimers();
+    await expect(simulate(options)).rejects.toThrow('simulate cannot run while fake timers are active');
+    vi.useRealTimers();
+    expect(await simulate(options)).toMatchObject({ seeds: 1 });
+  });
+
   test('drives timers and clocks, and restores the globals afterward', async () => {
     const globals = (): unknown[] => [setTimeout, Date, Date.now, Math.random, performance.now, fetch, Promise];
     const before = globals();

@@ -10,6 +10,7 @@ import { type FaultKind, type Settings, type SimulateOptions, settingsOf } from 
 import { currentProcess } from './process-context.ts';
 import { nativePromiseWarning, needsNativePromise, runSeed, textOf } from './reruns.ts';
 import type { RunOptions, RunResult } from './scenario-run.ts';
+import { checkGlobals } from './virtual-globals.ts';
 
 /** The totals of a simulation in which all seeds passed. */
 export interface SimulationReport {
@@ -73,6 +74,7 @@ export async function simulate(options: SimulateOptions, ...extra: unknown[]): P
 }
 
 async function runSeeds(settings: Settings): Promise<SimulationReport> {
+  checkGlobals();
   const warned = new Set<string>();
   const warnOnce = (topic: string, seed: number, text: string | undefined): void => {
     if (text === undefined || warned.has(topic)) return;

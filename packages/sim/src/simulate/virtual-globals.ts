@@ -21,6 +21,15 @@ type RandomTarget = ArrayBuffer | ArrayBufferView;
 /** Node.js replaces a longer delay with 1 ms. */
 const delayMsMax = 2 ** 31 - 1;
 
+/** Throws if a test runner's fake timers have replaced a global that cannot be virtualized again. */
+export function checkGlobals(): void {
+  if (Object.getOwnPropertyDescriptor(Intl.DateTimeFormat.prototype, 'format')?.get !== undefined) return;
+  throw new Error(
+    'simulate cannot run while fake timers are active, because it installs its own virtual clock; ' +
+      'restore the real timers first, for example with vi.useRealTimers() or jest.useRealTimers()',
+  );
+}
+
 /** Replaces the globals and module exports, and returns a function that restores them. */
 export function virtualizeGlobals(): () => void {
   const patches = new Patches();
