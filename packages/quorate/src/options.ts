@@ -251,6 +251,9 @@ function checkTuning(tuning: Tuning): void {
     throw new TypeError(
       `electionMs (${electionMs}) must be at least twice heartbeatMs (${heartbeatMs}); ten times is recommended`,
     );
+  // The `false` of `isProduction && size` would be a limit of zero bytes.
+  for (const name of ['quotaBackendBytes', 'memoryBudgetBytes'] as const)
+    if (typeof tuning[name] === 'boolean') throw new TypeError(`${name} must be a number, not ${tuning[name]}`);
   if (autoCompaction === undefined || autoCompaction === false) return;
   const { mode } = autoCompaction;
   const kept = mode === 'periodic' ? autoCompaction.periodMs : mode === 'revision' ? autoCompaction.revisions : 0;

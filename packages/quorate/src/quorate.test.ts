@@ -269,6 +269,8 @@ test.each([
     'tuning has no option "snapshotcount"; it is called snapshotCount',
   ],
   [{ inMemory: true, tuning: { quotaBackendBytes: '1GB' } }, "quotaBackendBytes must be a number, not '1GB'"],
+  [{ inMemory: true, tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
+  [{ inMemory: true, tuning: { memoryBudgetBytes: false } }, 'memoryBudgetBytes must be a number, not false'],
   [{ inMemory: true, tuning: { heartbeatMs: -5 } }, 'heartbeatMs must be above 0, not -5'],
   [{ inMemory: true, tuning: { heartbeatMs: 600 } }, 'electionMs (1000) must be at least twice heartbeatMs (600)'],
   [
