@@ -166,6 +166,11 @@ export class SimApp {
     this.#logAfter(durationMs, 'is no longer partitioned', isLast);
   }
 
+  /** Whether it is still connected to a process that has died, as when that host lost power. */
+  get awaitsReset(): boolean {
+    return [...this.#connections].some(({ server }) => server?.alive === false);
+  }
+
   /** Resets all connections, which breaks streams and loses requests and responses in flight. */
   resetConnections(): void {
     for (const connection of [...this.#connections]) connection.reset();

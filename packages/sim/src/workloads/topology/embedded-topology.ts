@@ -149,7 +149,8 @@ export class EmbeddedTopology implements Topology, Site, Workload {
     const { apps } = this;
     const areOpen = apps.every(({ handle }) => handle !== undefined);
     if (areOpen || scheduler.nowMs > this.#firstOpenedMs + placementWaitMs) this.#place(apps);
-    const isUp = areOpen && !apps.some(({ isPaused }) => isPaused) && cluster.leaderOf(cluster.members) !== undefined;
+    const isStalled = apps.some(({ isPaused, awaitsReset }) => isPaused || awaitsReset);
+    const isUp = areOpen && !isStalled && cluster.leaderOf(cluster.members) !== undefined;
     if (!isUp || !this.isHealthy) this.downtimeMs += pollMs;
     for (const host of this.hosts) this.#checkOwner(host);
   }
