@@ -70,6 +70,11 @@ export abstract class ChannelCall extends ServedCall {
     return this.forwarded ?? this.reserved;
   }
 
+  /** Its request is always complete. A write that has not run yet waits for the member, not its caller. */
+  override get isUploading(): boolean {
+    return false;
+  }
+
   /** Whether a write has to wait for the byte budget. A forwarded one has already done so. */
   get needsAdmission(): boolean {
     return this.reserved !== undefined && this.forwarded === undefined;

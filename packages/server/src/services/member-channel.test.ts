@@ -17,6 +17,7 @@ import { type Reply, type ServerCall, type ServiceMethod, serviceHandlers } from
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Credentials } from '../auth/access.ts';
+import { MemberMemory } from '../common/member-memory.ts';
 import { identifiedWrites } from './identified-writes.ts';
 import { MemberChannel } from './member-channel.ts';
 import { writesInFlightMax } from './write-queue.ts';
@@ -30,7 +31,7 @@ interface Received {
 }
 
 /** Creates a member that passes each put and range to `serve`, which by default never responds. */
-function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = false) {
+function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = false, limitBytes?: number) {
   const clock = new ManualClock(0);
   const received: Received[] = [];
   const handler = ({ key }: { key: Buffer }, call: ServerCall, reply: Reply<never>): void => {
@@ -45,7 +46,8 @@ function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = 
     ...identifiedWrites(kv),
     { ...openSessionMethod, kind: 'unary', handler: open } as ServiceMethod,
   ];
-  const load = { isBacklogged: false, budget: undefined };
+  const budget = limitBytes === undefined ? undefined : new MemberMemory(clock, { limitBytes }).budget;
+  const load = { isBacklogged: false, budget };
   const channel = new MemberChannel(methods, { clock, logger: silentLogger, usesRequestIds, load });
   return { load, clock, channel, received, calls: Calls.embedded(channel, { clock, random: new SeededRandom(1) }) };
 }
@@ -156,6 +158,18 @@ test.for([false, true])('writes wait in order while the member is backlogged (re
   load.isBacklogged = false;
   await clock.settle(Promise.all([...waiting, send('z')]));
   expect(received.map(({ key }) => key)).toEqual(['x', 'y', 'z']);
+});
+
+test('writes that wait for a backlogged member are not evicted when later ones wait for memory', async () => {
+  const { calls, clock, load, received } = setUp(({ reply }) => reply.ok(PutResponse.create()), false, 256e6);
+  const keys = [...'abcdefghij'];
+  load.isBacklogged = true;
+  const value = Buffer.alloc(1e6);
+  const outcomes = Promise.allSettled(keys.map((key) => calls.unary(put, { key: Buffer.from(key), value })));
+  await clock.run(7_000);
+  load.isBacklogged = false;
+  expect(await clock.settle(outcomes)).toMatchObject(keys.map(() => ({ status: 'fulfilled' })));
+  expect([received.map(({ key }) => key), load.budget!.totalBytes]).toEqual([keys, 0]);
 });
 
 test('stopping cancels exactly the unfinished calls, which fail with the reason of the handle', async () => {
