@@ -18,6 +18,7 @@ import { CallMemory, callOverheadBytes } from './call-memory.ts';
 import { stallCheckMs } from './pool.ts';
 
 const lockPath = services.lock.methods.lock.path;
+const putPath = kvService.methods.put.path;
 const mib = 1024 * 1024;
 const eventually = (check: () => void): Promise<void> => vi.waitFor(check, { timeout: 20_000, interval: 5 });
 
@@ -85,6 +86,27 @@ describe('the rule', () => {
     expect(log).toEqual(['evict', 'started']);
   });
 
+  test('busy connections with small responses do not starve a larger one', () => {
+    const { clock, budget, log, wait } = setUp();
+    const running: CallMemory[] = [];
+    const read = (account: Account): void => {
+      const call = callOn(account);
+      call.reserve(mib / 8, () => running.push(call));
+    };
+    const accounts = Array.from({ length: 10 }, () => open(budget));
+    for (let i = 0; i < 20; i++) accounts.forEach(read);
+    clock.advance(0);
+    wait(open(budget), 'larger', 1.5 * mib);
+    for (let elapsedMs = 0; elapsedMs < 2 * stallCheckMs; elapsedMs += 20) {
+      const call = running.shift()!;
+      call.close();
+      read(call.account);
+      clock.advance(20);
+    }
+    expect(log).toEqual(['larger']);
+    expect(budget.responses.takePeakBytes()).toBeLessThan(13.5 * mib);
+  });
+
   test('a slow download delays no ordinary response, and large ones briefly if there is memory', () => {
     const { clock, budget, log, wait, hold } = setUp();
     hold(open(budget), 60 * mib);
@@ -139,8 +161,8 @@ describe('over HTTP/2', () => {
   const raw = { encode: same, decode: same } as Codec<Buffer> as Codec<unknown>;
 
   /**
-   * Serves `/t/Hold` and the parked Lock method, which respond when the test says so, `/t/Echo`, and the stream
-   * `/t/Flood`. A forwarding server limits a connection from its first `/t/Hold` call.
+   * Serves `/t/Hold`, Put and the parked Lock method, which respond when the test says so, `/t/Echo`, and the
+   * stream `/t/Flood`. A forwarding server limits a connection from its first `/t/Hold` call.
    */
   async function setUp(isForwarding = false) {
     const clock = new ManualClock();
@@ -155,7 +177,7 @@ describe('over HTTP/2', () => {
       ({ kind, path: `/t/${name}`, request: raw, response: raw, handler }) as ServiceMethod;
     const methods = [
       method('unary', 'Hold', hold),
-      { ...method('unary', '', hold), path: lockPath },
+      ...[lockPath, putPath].map((path) => ({ ...method('unary', '', hold), path })),
       method('unary', 'Echo', (request: Buffer, _call: unknown, reply: Reply<Buffer>) => reply.ok(request)),
       method('serverStream', 'Flood', (_: Buffer, _call: unknown, out: ServerStream<Buffer>) => {
         for (let i = 0; i < 100; i++) out.send(Buffer.alloc(50_000));
@@ -192,6 +214,20 @@ describe('over HTTP/2', () => {
     }
     await calls;
     expect(usedBytes()).toEqual([0, 0]);
+  });
+
+  test('a write that exceeds the window only by its prefix is admitted before later ones', async () => {
+    const { budget, held, connect } = await setUp();
+    const connection = connect();
+    await connection.unary('/t/Echo', Buffer.alloc(0), 60_000);
+    const windowBytes = initialWindowOf(limitsWithin(h2Limits, budget.sizes.requestBytes));
+    const sizes = [500_000, windowBytes - 1, ...Array<number>(8).fill(500_000)];
+    const calls = Promise.all(sizes.map((size) => connection.unary(putPath, Buffer.alloc(size), 60_000)));
+    for (let i = 0; i < sizes.length; i++) {
+      await eventually(() => expect(held.length).toBeGreaterThan(i));
+      held[i]!.ok(Buffer.of(i));
+    }
+    expect([...Buffer.concat(await calls)]).toEqual([...sizes.keys()]);
   });
 
   test('forwarded requests wait in their own process, and other connections have no limit', async () => {

@@ -136,6 +136,14 @@ export class Pool extends Counter {
     return ownBytes + 2 * Math.min(bytes, capacityBytes / 4) <= capacityBytes - this.usedBytes + heldBytes;
   }
 
+  /**
+   * Returns whether a stalled `share` may start an item that does not fit. Busy connections may never
+   * leave enough free for it, so the pool exceeds its capacity by at most that one item.
+   */
+  admitsStalled(share: Share): boolean {
+    return share.usedBytes <= this.size.lightBytes && this.usedBytes < this.size.capacityBytes;
+  }
+
   /** Records that the usage of `share` has changed by `bytes`. */
   shareChanged(share: Share, bytes: number): void {
     const { lightBytes } = this.size;
@@ -204,6 +212,11 @@ export class LargeItemPool extends Pool {
     return ownBytes + Math.min(bytes, capacityBytes) <= capacityBytes - otherBytes + this.#slowBytes;
   }
 
+  /** The first in line gets its turn anyway. */
+  override admitsStalled(): boolean {
+    return false;
+  }
+
   protected override changed(bytes: number): void {
     this.#hasGrown ||= bytes > 0;
     this.#slowBytes = Math.min(this.#slowBytes, this.usedBytes);
@@ -266,7 +279,8 @@ export class Share extends Counter {
   /** Starts the first waiter if it fits, and returns whether it did. For the pool. */
   startNext(): boolean {
     const [waiter] = this.#waiters ?? [];
-    if (waiter === undefined || !this.pool.fits(this, waiter.bytes, 0)) return false;
+    if (waiter === undefined) return false;
+    if (!this.pool.fits(this, waiter.bytes, 0) && !(this.#isStalled && this.pool.admitsStalled(this))) return false;
     this.#idleChecks = 0;
     this.#remove(waiter, true);
     waiter.start();
@@ -275,7 +289,12 @@ export class Share extends Counter {
 
   /** Returns whether no waiter has started since the previous check. For the pool. */
   checkStalled(): boolean {
-    return ++this.#idleChecks > 1;
+    this.#idleChecks++;
+    return this.#isStalled;
+  }
+
+  get #isStalled(): boolean {
+    return this.#idleChecks > 1;
   }
 
   protected override changed(bytes: number): void {

@@ -10,6 +10,7 @@ import { type RpcStatus, statusCodeOf } from '../../error-status.ts';
 import { ErrorCode } from '../frames.ts';
 import { StreamError } from '../h2-errors.ts';
 import { type ReceivingHost, RequestStream } from '../request-stream.ts';
+import { messagePrefixBytes } from '../responses.ts';
 import type { Sender } from '../sender.ts';
 import { streamQueueBytesMax } from '../stream.ts';
 import type { ResponseBlock } from './response-head.ts';
@@ -58,7 +59,8 @@ export class ClientCall extends RequestStream implements RpcCall {
 
   /** Whether its only message cannot be sent until the server extends the stream window. */
   get exceedsWindow(): boolean {
-    return this.isEndEarly && this.early.length === 1 && this.early[0]!.length >= this.host.sender.streamWindow;
+    const { early, host } = this;
+    return this.isEndEarly && early.length === 1 && early[0]!.length + messagePrefixBytes > host.sender.streamWindow;
   }
 
   /** Assigns its stream. */
