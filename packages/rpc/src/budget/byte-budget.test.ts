@@ -8,6 +8,8 @@ import type { RpcStatus } from '../error-status.ts';
 import { serveGateway } from '../gateway/testing/served.ts';
 import { connectH2 } from '../h2/client/client-connection.ts';
 import { h2Limits, initialWindowOf, limitsWithin } from '../h2/connection-limits.ts';
+import { ErrorCode } from '../h2/frames.ts';
+import { dataFrame, grpcFields, headersFrame, RawClient, uint32 } from '../h2/testing/raw-client.ts';
 import type { Admission, IncomingCall } from '../server-options.ts';
 import type { Reply, ServerCall, ServerStream, ServiceMethod } from '../service.ts';
 import { serviceHandlers } from '../service-table.ts';
@@ -273,6 +275,25 @@ describe('over HTTP/2', () => {
     callOn(open(budget)).reserve(2 * mib, start);
     for (let i = 0; i < 3; i++) clock.advance(stallCheckMs);
     await eventually(() => expect(listener.onEnd.mock.calls[0]?.[0].code).toBe(Status.UNAVAILABLE));
+  });
+
+  test.for(['another client waits', 'its client is active'])('a stalled upload is reset only if %s', async (when) => {
+    const { clock, budget, served } = await setUp();
+    const client = await RawClient.open(served.port);
+    onTestFinished(() => client.close());
+    const prefix = Buffer.concat([Buffer.of(0), uint32(mib)]);
+    for (const id of [1, 3]) client.send(headersFrame(id, grpcFields('/t/Hold')), dataFrame(id, prefix));
+    await client.settle();
+    for (let i = 0; i < 10; i++) clock.advance(stallCheckMs);
+    expect(budget.requests.waiterCount).toBe(1);
+    if (when === 'its client is active') {
+      await client.settle();
+    } else {
+      callOn(open(budget)).acceptRequest(3 * mib);
+      callOn(open(budget)).waitForRequest(mib, 0, () => {});
+    }
+    for (let i = 0; i < 2; i++) clock.advance(stallCheckMs);
+    expect(await client.resetCode(1)).toBe(ErrorCode.internalError);
   });
 
   test('parked calls do not delay other requests, and have a limit of their own', async () => {

@@ -27,6 +27,7 @@ export class ConnectionCalls extends CallGroup {
   #output: Reservation | undefined;
   /** The progress of the socket at the previous check for stalls. */
   #checkedBytes = -1;
+  #checkedReadBytes = -1;
 
   constructor(host: GroupHost) {
     super(host.options);
@@ -66,6 +67,12 @@ export class ConnectionCalls extends CallGroup {
   }
 
   protected override evictStalled(pool: Pool, othersWait: boolean): void {
+    if (pool === this.account!.requests.pool) {
+      const { bytesRead } = this.#host.socket;
+      // A paused process delays only itself, and would retry its evicted writes out of order.
+      if (!othersWait && bytesRead === this.#checkedReadBytes) return;
+      this.#checkedReadBytes = bytesRead;
+    }
     super.evictStalled(pool, othersWait);
     if (pool !== this.account!.responses.pool) return;
     const { flushedBytes } = this;
