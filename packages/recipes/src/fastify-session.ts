@@ -40,6 +40,18 @@ export class SessionStore {
   }
 
   /**
+   * Replaces a session, unless it was destroyed or regenerated, which is an error with the code
+   * `ENOENT`. Called by `@fastify/session` 11.2 and later.
+   */
+  compareAndSet(id: string, expectedGeneration: string, session: WithCookie, callback: Callback<void>): void {
+    const replace = async (): Promise<void> => {
+      if (await this.#sessions.compareAndSet(id, expectedGeneration, session)) return;
+      throw Object.assign(new Error('the session has expired, or was destroyed or regenerated'), { code: 'ENOENT' });
+    };
+    callBack(replace(), callback);
+  }
+
+  /**
    * Destroys a session. Writes to its id, as from a request in flight, are ignored for 24 hours.
    */
   destroy(id: string, callback: Callback<void>): void {

@@ -276,7 +276,11 @@ export class MiniCluster {
     if (target === CompareCompareTarget.LEASE) return kv.lease === one.lease;
     if (target === CompareCompareTarget.VALUE) {
       // As in etcd, a value comparison on a missing key is always false.
-      return kv.version > 0 && kv.value.equals(one.value!) === (result === CompareCompareResult.EQUAL);
+      if (kv.version === 0) return false;
+      const order = Buffer.compare(kv.value, one.value!);
+      if (result === CompareCompareResult.GREATER) return order > 0;
+      if (result === CompareCompareResult.LESS) return order < 0;
+      return (order === 0) === (result === CompareCompareResult.EQUAL);
     }
     const actual =
       target === CompareCompareTarget.CREATE

@@ -15,7 +15,7 @@
  */
 
 import { inspect } from 'node:util';
-import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
+import { type CallOptions, compare, KvError, type Limits, op, type RequestOp, type ValueSpace } from '@quorate/client';
 import {
   callNames,
   checkTtl,
@@ -33,6 +33,7 @@ import { checkSpace } from '../shared/check-space.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 import { ttlMax } from '../shared/lease-ttl.ts';
 import { expiryMsOf, isRenewedByResponse, maxAgeOf, settingsOf, type WithCookie } from './session-cookie.ts';
+import { generationOf, hasGeneration, withGenerationFirst } from './session-generation.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
 export type UserId = string | number;
@@ -80,6 +81,8 @@ const ttlDefault = 86_400;
  */
 const touchSlack = 0.05;
 const lastWritesMax = 10_000;
+/** Only a write that changes the generation, or is not a `compareAndSet`, causes a conflict. */
+const compareAttemptsMax = 20;
 
 export class SessionRecords {
   readonly #db: ValueSpace;
@@ -136,6 +139,34 @@ export class SessionRecords {
       return { compare: isDestroyed, failure: [op.txn({ compare: isEnded, failure: puts })] };
     });
     this.#recordWrite(id, write);
+  }
+
+  /** Replaces a session if it exists and has this generation. Returns whether it did. */
+  async compareAndSet(id: string, generation: string, session: WithCookie): Promise<boolean> {
+    const { ttl, leaseTtl } = this.#writeOf(session);
+    const [key, text, expiryMs] = [prefix + id, withGenerationFirst(session), expiryMsOf(session)];
+    const userKey = this.#userKeyOf(id, session);
+    const puts = (lease: bigint): RequestOp[] => [
+      op.put(key, text, { lease }),
+      ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
+    ];
+    for (let attempt = 0; attempt < compareAttemptsMax; attempt++) {
+      const [stored] = (await this.#db.kv.get(key, {}, valuesOnly(this.#call))).kvs;
+      const storedText = stored?.value.toString() ?? tombstone;
+      // A transaction that was resent may have conflicted with itself.
+      if (attempt > 0 && storedText === text) return true;
+      const fields: WithCookie | null = JSON.parse(storedText);
+      if (stored === undefined || fields === null || generationOf(fields, id) !== generation) return false;
+      const guards = hasGeneration(stored, generation);
+      // As in `set`, a past date ends the session only if the application assigned it.
+      const pastDue = expiryMsOf(fields) === expiryMs ? op.put(key, text, { ignoreLease: true }) : op.delete(key);
+      const isWritten =
+        ttl > 0
+          ? await this.#txn(leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
+          : (await this.#db.kv.txn({ compare: guards, success: [pastDue] }, this.#call)).succeeded;
+      if (isWritten) return true;
+    }
+    throw new Error(`a session was not stored, because it changed concurrently in ${compareAttemptsMax} attempts`);
   }
 
   /**

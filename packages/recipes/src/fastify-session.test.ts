@@ -1,0 +1,63 @@
+import { promisify } from 'node:util';
+import { MiniCluster } from '@quorate/client/testing';
+import { describe, expect, test } from 'vitest';
+import { SessionStore } from './fastify-session.ts';
+
+function setUp() {
+  const cluster = new MiniCluster();
+  const store = new SessionStore(cluster.client(), { userOf: ({ user }) => user });
+  return {
+    store,
+    get: promisify(store.get.bind(store)),
+    set: promisify(store.set.bind(store)),
+    compareAndSet: promisify(store.compareAndSet.bind(store)),
+    destroy: promisify(store.destroy.bind(store)),
+  };
+}
+
+const sessionOf = (generation: string, fields: object = {}) => ({
+  cookie: {},
+  __fastifySessionMetadata: { generation },
+  ...fields,
+});
+const missing = { code: 'ENOENT' };
+
+describe('compareAndSet', () => {
+  test('replaces a session without a generation by its id', async () => {
+    const { get, set, compareAndSet } = setUp();
+    await set('id', { cookie: {} });
+    await expect(compareAndSet('id', 'other', sessionOf('other'))).rejects.toMatchObject(missing);
+    await compareAndSet('id', 'id', sessionOf('id', { 7: 'seven' }));
+    expect(await get('id')).toEqual(sessionOf('id', { 7: 'seven' }));
+  });
+
+  test('accepts any number of concurrent writes of one generation', async () => {
+    const { get, set, compareAndSet } = setUp();
+    await set('id', sessionOf('a'));
+    await Promise.all(Array.from({ length: 50 }, (_, n) => compareAndSet('id', 'a', sessionOf('a', { 0: n }))));
+    expect(await get('id')).toEqual(sessionOf('a', { 0: expect.any(Number) }));
+  });
+
+  test.each(['a', 'ab', 'b'])('does not overwrite a concurrent regeneration as %s', async (generation) => {
+    const { get, set, compareAndSet } = setUp();
+    await set('id', sessionOf('aa'));
+    await compareAndSet('id', 'aa', sessionOf('aa'));
+    const writes = [generation, 'aa'].map((next) => compareAndSet('id', 'aa', sessionOf(next)));
+    expect(await Promise.allSettled(writes)).toMatchObject([{ status: 'fulfilled' }, { reason: missing }]);
+    expect(await get('id')).toEqual(sessionOf(generation));
+  });
+
+  test('does not restore a session that was destroyed, ended or expired', async () => {
+    const { store, get, set, compareAndSet, destroy } = setUp();
+    const ids = ['destroyed', 'ended', 'expired'];
+    for (const id of ids) await set(id, sessionOf('a'));
+    await destroy('destroyed');
+    await compareAndSet('ended', 'a', sessionOf('a', { user: 'ada' }));
+    expect(await store.endSessionsOf('ada')).toBe(1);
+    await compareAndSet('expired', 'a', sessionOf('a', { cookie: { expires: new Date(1) } }));
+    for (const id of ids) {
+      await expect(compareAndSet(id, 'a', sessionOf('a'))).rejects.toMatchObject(missing);
+      expect(await get(id)).toBeUndefined();
+    }
+  });
+});
