@@ -40,10 +40,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
   const limits = (item: TransactionOptions | undefined): PutValueOptions => {
-    const given = item?.['ttl'];
-    // Like 0, the NaN that `Number()` makes of an unset value means no expiry.
-    if (Number.isNaN(given)) return {};
-    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: given }, optionNames);
+    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, optionNames);
     return ttl && ttl <= ttlMax ? { ttl } : {};
   };
   return {
@@ -100,4 +97,9 @@ function watchItems(db: ValueSpace, prefix: string, disposed: AbortSignal, callb
     // Has an effect only if the client was closed before the watch was established.
     void following.then(() => reject(new ClosedError()));
   });
+}
+
+/** Like 0, the NaN that `Number()` makes of an unset value means no expiry. */
+function zeroIfNaN(ttl: number | undefined): number | undefined {
+  return Number.isNaN(ttl) ? 0 : ttl;
 }
