@@ -1,6 +1,6 @@
 /** The calls that a simulated member's process serves, and the check that they release its memory. */
 import { type Clock, silentLogger } from '@quorate/base';
-import { parkedPaths } from '@quorate/proto';
+import { parkedPaths, services } from '@quorate/proto';
 import { type ByteBudget, CallGroup, callOverheadBytes, ServedCall } from '@quorate/rpc';
 
 export class MemberCalls {
@@ -50,6 +50,8 @@ export abstract class SimCall extends ServedCall {
   /** Runs the handler with its only request, once the budget admits it. */
   protected submit(request: unknown, sizeBytes: number): void {
     this.#requestBytes = sizeBytes;
-    this.admit(sizeBytes, sizeBytes, () => this.run(request));
+    // A leadership transfer is a fault, which must not strike after the faults have ended.
+    if (this.path === services.maintenance.methods.moveLeader.path) this.run(request);
+    else this.admit(sizeBytes, sizeBytes, () => this.run(request));
   }
 }
