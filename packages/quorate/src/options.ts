@@ -2,7 +2,7 @@
  * The options of `open`: their defaults, their validation, and the resulting member configuration.
  */
 import type { Clock, Logger, Meter } from '@quorate/base';
-import { normalizeOptions, type OptionTable, parseOptions } from '@quorate/client/internal';
+import { normalizeOptions, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
 import {
   type AutoCompaction,
   type InitialMember,
@@ -181,9 +181,20 @@ function parseLevel<Options extends object>(level: keyof typeof levels, given: O
 }
 
 function parseTuning(given: Tuning): Tuning {
-  const tuning = parseLevel('tuning', given);
+  const tuning = withoutBooleanLimits(parseLevel('tuning', given));
   if (!tuning.autoCompaction) return tuning;
   return { ...tuning, autoCompaction: normalizeOptions(tuning.autoCompaction, autoCompactionNames) };
+}
+
+/** The `false` of `isProduction && size` would be a limit of zero bytes. */
+function withoutBooleanLimits(given: Tuning): Tuning {
+  const tuning = { ...given };
+  for (const name of ['quotaBackendBytes', 'memoryBudgetBytes'] as const) {
+    if (typeof tuning[name] !== 'boolean') continue;
+    warnOnce(`${name} must be a number, not ${tuning[name]}; using the default`);
+    delete tuning[name];
+  }
+  return tuning;
 }
 
 function parseCluster(given: ClusterOptions): ClusterOptions {
@@ -251,9 +262,6 @@ function checkTuning(tuning: Tuning): void {
     throw new TypeError(
       `electionMs (${electionMs}) must be at least twice heartbeatMs (${heartbeatMs}); ten times is recommended`,
     );
-  // The `false` of `isProduction && size` would be a limit of zero bytes.
-  for (const name of ['quotaBackendBytes', 'memoryBudgetBytes'] as const)
-    if (typeof tuning[name] === 'boolean') throw new TypeError(`${name} must be a number, not ${tuning[name]}`);
   if (autoCompaction === undefined || autoCompaction === false) return;
   const { mode } = autoCompaction;
   const kept = mode === 'periodic' ? autoCompaction.periodMs : mode === 'revision' ? autoCompaction.revisions : 0;

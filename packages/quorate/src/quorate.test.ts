@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { Client, ClosedError } from '@quorate/client';
 import fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type OpenOptions, op, open, type Quorate, Session, TestClock } from './index.ts';
 import { logsOf } from './logger.ts';
 
@@ -269,8 +269,6 @@ test.each([
     'tuning has no option "snapshotcount"; it is called snapshotCount',
   ],
   [{ inMemory: true, tuning: { quotaBackendBytes: '1GB' } }, "quotaBackendBytes must be a number, not '1GB'"],
-  [{ inMemory: true, tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
-  [{ inMemory: true, tuning: { memoryBudgetBytes: false } }, 'memoryBudgetBytes must be a number, not false'],
   [{ inMemory: true, tuning: { heartbeatMs: -5 } }, 'heartbeatMs must be above 0, not -5'],
   [{ inMemory: true, tuning: { heartbeatMs: 600 } }, 'electionMs (1000) must be at least twice heartbeatMs (600)'],
   [
@@ -384,4 +382,13 @@ describe('closing', () => {
       { numRuns: 5 },
     );
   });
+});
+
+test('a boolean quota selects the default, with a warning', async () => {
+  const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  onTestFinished(() => warning.mockRestore());
+  await using db = await open({ inMemory: true, tuning: { quotaBackendBytes: false as never } });
+  await db.text.put('key', 'value');
+  expect(await db.text.get('key')).toBe('value');
+  expect(warning.mock.calls.map(([text]) => String(text))).toEqual([expect.stringContaining('using the default')]);
 });
