@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { Client, ClosedError } from '@quorate/client';
 import fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { type OpenOptions, op, open, type Quorate, Session, TestClock } from './index.ts';
 import { logsOf } from './logger.ts';
 
@@ -180,6 +180,12 @@ describe('process warnings without a logger', () => {
     process.on('warning', listener);
   });
   afterEach(() => void process.off('warning', listener));
+
+  test('warns of a boolean quota, and uses the default', async () => {
+    const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: false as never } });
+    await db.text.put('key', 'value');
+    await expect.poll(() => warned).toEqual(['quotaBackendBytes must be a number, not false; using the default']);
+  });
 
   test('warns when the store is filling up, with advice', async () => {
     const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: 1_000_000 } });
@@ -382,13 +388,4 @@ describe('closing', () => {
       { numRuns: 5 },
     );
   });
-});
-
-test('a boolean quota selects the default, with a warning', async () => {
-  const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
-  onTestFinished(() => warning.mockRestore());
-  await using db = await open({ inMemory: true, tuning: { quotaBackendBytes: false as never } });
-  await db.text.put('key', 'value');
-  expect(await db.text.get('key')).toBe('value');
-  expect(warning.mock.calls.map(([text]) => String(text))).toEqual([expect.stringContaining('using the default')]);
 });
