@@ -160,6 +160,7 @@ describe('names', () => {
       'pack-destination',
       'external-memory-accounted-in-global-limit',
       'heap-growing-percent',
+      'import',
       'max-old-space-size',
       'max-semi-space-size',
       'no-expose-wasm',
