@@ -37,7 +37,7 @@ const notNumbers = new Set(
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
   faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
-  onFailed cron timeZone missed userOf base waitForTimedOutHandlers`.split(/\s+/),
+  onFailed cron timeZone missed userOf base waitForTimedOutHandlers zone`.split(/\s+/),
 );
 
 /** These reject an unset value, whose default would select localhost or drop a condition. */

@@ -1,5 +1,5 @@
 /** The `cluster` options of `open`: membership and peer discovery, named after kvd's flags. */
-import type { OptionTable } from '@quorate/client/internal';
+import { type OptionTable, warnOnce } from '@quorate/client/internal';
 import { type HostLookup, peerFinder, reachableUrls } from '@quorate/runtime';
 import type { DiscoverySettings, Runtime } from '@quorate/server';
 import { type PeerTlsOptions, type PortOptions, peerTlsNames } from './ports.ts';
@@ -25,10 +25,15 @@ export interface DiscoveryOptions {
    */
   readonly voters?: number;
   /**
-   * Time in milliseconds that a voter may be disconnected before a client replaces it. Set it above
-   * the duration of a restart. Requires `voters`. Default: 60,000.
+   * Time in milliseconds that a voter may be disconnected, stalled or crash-looping before a client
+   * replaces it. Set it above the duration of a restart. Requires `voters`. Default: 60,000.
    */
   readonly voterGraceMs?: number;
+  /**
+   * This replica's failure domain, such as an availability zone or a rack. The seats are spread
+   * evenly over the zones. Requires `voters`. Default, and if empty: no zone.
+   */
+  readonly zone?: string | undefined;
   /**
    * Lets this member rejoin its cluster after losing its data. It returns as a learner, and becomes
    * a voter once it has caught up. Default: false.
@@ -81,12 +86,14 @@ const votersMax = 9;
 const voterGraceDefaultMs = 60_000;
 /** Members redial each other once per second, so a shorter absence means nothing. */
 const voterGraceMinMs = 2_000;
+const zoneLengthMax = 128;
 
 const discoveryNames: OptionTable<DiscoveryOptions> = {
   join: true,
   bootstrapExpect: 'number',
   voters: 'number',
   voterGraceMs: 'number',
+  zone: true,
   rejoinAfterDataLoss: 'flag',
   autoPromote: 'flag',
   initialAdvertisePeerUrls: true,
@@ -107,6 +114,7 @@ export const clusterNames: OptionTable<ClusterOptions> = {
 export function checkDiscovery(cluster: ClusterOptions): void {
   const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = cluster;
   checkVoters(cluster);
+  checkZone(cluster);
   if (join === undefined) {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
     if (bootstrapExpect !== 0) throw new TypeError('cluster.bootstrapExpect needs cluster.join, to find the members');
@@ -145,6 +153,19 @@ function checkVoters(cluster: ClusterOptions): void {
   if (implied !== undefined) throw new TypeError(`cluster.voters implies cluster.${implied}, which cannot be false`);
 }
 
+/** Only warns, because programs may pass an object with a `zone` of their own. */
+function checkZone(cluster: ClusterOptions): void {
+  const { zone = '', voters } = cluster;
+  if (zone === '') return;
+  if (voters === undefined) warnOnce('cluster.zone has no effect without cluster.voters');
+  else if (zoneOf(cluster) === undefined)
+    warnOnce(`cluster.zone must be a string of at most ${zoneLengthMax} characters; this replica has no zone`);
+}
+
+function zoneOf({ zone }: ClusterOptions): string | undefined {
+  return typeof zone === 'string' && zone !== '' && zone.length <= zoneLengthMax ? zone : undefined;
+}
+
 /**
  * Returns the options with the addresses that a member of a cluster advertises. With `join`,
  * `members` is this member alone.
@@ -167,7 +188,7 @@ export function discoverySettingsOf(cluster: ClusterOptions | undefined): Discov
   if (cluster?.voters !== undefined) {
     const { voters, voterGraceMs: graceMs = voterGraceDefaultMs } = cluster;
     const expected = state === 'existing' ? 0 : (cluster.bootstrapExpect ?? voters);
-    return { expected, rejoins: true, fleet: { voters, graceMs } };
+    return { expected, rejoins: true, fleet: { voters, graceMs, zone: zoneOf(cluster) } };
   }
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;

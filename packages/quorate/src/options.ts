@@ -244,7 +244,8 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
 /** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
 function checkNesting(level: keyof typeof levels, given: object): void {
   for (const name of Object.keys(given)) {
-    if (name in levels[level]) continue;
+    // An application's settings may have a `zone` of their own, so that one only gets a warning.
+    if (name in levels[level] || name === 'zone') continue;
     const right = Object.entries(levels).find(([, known]) => name in known)?.[0];
     if (right === undefined || (given[name as keyof object] ?? undefined) === undefined) continue;
     const location =

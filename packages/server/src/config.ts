@@ -29,8 +29,10 @@ export interface DiscoverySettings {
 export interface FleetSettings {
   /** Target number of voters. */
   readonly voters: number;
-  /** How long a voter may be disconnected before it is replaced. */
+  /** How long a voter may be absent before it is replaced. */
   readonly graceMs: number;
+  /** This replica's failure domain, if it has one. Never empty. */
+  readonly zone?: string | undefined;
 }
 
 /** `--auto-compaction-mode` and `--auto-compaction-retention`: how much history is retained. */
