@@ -14,6 +14,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
+  ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
