@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest';
+import { type Decision, decide } from './decide.ts';
 import { GroupKeys } from './keys.ts';
 import { defaultSettings, type GroupSettings, publicSettings } from './settings.ts';
 import { ModelMember, type Traits } from './testing/model-member.ts';
 import { ModelStore } from './testing/model-store.ts';
+import { GroupView } from './view.ts';
 
 const plain: Traits = { priority: 0, realm: '', servesBelow: false, spareFor: undefined };
 const tickMs = 50;
@@ -116,6 +118,19 @@ describe('decide', () => {
     }
     model.run(10_000);
     expect(model.roles).toBe('b');
+  });
+
+  test('does not acquire a vacant role during its backoff, although its view does not show the failure yet', () => {
+    const store = new ModelStore();
+    const keys = new GroupKeys('g');
+    store.put(keys.settings, publicSettings(defaultSettings));
+    new ModelMember(store, keys, 'a', plain).step(0);
+    const view = new GroupView(keys);
+    view.loaded(0);
+    for (const { kv } of store.events) view.put(kv, 0);
+    const decision = (isFailing: boolean): Decision => decide(view, { name: 'a', held: undefined, isFailing }, 60_000);
+
+    expect([decision(false), decision(true)]).toEqual([{ do: 'take', slot: 0 }, { do: 'nothing' }]);
   });
 
   test('backs off exponentially after program failures, and prefers other members', () => {

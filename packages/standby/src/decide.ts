@@ -27,6 +27,8 @@ export type Decision =
 export interface Me {
   readonly name: string;
   readonly held: { readonly slot: number; readonly token: number } | undefined;
+  /** Whether it is backing off after a failure. Its own record in the view may not say so yet. */
+  readonly isFailing: boolean;
 }
 
 /** Delay between the attempts of successively ranked candidates, which keeps them from racing. */
@@ -36,10 +38,10 @@ const failuresMax = 10;
 
 const nothing: Decision = { do: 'nothing' };
 
-export function decide(view: GroupView, { name, held }: Me, nowMs: number): Decision {
+export function decide(view: GroupView, { name, held, isFailing }: Me, nowMs: number): Decision {
   const { settings } = view;
   if (settings === undefined) return nothing;
-  if (held === undefined) return take({ view, settings, name, nowMs });
+  if (held === undefined) return take({ view, settings, name, nowMs }, isFailing);
   return keep({ view, settings, name, nowMs }, held);
 }
 
@@ -51,7 +53,7 @@ interface Situation {
 }
 
 /** Decides for a member that holds no role. */
-function take(situation: Situation): Decision {
+function take(situation: Situation, isFailing: boolean): Decision {
   const { view, settings, name, nowMs } = situation;
   const own = view.slotHeldBy(name);
   if (own !== undefined) {
@@ -63,7 +65,7 @@ function take(situation: Situation): Decision {
   const place = candidates.findIndex((candidate) => candidate.name === name);
   const slots = Array.from({ length: settings.actives }, (_, slot) => slot);
   const vacant = slots.filter((slot) => view.slot(slot).holder === undefined);
-  if (place < 0 || vacant.length === 0) return nothing;
+  if (isFailing || place < 0 || vacant.length === 0) return nothing;
   const free = vacant.filter((slot) => view.freeFromMs(slot, name) <= nowMs);
   const nextMs = Math.min(...vacant.filter((slot) => !free.includes(slot)).map((slot) => view.freeFromMs(slot, name)));
   const ours = free.find((slot) => view.slot(slot).last?.to === name);

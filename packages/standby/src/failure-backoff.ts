@@ -1,6 +1,6 @@
 /**
  * Exponential backoff after program failures. The count resets after a period of healthy operation.
- * Pure.
+ * A backoff always ends on time, whatever the program does during it. Pure.
  */
 import { type Backoff, backoffDelayMs } from '@quorate/base';
 
@@ -28,12 +28,12 @@ export class FailureBackoff {
 
   /** Records a start. The failure count resets if the program is still running at `provenMs`. */
   started(provenMs: number): void {
-    this.#nextMs = this.#failures === 0 ? Number.POSITIVE_INFINITY : provenMs;
+    if (this.#failing === undefined) this.#nextMs = this.#failures === 0 ? Number.POSITIVE_INFINITY : provenMs;
   }
 
   /** Records a requested stop. */
   stopped(): void {
-    this.#nextMs = Number.POSITIVE_INFINITY;
+    if (this.#failing === undefined) this.#nextMs = Number.POSITIVE_INFINITY;
   }
 
   failed(why: string, nowMs: number): void {

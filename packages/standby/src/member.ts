@@ -264,7 +264,8 @@ export class StandbyMember {
     }
     const followers = held === undefined ? [] : [...view.followers];
     if (settings !== undefined) this.#neighbors.follow([...neighborsIn(settings), ...followers]);
-    const decision = decide(view, { name: this.name, held }, clock.nowMs());
+    const isFailing = this.#backoff.failing !== undefined;
+    const decision = decide(view, { name: this.name, held, isFailing }, clock.nowMs());
     if (held !== undefined) {
       const untilMs = await this.#publishPhase(registration, held, decision);
       if (untilMs > clock.nowMs()) return Math.min(untilMs, this.#backoff.nextMs);

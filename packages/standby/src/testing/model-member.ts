@@ -154,7 +154,8 @@ export class ModelMember {
       return;
     }
     if (this.#backoff.advance(nowMs)) this.#write(lease);
-    const decision = decide(this.#view, { name: this.name, held: role }, nowMs);
+    const isFailing = this.#backoff.failing !== undefined;
+    const decision = decide(this.#view, { name: this.name, held: role, isFailing }, nowMs);
     if (decision.do === 'release' && role !== undefined) {
       role.stopping = { untilMs: nowMs + stopMs, to: decision.to, ordered: decision.why === 'switch' };
     }
@@ -179,6 +180,6 @@ export class ModelMember {
     this.#store.txn(releaseRole(author, this.#lastOf(role), this.#records()));
     this.#revision = this.#store.revision;
     this.role = undefined;
-    if (this.#backoff.failing === undefined) this.#backoff.stopped();
+    this.#backoff.stopped();
   }
 }
