@@ -57,6 +57,11 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
     return this.reserved;
   }
 
+  get hasRequestStream(): boolean {
+    const { kind } = this.method;
+    return kind === 'bidi' || kind === 'clientStream';
+  }
+
   /** Whether the call has yet to run its handler. */
   get isReceiving(): boolean {
     return this.state === 'receiving';

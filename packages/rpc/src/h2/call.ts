@@ -58,11 +58,6 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
     this.isGzip = head.isGzip;
   }
 
-  get hasRequestStream(): boolean {
-    const { kind } = this.method;
-    return kind === 'bidi' || kind === 'clientStream';
-  }
-
   // ---- call
 
   get peer(): string {

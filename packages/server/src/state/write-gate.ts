@@ -178,7 +178,7 @@ export class WriteGate {
   /** Returns a reply that counts `bytes` as in flight until it is used. */
   #counted(reply: Reply<unknown>, bytes: number): Reply<unknown> {
     this.#inFlightBytes += bytes;
-    return new ObservedReply(reply, () => {
+    return new NotifyingReply(reply, () => {
       this.#inFlightBytes -= bytes;
       // This runs during apply.
       if (this.#blocked.length > 0) this.#options.clock.soon(() => this.#unblock());
@@ -206,7 +206,7 @@ function isPlainPut({ put }: InternalRaftRequest): boolean {
 }
 
 /** Calls `onReply` before it passes on the response or error. */
-class ObservedReply implements Reply<unknown> {
+class NotifyingReply implements Reply<unknown> {
   readonly takesMessages: boolean;
   private readonly reply: Reply<unknown>;
   private readonly onReply: () => void;

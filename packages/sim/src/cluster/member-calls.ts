@@ -43,10 +43,6 @@ export abstract class SimCall extends ServedCall {
     return isParked ? this.#requestBytes + callOverheadBytes : 0;
   }
 
-  protected get hasRequestStream(): boolean {
-    return this.method.kind === 'bidi' || this.method.kind === 'clientStream';
-  }
-
   /** Runs the handler with its only request, once the budget admits it. */
   protected submit(request: unknown, sizeBytes: number): void {
     this.#requestBytes = sizeBytes;
