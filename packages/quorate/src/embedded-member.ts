@@ -4,11 +4,11 @@ import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@qu
 import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
 import {
+  type FleetMemberContext,
   type Member,
   MemberChannel,
   memberServices,
   type Replica,
-  type ReplicaHealth,
   type ReplicaStatus,
   type Runtime,
   type StartError,
@@ -31,12 +31,8 @@ export interface ReplicaContext {
   readonly onFatal: (error: unknown) => void;
   /** Called when the cluster rejects the member, for example because it was removed. */
   readonly onRejected: (error: StartError) => void;
-  /** Adds a fleet's hooks to the member's runtime. */
-  readonly runtime?: (base: Runtime) => Runtime;
-  /** Further methods for the member's peer port. */
-  readonly peerMethods?: readonly ServiceMethod[];
-  /** The health of the fleet's replica that runs the member. */
-  readonly health?: ReplicaHealth;
+  /** The replica of a fleet that runs the member. */
+  readonly fleet?: FleetMemberContext;
   /** Collects the member's own series. Default: the `meter` option. */
   readonly meter?: Meter;
   /** Whether a process of this host has already called `leave()`. */
@@ -68,17 +64,16 @@ export class EmbeddedMember implements Replica {
     const { platform, storage, logs, stop, broken } = context;
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
-    const { onFatal, onRejected, peerMethods } = context;
+    const { onFatal, onRejected, fleet } = context;
     const host = await storage.createRuntime(options, {
       logs,
       meter: context.meter ?? meter,
       onFatal,
       onRejected,
-      peerMethods,
+      peerMethods: fleet?.peerMethods,
     });
     const findPeers = findPeersOf(options.cluster, platform.lookup);
-    const plain = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
-    const base = context.runtime?.(plain) ?? plain;
+    const base = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
     const runtime = { ...base, problems: new Problems(base) };
     let server: MemberServer | undefined;
     let started: EmbeddedMember | undefined;
@@ -88,10 +83,11 @@ export class EmbeddedMember implements Replica {
         runtime,
         directories: storage.paths,
         meter,
-        replica: context.health,
+        replica: fleet?.health,
       });
       await server?.listen();
-      const member = await platform.startMember(config, runtime);
+      await fleet?.prepare(runtime);
+      const member = await platform.startMember(config, runtime, fleet?.host);
       started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });
       const known = published(member, context);
       await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);

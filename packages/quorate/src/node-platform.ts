@@ -59,7 +59,7 @@ export const nodePlatform: Platform = {
       clock: nodeClock,
       logger: logs.peers,
     }),
-  startMember: (config, runtime) => Member.start(config, runtime),
+  startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
 };
 
 const memoryStorage: ExclusiveStorage = {

@@ -7,6 +7,7 @@ import type { ServiceMethod } from '@quorate/rpc';
 import type { HostLookup } from '@quorate/runtime';
 import type {
   DirectoryLock,
+  FleetHost,
   Member,
   MemberConfig,
   OpenPeerChannel,
@@ -33,7 +34,7 @@ export interface Platform {
   ): Promise<SharedDirectory>;
   /** Returns the function that connects a replica of a fleet to the peer port of another. */
   peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
-  startMember(config: MemberConfig, runtime: Runtime): Promise<Member>;
+  startMember(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member>;
 }
 
 /** A locked data directory, or the memory of an in-memory member. It outlives its members. */

@@ -34,10 +34,11 @@ async function startFleetReplica(
       isLeaving,
       onWait,
       openChannel: platform.peerChannels(options, logs),
-      startMember: (member) => {
+      startMember: (fleet) => {
         memberMeter?.close();
         memberMeter = scopedMeter(meter);
-        return EmbeddedMember.start({ ...options, meter }, { ...context, ...member, meter: memberMeter });
+        const { stop, onRejected } = fleet;
+        return EmbeddedMember.start({ ...options, meter }, { ...context, fleet, stop, onRejected, meter: memberMeter });
       },
       onFatal,
     },

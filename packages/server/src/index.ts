@@ -19,6 +19,7 @@ export {
   requestTimeoutMs,
 } from './config.ts';
 export { Leadership } from './consensus/leadership.ts';
+export type { FleetHost } from './discovery/fleet-host.ts';
 export { standalonePeerUrl } from './discovery/lineage.ts';
 export { type FleetMemberContext, FleetReplica, type ReplicaHealth } from './fleet/fleet-replica.ts';
 export { fleetKeepalive, peerChannels } from './fleet/peer-channels.ts';

@@ -32,6 +32,7 @@ import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
 import { AbsenceTracker } from './discovery/absence-tracker.ts';
+import type { FleetHost } from './discovery/fleet-host.ts';
 import { JoinServer } from './discovery/join-server.ts';
 import { MembershipExecutor } from './discovery/membership-executor.ts';
 import { PeerLocator } from './discovery/peer-locator.ts';
@@ -62,6 +63,7 @@ import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
 import { type Booted, boot } from './start/bootstrap.ts';
+import { checkRunningMember } from './start/directory-check.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
@@ -134,20 +136,25 @@ export class Member implements MemberServices {
    * Opens or creates the data directory, connects to the peers and starts Raft. Resolves when the
    * member is running; use {@link published} to wait until the cluster knows its name and client
    * URLs. Throws StartError for invalid settings and CorruptionError for inconsistent data.
+   * `fleet` is the replica that runs the member, and is required with `DiscoverySettings.fleet`.
    */
-  static async start(config: MemberConfig, runtime: Runtime): Promise<Member> {
+  static async start(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member> {
     const walFailure = new Deferred<unknown>();
-    const booted = await boot(config, runtime, (error) => walFailure.resolve(error));
+    const booted = await boot(config, runtime, (error) => walFailure.resolve(error), fleet);
     // Term 1 holds only the bootstrap configuration.
     if (booted.hardState.term === 1 && booted.appliedIndex === 0) await markNewCluster(booted.backend);
-    const member = new Member(config, runtime, booted);
+    const member = new Member(config, runtime, booted, fleet);
     void walFailure.promise.then((error) => member.#fail(error, runtime));
     const layers = member.#layers;
     const absences = new AbsenceTracker(layers);
     const executor = new MembershipExecutor({ ...layers, changes: member.#changes }, member.cluster);
     const automation = { ...layers, absences, executor };
     await member.#run(booted, new JoinServer(automation));
-    const locator = new PeerLocator(layers, booted.identity, absences);
+    const locator = new PeerLocator(
+      { ...layers, checkNeighbors: (own, running) => checkRunningMember(own, running, layers) },
+      booted.identity,
+      absences,
+    );
     member.#legacyHistory.check();
     try {
       if (config.initialCorruptCheck) await member.#corruptionMonitor.checkBeforeServing();
@@ -158,13 +165,13 @@ export class Member implements MemberServices {
       await member.stop();
       throw error;
     }
-    const fleet = config.discovery?.fleet;
-    if (fleet !== undefined) runtime.fleet?.started(new SeatKeeper(automation, locator, booted.identity, fleet));
+    const settings = config.discovery?.fleet;
+    if (settings !== undefined) fleet?.started(new SeatKeeper(automation, locator, booted.identity, settings));
     return member;
   }
 
   /** Builds the layers from the bottom up. Tick listeners run in the order of construction. */
-  private constructor(config: MemberConfig, host: Runtime, booted: Booted) {
+  private constructor(config: MemberConfig, host: Runtime, booted: Booted, fleet: FleetHost | undefined) {
     const runtime: Runtime = { ...host, onFatal: (error) => this.#fail(error, host) };
     const { clock, logger, meter, peers, random, passwords, tokenSigner: signer, listThreads } = runtime;
     const { bcryptCost, electionMs, maxRequestBytes, maxTxnOps, warningApplyMs } = config;
@@ -262,7 +269,7 @@ export class Member implements MemberServices {
     this.elections = new ElectionServer(this.#recipes);
     this.#changes = new MembershipChanges(layers);
     consensus.node.changes.setGate(this.#changes);
-    this.cluster = new ClusterServer(layers, this.#changes);
+    this.cluster = new ClusterServer({ ...layers, fleet }, this.#changes);
     this.maintenance = new MaintenanceServer(layers, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });

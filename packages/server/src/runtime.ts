@@ -7,11 +7,10 @@ import type { Release } from '@quorate/apply';
 import type { BackendFactory, PinnedRows } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
-import type { BootstrapPeer, FleetStatusResponse, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
 import type { MemberMemory } from './common/member-memory.ts';
 import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
-import type { KnownMember, PeerIdentity, PeerTransport, RemoteInfo } from './peers/peer-transport.ts';
+import type { PeerTransport } from './peers/peer-transport.ts';
 
 /** Hashes and verifies passwords with bcrypt, off the serving thread. */
 export interface PasswordHasher {
@@ -73,47 +72,6 @@ export interface SpaceAdvice {
   readonly automatic: string;
 }
 
-/** A running member of the cluster, and the URL at which it responded. */
-export type FoundReplica = RemoteInfo & { readonly url: string };
-
-/** A running member, as seen by the replica of a fleet that runs it. */
-export interface SeatedMember {
-  readonly identity: PeerIdentity;
-  /** Whether the member has applied its promotion, and not yet its removal. */
-  readonly isVoter: boolean;
-  /** Returns the leader and the members from local state. */
-  view(): PeerSeatResponse;
-  /** Handles a replica's report. Only the leader confirms its response. */
-  report(request: PeerSeatRequest): Promise<PeerSeatResponse>;
-  /** Polls the addresses in `join`, and resolves with the other members that are running. */
-  search(): Promise<readonly FoundReplica[]>;
-}
-
-/** The replica of a fleet, as seen by the member that it starts. */
-export interface FleetHooks {
-  /** The cluster that the replica has served, or 0n if there is none yet. */
-  readonly clusterId: bigint;
-  /** Members that the leader of that cluster has confirmed. */
-  readonly knownMembers: readonly KnownMember[];
-  /** Peer URLs of that cluster's voters. */
-  readonly voterUrls: readonly string[];
-  /**
-   * Makes a replica without data report to the members that discovery found, oldest state first.
-   * `known` is what its directory says about its cluster.
-   */
-  found(members: readonly FoundReplica[], own: BootstrapPeer, known?: readonly KnownMember[]): void;
-  /**
-   * Resolves after the next report, with the member ID that the leader assigned (0n for none), or
-   * with the reason why no leader responded.
-   */
-  nextSeat(): Promise<bigint | string>;
-  /** Called once the directory of a replica without data durably names its cluster. */
-  recorded(): void;
-  started(member: SeatedMember): void;
-  /** Fetches the status of the fleet from its leader. Rejects with KvError or StatusError. */
-  status(): Promise<FleetStatusResponse>;
-}
-
 export interface Runtime {
   readonly clock: Clock;
   readonly random: Random;
@@ -127,8 +85,6 @@ export interface Runtime {
    * lookup fails.
    */
   readonly findPeers?: (() => Promise<readonly string[]>) | undefined;
-  /** Required with `DiscoverySettings.fleet`. */
-  readonly fleet?: FleetHooks | undefined;
   /** Cancels a startup that is waiting for other members. */
   readonly startSignal?: AbortSignal | undefined;
   /**

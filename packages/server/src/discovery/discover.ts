@@ -16,13 +16,14 @@ import type { DiscoverySettings, InitialMember, MemberConfig } from '../config.t
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
 import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
-import type { FleetHooks, FoundReplica, Runtime } from '../runtime.ts';
+import type { Runtime } from '../runtime.ts';
 import { type AgreementView, nextStep, type Promised } from './agreement.ts';
 import { type DiscoveryRecord, markNewReplica, readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
+import type { FleetHost } from './fleet-host.ts';
 import { InitialVoters } from './initial-voters.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { describeMember, foreignMemberMessage, isForeign } from './lineage.ts';
-import { PeerSearch, type SearchResult } from './peer-search.ts';
+import { type FoundReplica, PeerSearch, type SearchResult } from './peer-search.ts';
 import { sharesAddress } from './seat-rules.ts';
 import { WaitingLog } from './waiting-log.ts';
 
@@ -42,7 +43,7 @@ const joinTimeoutMs = 15_000;
  * Resolves once the member has an identity, without a timeout. Rejects with StartError if the
  * cluster rejects the member permanently, or with the abort reason of Runtime.startSignal.
  */
-export async function discover(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
+export async function discover(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<NewMember> {
   const { disk, random, peers } = runtime;
   if (peers.discovery === undefined || config.discovery === undefined) throw new StartError('this member has no peers');
   const stored = await readDiscoveryFile(disk);
@@ -50,7 +51,7 @@ export async function discover(config: MemberConfig, runtime: Runtime): Promise<
   const note = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
   // The incarnation must be durable before peers see it.
   await writeDiscoveryFile(disk, note);
-  return new Discovery(config, config.discovery, runtime, peers.discovery, note).run();
+  return new Discovery(config, config.discovery, runtime, peers.discovery, note, fleet).run();
 }
 
 /**
@@ -79,6 +80,7 @@ class Discovery {
   readonly #config: MemberConfig;
   readonly #settings: DiscoverySettings;
   readonly #runtime: Runtime;
+  readonly #fleet: FleetHost | undefined;
   readonly #names: SettingNames;
   readonly #peers: DiscoveryPeers;
   readonly #own: BootstrapPeer;
@@ -101,10 +103,12 @@ class Discovery {
     runtime: Runtime,
     peers: DiscoveryPeers,
     note: DiscoveryRecord,
+    fleet: FleetHost | undefined,
   ) {
     this.#config = config;
     this.#settings = settings;
     this.#runtime = runtime;
+    this.#fleet = fleet;
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
     this.#record = note;
@@ -127,7 +131,7 @@ class Discovery {
       const sighting = await this.#search.look([
         ...(this.#record.promised?.founding.founders ?? []),
         ...(this.#initialVoters?.recentlySeen ?? []),
-        { peerUrls: [...(this.#runtime.fleet?.voterUrls ?? [])] },
+        { peerUrls: [...(this.#fleet?.voterUrls() ?? [])] },
       ]);
       startSignal?.throwIfAborted();
       const { running } = sighting;
@@ -163,14 +167,14 @@ class Discovery {
 
   /** The cluster that this replica of a fleet belongs to, or 0n. */
   get #clusterId(): bigint {
-    return this.#record.clusterId ?? this.#runtime.fleet?.clusterId ?? 0n;
+    return this.#record.clusterId ?? this.#fleet?.confirmedCluster()?.clusterId ?? 0n;
   }
 
   /** The addresses in `join` may all belong to replicas without a seat, which then show the way. */
   #knownUrls(): string[] {
-    const { fleet } = this.#runtime;
+    const fleet = this.#fleet;
     if (fleet === undefined) return [];
-    return this.#clusterId === 0n ? this.#seen.flatMap(({ peerUrls }) => peerUrls) : [...fleet.voterUrls];
+    return this.#clusterId === 0n ? this.#seen.flatMap(({ peerUrls }) => peerUrls) : [...fleet.voterUrls()];
   }
 
   /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
@@ -260,7 +264,7 @@ class Discovery {
     this.#assertNewEnough(newest);
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
-    if (this.#runtime.fleet !== undefined) return this.#waitForSeat(this.#runtime.fleet, newest, running);
+    if (this.#fleet !== undefined) return this.#waitForSeat(this.#fleet, newest, running);
     const response = await this.#forwardToLeader(newest);
     if (typeof response === 'string') this.#waitFor(response);
     else if (response.final) throw new StartError(response.reason);
@@ -278,7 +282,7 @@ class Discovery {
 
   /** Waits until the leader assigns a member ID. Returns undefined if the leader is unreachable. */
   async #waitForSeat(
-    fleet: FleetHooks,
+    fleet: FleetHost,
     cluster: RemoteInfo,
     running: readonly FoundReplica[],
   ): Promise<NewMember | undefined> {
@@ -286,7 +290,7 @@ class Discovery {
     fleet.found(
       [...running].sort((a, b) => a.appliedIndex - b.appliedIndex),
       this.#own,
-      this.#record.knownMembers,
+      { clusterId: cluster.clusterId, members: this.#record.knownMembers ?? [] },
     );
     for (;;) {
       const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
@@ -295,7 +299,8 @@ class Discovery {
         return undefined;
       }
       if (this.#record.knownMembers === undefined) {
-        await this.#write({ ...this.#record, clusterId: cluster.clusterId, knownMembers: fleet.knownMembers });
+        const { clusterId, members: knownMembers } = fleet.confirmedCluster()!;
+        await this.#write({ ...this.#record, clusterId, knownMembers });
       }
       fleet.recorded();
       if (seat !== noMember) return this.#begin(cluster, seat);

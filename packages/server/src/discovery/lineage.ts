@@ -4,12 +4,18 @@
  */
 import { formatId, noMember } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
-import type { SettingNames } from '../common/setting-names.ts';
 import type { KnownMember, PeerIdentity } from '../peers/peer-transport.ts';
 
 /** A member, and the member list as it knows it. */
 export interface Lineage extends PeerIdentity {
   readonly members: readonly Pick<PeerMember, 'id' | 'peerUrls' | 'isLearner' | 'incarnation'>[];
+}
+
+/** What a replica of a fleet knows about its cluster. */
+export interface KnownCluster {
+  readonly clusterId: bigint;
+  /** Members that the cluster has had, which tell it from another one with the same ID. */
+  readonly members: readonly KnownMember[];
 }
 
 /**
@@ -60,16 +66,6 @@ export function canServe(member: Lineage & { readonly leader: bigint }): boolean
 
 export function describeMember({ url, clusterId }: Lineage & { readonly url: string }): string {
   return `${url} (cluster ${formatId(clusterId)})`;
-}
-
-/** Explains why a sole voter does not serve. `rival` describes a replica of the other cluster. */
-export function secondClusterText(rival: string, names: SettingNames): string {
-  return (
-    `the data directory holds a standalone store or a cluster of one member, but the ${names.settings} lead to another ` +
-    `cluster, at ${rival}. To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
-    'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
-    'replicas with cluster.join and cluster.voters'
-  );
 }
 
 /** A standalone member has never had a peer, so its own cluster could not have removed it. */

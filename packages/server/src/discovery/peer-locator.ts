@@ -4,23 +4,18 @@
  */
 import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
-import { settingNamesOf } from '../common/setting-names.ts';
-import { StartError } from '../common/start-error.ts';
 import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
-import type { FoundReplica } from '../runtime.ts';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
 import { ownUrlsOf } from './discover.ts';
-import {
-  canServe,
-  describeMember,
-  foreignMemberMessage,
-  isForeign,
-  type Lineage,
-  secondClusterText,
-} from './lineage.ts';
-import { PeerSearch } from './peer-search.ts';
+import { describeMember, foreignMemberMessage, isForeign, type Lineage } from './lineage.ts';
+import { type FoundReplica, PeerSearch } from './peer-search.ts';
 import { isUnexpectedlyAlone } from './start-settings.ts';
+
+export interface PeerLocatorOptions extends AbsenceTrackerOptions {
+  /** Stops the member if it must not serve next to the `running` members. */
+  readonly checkNeighbors: (own: Lineage, running: readonly FoundReplica[]) => void;
+}
 
 /** Delay between searches while a member is missing. */
 const searchBackoff: Backoff = { initialMs: 500, maxMs: 5_000 };
@@ -30,7 +25,7 @@ const intervalMs = 10_000;
 const aloneIntervalMs = 1_000;
 
 export class PeerLocator {
-  readonly #options: AbsenceTrackerOptions;
+  readonly #options: PeerLocatorOptions;
   readonly #identity: PeerIdentity;
   readonly #absences: AbsenceTracker;
   readonly #problems: Problems;
@@ -38,7 +33,7 @@ export class PeerLocator {
   #searchCount = 0;
   #search: Promise<readonly FoundReplica[]> | undefined;
 
-  constructor(options: AbsenceTrackerOptions, identity: PeerIdentity, absences: AbsenceTracker) {
+  constructor(options: PeerLocatorOptions, identity: PeerIdentity, absences: AbsenceTracker) {
     const { clock, logger, problems = new Problems({ clock, logger }) } = options.runtime;
     this.#options = options;
     this.#identity = identity;
@@ -82,8 +77,10 @@ export class PeerLocator {
     const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers }).look(others);
     if (!live.isServing || live.stopping) return [];
     const lineage = this.#lineage();
+    this.#options.checkNeighbors(lineage, running);
+    if (live.stopping) return [];
     const foreign = running.filter((member) => isForeign(lineage, member));
-    this.#reportForeign(lineage, foreign);
+    this.#reportForeign(foreign);
     const found = running.filter((member) => !foreign.includes(member) && member.memberId !== memberId);
     for (const member of found) peers.found?.(member.memberId, member.url);
     return found;
@@ -93,15 +90,7 @@ export class PeerLocator {
     return { ...this.#identity, members: this.#options.live.state.members.records() };
   }
 
-  #reportForeign(own: Lineage, foreign: readonly FoundReplica[]): void {
-    const { config, runtime } = this.#options;
-    const names = settingNamesOf(runtime);
-    const rival = foreign.find(canServe);
-    // That cluster would have stopped its startup, had it been reachable then.
-    if (rival !== undefined && isUnexpectedlyAlone(own, config)) {
-      runtime.onFatal(new StartError(secondClusterText(describeMember(rival), names)));
-      return;
-    }
+  #reportForeign(foreign: readonly FoundReplica[]): void {
     this.#problems.report(
       'foreign cluster',
       foreign[0] && {

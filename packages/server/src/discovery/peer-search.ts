@@ -5,8 +5,8 @@
  */
 import { noMember } from '@quorate/base';
 import type { BootstrapPeer, BootstrapState } from '@quorate/proto';
-import type { DiscoveryPeers, DiscoveryResponse } from '../peers/peer-transport.ts';
-import type { FoundReplica, Runtime } from '../runtime.ts';
+import type { DiscoveryPeers, DiscoveryResponse, RemoteInfo } from '../peers/peer-transport.ts';
+import type { Runtime } from '../runtime.ts';
 import type { Lineage } from './lineage.ts';
 
 /** A member that responded at `url`. */
@@ -14,6 +14,9 @@ export interface FoundMember extends Lineage {
   readonly url: string;
   readonly leader: bigint;
 }
+
+/** A running member, and the URL at which it responded. */
+export type FoundReplica = RemoteInfo & { readonly url: string };
 
 /** Result of one polling round. */
 export interface SearchResult {

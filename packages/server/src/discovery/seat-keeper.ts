@@ -9,11 +9,12 @@ import type { FleetSettings } from '../config.ts';
 import { caughtUp } from '../consensus/read-index.ts';
 import { sortedPeerUrls } from '../membership/peer-urls.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
-import type { FoundReplica, SeatedMember } from '../runtime.ts';
+import type { SeatedMember } from './fleet-host.ts';
 import { fleetStatusOf, seatlessInfoOf } from './fleet-status.ts';
 import type { JoinServerOptions } from './join-server.ts';
 import { descendsFrom } from './lineage.ts';
 import type { PeerLocator } from './peer-locator.ts';
+import type { FoundReplica } from './peer-search.ts';
 import { nextSeatStep, type SeatHolder, type SeatStep, type SeatView } from './seat-rules.ts';
 
 /** Interval between a replica's reports. */

@@ -3,8 +3,9 @@ import { ManualClock } from '@quorate/base/testing';
 import { BootstrapPeer, PeerMember, PeerSeatResponse } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
 import { memberDefaults } from '../config.ts';
+import type { FoundReplica } from '../discovery/peer-search.ts';
 import { failingChannel } from '../replica/movable-channel.ts';
-import type { FoundReplica, Runtime } from '../runtime.ts';
+import type { Runtime } from '../runtime.ts';
 import { FleetReplica, type FleetReplicaOptions } from './fleet-replica.ts';
 
 const own = BootstrapPeer.create({ name: 'b', peerUrls: ['http://b:2380'], incarnation: 20n });
@@ -40,11 +41,11 @@ function openReplica(
 test('leave() waits for the removal of a learner whose member is still starting', async () => {
   const clock = new ManualClock();
   const members = [voter];
-  const opening = openReplica(clock, members, ({ runtime, stop }) => {
+  const opening = openReplica(clock, members, async ({ prepare, host, stop }) => {
     const found = { clusterId: 7n, memberId: voter.id, url: voter.peerUrls[0], leader: voter.id, members };
-    const fleet = runtime({ disk: new MemoryDisk() } as unknown as Runtime).fleet!;
-    fleet.found([found as unknown as FoundReplica], own);
-    fleet.recorded();
+    await prepare({ disk: new MemoryDisk() } as unknown as Runtime);
+    host.found([found as unknown as FoundReplica], own, { clusterId: 7n, members: [] });
+    host.recorded();
     return unlessAborted(new Promise<never>(() => {}), stop);
   });
   const [replica] = await Promise.all([opening, clock.run(1_000)]);

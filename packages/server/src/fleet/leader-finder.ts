@@ -3,7 +3,8 @@ import { formatId, type MemberId, noMember } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Channel } from '@quorate/client/internal';
 import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
-import type { FoundReplica, SeatedMember } from '../runtime.ts';
+import type { SeatedMember } from '../discovery/fleet-host.ts';
+import type { FoundReplica } from '../discovery/peer-search.ts';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 
 /** Time to wait for one member before asking the next. */

@@ -53,6 +53,8 @@ export interface ClusterServerOptions {
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  /** The replica of a fleet that runs this member, if any. */
+  readonly fleet?: { status(): Promise<FleetStatusResponse> } | undefined;
 }
 
 export class ClusterServer {
@@ -87,8 +89,8 @@ export class ClusterServer {
 
   /** Describes the replicas of a fleet. A member without `voters` reports that it has no seats. */
   async fleetStatus(): Promise<FleetStatusResponse> {
-    const { runtime, headers } = this.#options;
-    return FleetStatusResponse.create({ ...(await runtime.fleet?.status()), header: headers.header(0) });
+    const { fleet, headers } = this.#options;
+    return FleetStatusResponse.create({ ...(await fleet?.status()), header: headers.header(0) });
   }
 
   /**

@@ -33,6 +33,7 @@ import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
 import { discover, type NewMember } from '../discovery/discover.ts';
 import { readDiscoveryFile, removeDiscoveryFile } from '../discovery/discovery-file.ts';
+import type { FleetHost } from '../discovery/fleet-host.ts';
 import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
@@ -66,11 +67,12 @@ export async function boot(
   config: MemberConfig,
   runtime: Runtime,
   onWalFailure: (error: unknown) => void,
+  fleet?: FleetHost,
 ): Promise<Booted> {
   const walOptions = { ...walOptionsOf(config, runtime), onFailure: onWalFailure };
   if (config.discovery?.fleet !== undefined) await finishRetirement(runtime, walDirectory);
   const restarted = (await Wal.exists(walOptions)) ? await bootFromData(config, runtime, walOptions) : undefined;
-  const booted = restarted ?? (await createMember(config, runtime, walOptions));
+  const booted = restarted ?? (await createMember(config, runtime, walOptions, fleet));
   await removeDiscoveryFile(runtime.disk);
   return booted;
 }
@@ -109,13 +111,16 @@ function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
   };
 }
 
-async function createMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
+async function createMember(
+  config: MemberConfig,
+  runtime: Runtime,
+  walOptions: WalOptions,
+  fleet: FleetHost | undefined,
+): Promise<Booted> {
   await checkDirectoryWithoutData(config, runtime);
   await refuseOrphanStore(runtime);
-  const { identity, founders: initialMembers } = await (config.discovery === undefined ? firstStart : discover)(
-    config,
-    runtime,
-  );
+  const { identity, founders: initialMembers } =
+    config.discovery === undefined ? await firstStart(config, runtime) : await discover(config, runtime, fleet);
   const { memberId, clusterId } = identity;
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);

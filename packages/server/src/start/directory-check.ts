@@ -10,9 +10,14 @@ import { isSoleVoter, isStandalone, type Lineage } from '../discovery/lineage.ts
 import { PeerSearch, searchTimeoutMs } from '../discovery/peer-search.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import { type Directory, decideStart, dependsOnNeighbors, type Neighbors, noNeighbors } from './directory-rules.ts';
-import { assertOwnIdentity } from './identity-check.ts';
-import { checkStillMember } from './join.ts';
+import {
+  type Directory,
+  decideStart,
+  decideToContinue,
+  dependsOnNeighbors,
+  type Neighbors,
+  noNeighbors,
+} from './directory-rules.ts';
 
 /** What a member's files say about its cluster. */
 export interface StoredMember {
@@ -41,20 +46,31 @@ export async function checkMemberDirectory(
   runtime: Runtime,
 ): Promise<'start' | 'retire'> {
   const { identity, appliedIndex } = stored;
-  // The replicas of a fleet are interchangeable, and survive their removal.
-  if (config.discovery?.fleet === undefined) {
-    assertOwnIdentity(config, stored.members.map(memberOf), identity.memberId);
-    const isListed = stored.members.some(({ id }) => id === identity.memberId);
-    if (config.discovery !== undefined && isListed) await checkStillMember(runtime, { ...identity, appliedIndex });
-  }
-  const members = latestMembers(stored);
-  const own = { ...identity, members };
+  const own = { ...identity, members: latestMembers(stored) };
+  const directory = {
+    kind: 'member',
+    ...own,
+    stored: { members: stored.members.map(memberOf), appliedIndex },
+  } as const;
+  // A directory that is rejected anyway must not announce an identity that another process may own.
+  const early = decideStart(directory, config, noNeighbors, settingNamesOf(runtime));
+  if (early.at === 'reject') throw new StartError(early.reason);
   // Announcing before polling ensures that of two conflicting startups, one sees the other.
   const startupId = randomId(runtime.random);
   runtime.peers.discovery?.announce({ ...own, startupId });
-  const neighbors = dependsOnNeighbors(own, config) ? await findNeighbors(own, config, runtime) : noNeighbors;
+  const neighbors = dependsOnNeighbors(directory, config) ? await findNeighbors(own, config, runtime) : noNeighbors;
   const starting = neighbors.starting.filter((member) => member.startupId !== startupId);
-  return enforce({ kind: 'member', ...own }, config, { ...neighbors, starting }, runtime);
+  return enforce(directory, config, { ...neighbors, starting }, runtime);
+}
+
+/** Stops a running member that must not serve next to the `running` members. */
+export function checkRunningMember(
+  own: Lineage,
+  running: Neighbors['running'],
+  { config, runtime }: { readonly config: MemberConfig; readonly runtime: Runtime },
+): void {
+  const decision = decideToContinue(own, config, running, settingNamesOf(runtime));
+  if (decision.at === 'reject') runtime.onFatal(new StartError(decision.reason));
 }
 
 function enforce(

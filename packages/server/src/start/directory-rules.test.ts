@@ -1,11 +1,17 @@
-import { BootstrapPeer, BootstrapState, PeerMember } from '@quorate/proto';
+import { BootstrapPeer, BootstrapState, Member, PeerMember } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { kvdSettingNames } from '../common/setting-names.ts';
 import { memberDefaults } from '../config.ts';
 import { type Lineage, standalonePeerUrl } from '../discovery/lineage.ts';
+import type { FoundReplica } from '../discovery/peer-search.ts';
 import type { StartSettings } from '../discovery/start-settings.ts';
-import type { FoundReplica } from '../runtime.ts';
-import { decideStart, dependsOnNeighbors, type Neighbors, noNeighbors } from './directory-rules.ts';
+import {
+  decideStart,
+  dependsOnNeighbors,
+  type MemberDirectory,
+  type Neighbors,
+  noNeighbors,
+} from './directory-rules.ts';
 
 const urlOf = (id: bigint): string => `http://h${id}:2380`;
 const member = (id: bigint): PeerMember => PeerMember.create({ id, peerUrls: [urlOf(id)], incarnation: 10n + id });
@@ -29,9 +35,14 @@ function running(more: Partial<FoundReplica> = {}): FoundReplica {
   return { ...identity, ...view, url: urlOf(5n), ...more };
 }
 
+function directoryOf(own: Lineage): MemberDirectory {
+  const members = own.members.map(({ id }) => Member.create({ id }));
+  return { kind: 'member', ...own, stored: { members, appliedIndex: 9 } };
+}
+
 function decide(own: Lineage, given: StartSettings, neighbors: Partial<Neighbors> = {}): string {
-  const found = dependsOnNeighbors(own, given) ? { ...noNeighbors, ...neighbors } : noNeighbors;
-  const decision = decideStart({ kind: 'member', ...own }, given, found, kvdSettingNames);
+  const found = dependsOnNeighbors(directoryOf(own), given) ? { ...noNeighbors, ...neighbors } : noNeighbors;
+  const decision = decideStart(directoryOf(own), given, found, kvdSettingNames);
   return decision.at === 'reject' ? decision.reason : decision.at;
 }
 
@@ -72,9 +83,9 @@ test('an embedded member does not serve alone next to a cluster that its new pee
 });
 
 test('an ordinary restart polls no peer', () => {
-  expect(dependsOnNeighbors(soleVoter, fleet(1n, 1))).toBe(false);
-  expect(dependsOnNeighbors(voter, fleet())).toBe(false);
-  expect(dependsOnNeighbors(soleVoter, settings([1n]))).toBe(false);
+  expect(dependsOnNeighbors(directoryOf(soleVoter), fleet(1n, 1))).toBe(false);
+  expect(dependsOnNeighbors(directoryOf(voter), fleet())).toBe(false);
+  expect(dependsOnNeighbors(directoryOf(soleVoter), settings([1n]))).toBe(false);
 });
 
 test('a copy sets its data aside only while the original is in a working cluster of several voters', () => {
@@ -106,4 +117,15 @@ test('refuses to restart if the configured peers all belong to another cluster',
   expect(restart(running())).toMatch(
     /the data directory belongs to member 1 of cluster 7, but http:\/\/h5:2380 belongs to cluster 8; give this member its own --data-dir.*imported from etcd/,
   );
+});
+
+test('refuses to restart if and only if the cluster has removed the member', () => {
+  const given = settings([1n], { discovery: { expected: 3, rejoins: false } });
+  const restart = (...members: FoundReplica[]): string => decide(voter, given, { running: members });
+  const peer = running({ ...voter, memberId: 2n, incarnation: 12n });
+  const without = { ...peer, members: voter.members.slice(1) };
+  expect([restart(), restart(peer), restart({ ...without, clusterId: 8n })]).toEqual(['start', 'start', 'start']);
+  // A lagging peer may not know the member yet, and a new peer has an empty member list.
+  expect(restart({ ...without, appliedIndex: 8 }, { ...peer, members: [] })).toBe('start');
+  expect(restart(peer, without)).toContain('permanently removed');
 });

@@ -1,18 +1,11 @@
 /**
- * Decides whether a data directory may start with the given settings, so that it never serves a
- * second cluster. The table in docs/clusters.md lists the outcomes.
+ * The one place that decides whether a data directory may serve, at startup and while its member
+ * runs, so that it never serves a second cluster. The table in docs/clusters.md lists the outcomes.
  */
 import { formatId } from '@quorate/base';
+import type { Member } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
-import {
-  canServe,
-  describeMember,
-  isForeign,
-  isSoleVoter,
-  isStandalone,
-  type Lineage,
-  secondClusterText,
-} from '../discovery/lineage.ts';
+import { canServe, describeMember, isForeign, isSoleVoter, isStandalone, type Lineage } from '../discovery/lineage.ts';
 import type { FoundMember, SearchResult } from '../discovery/peer-search.ts';
 import {
   isCreatedWith,
@@ -21,13 +14,23 @@ import {
   isUnexpectedlyAlone,
   type StartSettings,
 } from '../discovery/start-settings.ts';
+import { rejectedMemberError } from '../membership/peer-admission.ts';
+import { PeerRejection } from '../peers/peer-transport.ts';
+import { identityMismatch } from './identity-check.ts';
 
 /** What a data directory holds. */
 export type Directory =
   | { readonly kind: 'empty' }
   /** It has no data, but belongs to a cluster or has promised to bootstrap one. */
   | { readonly kind: 'seatless' }
-  | ({ readonly kind: 'member' } & Lineage);
+  | MemberDirectory;
+
+/** The directory of a member. Its `members` include the changes in the log. */
+export interface MemberDirectory extends Lineage {
+  readonly kind: 'member';
+  /** The member list in the store, and the index at which it is. */
+  readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
+}
 
 /** The other processes at the addresses that the settings and the directory name. */
 export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
@@ -43,8 +46,9 @@ export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 const start: StartDecision = { at: 'start' };
 
 /** Whether {@link decideStart} depends on the neighbors. An ordinary restart waits for none. */
-export function dependsOnNeighbors(own: Lineage, settings: StartSettings): boolean {
+export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
   if (settings.embedded === 'standalone') return false;
+  if (mayMissRemoval(own, settings)) return true;
   return hasMoved(own, settings) || isReconfigured(own, settings) || isUnexpectedlyAlone(own, settings);
 }
 
@@ -63,11 +67,53 @@ export function decideStart(
     );
   }
   return (
+    checkOwner(directory, settings) ??
+    checkRemoval(directory, settings, neighbors, names) ??
     checkSettings(directory, settings, names) ??
     checkCopies(directory, settings, neighbors, names) ??
     checkOtherClusters(directory, settings, neighbors, names) ??
     warnOfIgnoredSettings(directory, settings, names)
   );
+}
+
+/** Decides whether a running member may go on, after it has polled the addresses of its peers. */
+export function decideToContinue(
+  own: Lineage,
+  settings: StartSettings,
+  running: Neighbors['running'],
+  names: SettingNames,
+): StartDecision {
+  // That cluster would have stopped its startup, had it been reachable then.
+  const rival = running.find((member) => isForeign(own, member) && canServe(member));
+  if (rival === undefined || !isUnexpectedlyAlone(own, settings)) return start;
+  return reject(secondClusterText(describeMember(rival), names));
+}
+
+/** The replicas of a fleet are interchangeable, so any of them may use any directory. */
+function checkOwner({ stored, memberId }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
+  const mismatch = isFleet(settings) ? undefined : identityMismatch(settings, stored.members, memberId);
+  return mismatch === undefined ? undefined : reject(mismatch);
+}
+
+/** Covers a removed member whose known peers are all gone too, and so cannot notify it. */
+function checkRemoval(
+  own: MemberDirectory,
+  settings: StartSettings,
+  { running }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const later = running.filter(
+    ({ clusterId, appliedIndex, members }) =>
+      clusterId === own.clusterId && appliedIndex >= own.stored.appliedIndex && members.length > 0,
+  );
+  const isRemoved = later.some(({ members }) => !members.some(({ id }) => id === own.memberId));
+  if (!isRemoved || !mayMissRemoval(own, settings)) return undefined;
+  return reject(rejectedMemberError(own.memberId, PeerRejection.removed, names).message);
+}
+
+/** A replica of a fleet survives its removal, which it learns of from the leader. */
+function mayMissRemoval({ stored, memberId }: MemberDirectory, settings: StartSettings): boolean {
+  return settings.discovery !== undefined && !isFleet(settings) && stored.members.some(({ id }) => id === memberId);
 }
 
 function checkSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision | undefined {
@@ -149,6 +195,16 @@ function warnOfIgnoredSettings(own: Lineage, settings: StartSettings, names: Set
 const growthAdvice =
   'To grow it and keep its data, stop the other replicas and empty their directories, in case they have bootstrapped a ' +
   'cluster without it. Then open all replicas with cluster.join and cluster.voters, this one first';
+
+/** Explains why a sole voter does not serve. `rival` describes a replica of the other cluster. */
+function secondClusterText(rival: string, names: SettingNames): string {
+  return (
+    `the data directory holds a standalone store or a cluster of one member, but the ${names.settings} lead to another ` +
+    `cluster, at ${rival}. To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
+    'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
+    'replicas with cluster.join and cluster.voters'
+  );
+}
 
 /** Whether the member starts at another address than the one that the cluster knows it by. */
 function hasMoved({ memberId, members }: Lineage, { name, initialCluster, forceNewCluster }: StartSettings): boolean {

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import { checkPeersBeforeBootstrap, checkStillMember, findCluster } from './join.ts';
+import { checkPeersBeforeBootstrap, findCluster } from './join.ts';
 
 const config: MemberConfig = {
   ...memberDefaults,
@@ -120,21 +120,4 @@ describe('an initial member', () => {
     // The old voter alone is a quorum, and so are two new members at the learners' addresses.
     await expect(recreate(true)).rejects.toThrow(/^cluster ID mismatch/);
   });
-});
-
-test('refuses to restart if and only if the cluster has removed the member', async () => {
-  const urls = ['http://a:1', 'http://b:1'];
-  const restart = (responses: Record<string, RemoteInfo>): Promise<void> => {
-    const runtime = { ...world(responses).runtime, findPeers: () => Promise.resolve(urls) };
-    return checkStillMember(runtime, { clusterId: 7n, memberId: 3n, appliedIndex: 10 });
-  };
-  const without = all.slice(0, 2);
-  await restart({});
-  await restart({ 'http://a:1': info() });
-  // A lagging peer may not know the member yet, and a new peer has an empty member list.
-  await restart({ 'http://a:1': info({ members: without, appliedIndex: 9 }), 'http://b:1': info({ members: [] }) });
-  await restart({ 'http://a:1': info({ members: without, clusterId: 8n }) });
-  await expect(restart({ 'http://a:1': info(), 'http://b:1': info({ members: without }) })).rejects.toThrow(
-    'permanently removed',
-  );
 });

@@ -1,7 +1,7 @@
 /**
  * Checks the configuration against the peers at startup. A member without data learns whether the
- * cluster is already running, whether its settings match, and its ID. A member with data checks
- * that it was not removed. A misconfigured member fails without changing anything.
+ * cluster is already running, whether its settings match, and its ID. A misconfigured
+ * member fails without changing anything.
  * Error texts follow etcd where it has them (server/etcdserver/bootstrap.go, cluster_util.go).
  */
 
@@ -137,24 +137,6 @@ function isPredecessor(members: readonly PeerMember[], config: MemberConfig): bo
   return members.length === initialCluster.length && initialCluster.every(isReplaced);
 }
 
-/**
- * Rejects with StartError if this member was removed while it was down. This covers the case in
- * which all peers that it knows are gone too and cannot notify it. `appliedIndex` is an index at
- * which the local member list still includes this member.
- */
-export async function checkStillMember(
-  runtime: Runtime,
-  { clusterId, memberId, appliedIndex }: Identity & { readonly appliedIndex: number },
-): Promise<void> {
-  const names = settingNamesOf(runtime);
-  const urls = await runtime.findPeers?.().catch(() => []);
-  for (const { info } of await fetchInfosAt(urls ?? [], runtime)) {
-    const isLater = info.clusterId === clusterId && info.appliedIndex >= appliedIndex && info.members.length > 0;
-    if (isLater && !info.members.some(({ id }) => id === memberId))
-      throw rejectedMemberError(memberId, PeerRejection.removed, names);
-  }
-}
-
 /** Returns this member's entry in `--initial-cluster`. Throws StartError if there is none. */
 export function ownMemberOrThrow(config: MemberConfig): InitialMember {
   const own = config.initialCluster.find((member) => member.name === config.name);
@@ -170,20 +152,8 @@ interface PeerResponse {
 }
 
 /** Fetches cluster information from the configured peers, and appends each failure to `reasons`. */
-function fetchPeerInfos(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
-  const others = config.initialCluster.filter((member) => member.name !== config.name);
-  return fetchInfosAt(
-    others.flatMap((member) => member.peerUrls),
-    runtime,
-    reasons,
-  );
-}
-
-async function fetchInfosAt(
-  urls: readonly string[],
-  runtime: Runtime,
-  reasons: string[] = [],
-): Promise<PeerResponse[]> {
+async function fetchPeerInfos(config: MemberConfig, runtime: Runtime, reasons: string[]): Promise<PeerResponse[]> {
+  const urls = config.initialCluster.flatMap(({ name, peerUrls }) => (name === config.name ? [] : peerUrls));
   const send = (url: string): Promise<PeerResponse | undefined> =>
     runtime.peers.fetchInfo(url, responseTimeoutMs).then(
       (info) => ({ url, info }),

@@ -4,7 +4,14 @@
  */
 import type { Clock, Random } from '@quorate/base';
 import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
-import { fleetKeepalive, Member, type MemberConfig, memberDefaults, type Runtime } from '@quorate/server';
+import {
+  type FleetHost,
+  fleetKeepalive,
+  Member,
+  type MemberConfig,
+  memberDefaults,
+  type Runtime,
+} from '@quorate/server';
 import { type Platform, type Storage, standaloneTransport } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -56,7 +63,7 @@ export function simPlatform(options: SimPlatformOptions): Platform {
           explain: (reason) => reason,
         });
       },
-    startMember: (config, runtime) => startMember(config, runtime, options),
+    startMember: (config, runtime, fleet) => startMember(config, runtime, fleet, options),
   };
 }
 
@@ -78,7 +85,12 @@ export function simStorage(options: SimPlatformOptions): Storage {
   };
 }
 
-async function startMember(config: MemberConfig, runtime: Runtime, options: SimPlatformOptions): Promise<Member> {
+async function startMember(
+  config: MemberConfig,
+  runtime: Runtime,
+  fleet: FleetHost | undefined,
+  options: SimPlatformOptions,
+): Promise<Member> {
   const { cluster, onMember } = options;
   const host = options.host();
   // The seed also draws settings for which `open` has no option.
@@ -91,7 +103,7 @@ async function startMember(config: MemberConfig, runtime: Runtime, options: SimP
     host.setMember(undefined);
     return disconnect();
   };
-  const member = await Member.start({ ...config, ...Object.fromEntries(drawn) }, runtime);
+  const member = await Member.start({ ...config, ...Object.fromEntries(drawn) }, runtime, fleet);
   if (onMember === undefined || !host.process.alive) return member;
   onMember(member);
   host.setMember(member);
