@@ -13,6 +13,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
+  ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],

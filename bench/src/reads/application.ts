@@ -1,10 +1,11 @@
-/** An application process of the `reads` benchmark. It runs the {@link Commands} of its parent. */
+/** A process of the `reads` and `busy` benchmarks. It runs the {@link Commands} of its parent. */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { type Meter, silentMeter } from '@quorate/base';
 import type { Store as SessionStore } from 'express-session';
 import { Histogram } from '../load/histogram.ts';
-import type { Commands, Operation, Store, Turn, TurnResult } from './protocol.ts';
+import { block, occupyPool, runTasks } from './application-work.ts';
+import type { Commands, Operation, PacedResult, PacedTurn, Store, Turn, TurnResult } from './protocol.ts';
 import { RedisSessions, serveSessions } from './session-service.ts';
 
 interface Database {
@@ -15,6 +16,7 @@ interface Database {
   get(key: string): Promise<unknown>;
   getSerializable(key: string): Promise<unknown>;
   put(key: string, value: string): Promise<unknown>;
+  term(): Promise<number>;
 }
 
 const keys = Array.from({ length: 10_000 }, (_, i) => String(i).padStart(8, '0'));
@@ -25,8 +27,11 @@ const backgroundReadMs = 5;
 const leaseWaitMsMax = 60_000;
 /** Serializable reads need no I/O, so their loop must yield for the member to keep running. */
 const callsPerYield = 1_000;
+const pauseMsMax = 40;
 
+const connectingMs = performance.now();
 const opened = connect(JSON.parse(process.argv[2]!) as Store);
+const startupMs = opened.then(() => performance.now() - connectingMs);
 let background: { isOver: boolean } | undefined;
 
 const commands: Commands = {
@@ -47,6 +52,12 @@ const commands: Commands = {
       if (performance.now() - startedMs > leaseWaitMsMax) throw new Error('the member got no read lease');
   },
   run: async (turn) => run(await opened, turn),
+  runPaced: async (turn) => runPaced(await opened, turn),
+  block: async (durationMs) => block(durationMs),
+  fillPool: async (durationMs) => void setTimeout(occupyPool(), durationMs),
+  term: async () => (await opened).term(),
+  startupMs: () => startupMs,
+  residentBytes: async () => process.memoryUsage.rss(),
 };
 
 process.on('message', async ([name, argument]: [keyof Commands, never]) => {
@@ -67,6 +78,7 @@ async function connect(store: Store): Promise<Database> {
       get,
       getSerializable: get,
       put: (key, text) => redis.set(key, text),
+      term: async () => 0,
     };
   }
   const load = (path: string): Promise<unknown> => import(pathToFileURL(`${store.library}/${path}`).href);
@@ -74,7 +86,7 @@ async function connect(store: Store): Promise<Database> {
   const recipe = (await load('recipes/dist/express-session.js')) as typeof import('@quorate/recipes/express-session');
   const gauges = new Map<string, () => number>();
   const meter: Meter = { ...silentMeter, observedGauge: ({ name }, read) => void gauges.set(name, read) };
-  const db = await open({ ...store.options, meter });
+  const db = await open(store.options.localReads === true ? { ...store.options, meter } : store.options);
   return {
     get lacksLease() {
       return store.options.localReads === true && gauges.get('quorate_read_lease_held')!() === 0;
@@ -86,6 +98,7 @@ async function connect(store: Store): Promise<Database> {
     get: (key) => db.text.get(key),
     getSerializable: (key) => db.kv.get(key, { serializable: true }),
     put: (key, text) => db.text.put(key, text),
+    term: async () => Number((await db.maintenance.status()).raftTerm),
   };
 }
 
@@ -96,9 +109,9 @@ async function readUntilOver(db: Database, load: { readonly isOver: boolean }): 
   }
 }
 
-async function run(db: Database, { operation, callers, durationMs }: Turn): Promise<TurnResult> {
+async function run(db: Database, { operation, callers, durationMs, valueBytes }: Turn): Promise<TurnResult> {
   const latencies = new Histogram();
-  const call = callOf(db, operation, latencies);
+  const call = callOf(db, operation, latencies, valueBytes === undefined ? value : 'v'.repeat(valueBytes));
   const startedMs = performance.now();
   let calls = 0;
   let isOver = false;
@@ -117,11 +130,31 @@ async function run(db: Database, { operation, callers, durationMs }: Turn): Prom
   return { perSecond, p99Ms: latencies.percentileMs(0.99), maxMs: latencies.maxMs };
 }
 
-function callOf(db: Database, operation: Operation, latencies: Histogram): () => Promise<unknown> {
+async function runPaced(db: Database, { durationMs, taskMs }: PacedTurn): Promise<PacedResult> {
+  const untilMs = performance.now() + durationMs;
+  const meanMsOf = async (call: (key: string) => Promise<unknown>): Promise<number> => {
+    const latencies = new Histogram();
+    while (performance.now() < untilMs) {
+      const startedMs = performance.now();
+      await call(randomKey(keys.length));
+      latencies.record(performance.now() - startedMs);
+      await sleep(Math.random() * pauseMsMax);
+    }
+    return latencies.meanMs;
+  };
+  const [getMeanMs, putMeanMs] = await Promise.all([
+    meanMsOf((key) => db.get(key)),
+    meanMsOf((key) => db.put(key, value)),
+    taskMs > 0 && runTasks(taskMs, untilMs),
+  ]);
+  return { getMeanMs, putMeanMs };
+}
+
+function callOf(db: Database, operation: Operation, latencies: Histogram, text: string): () => Promise<unknown> {
   const get = (): Promise<unknown> => db.get(randomKey(keys.length));
   const put = async (): Promise<void> => {
     const startedMs = performance.now();
-    await db.put(randomKey(keys.length), value);
+    await db.put(randomKey(keys.length), text);
     latencies.record(performance.now() - startedMs);
   };
   const mixed = (): Promise<unknown> => (Math.random() < putShare ? put() : get());

@@ -1,4 +1,4 @@
-/** Three application processes and their store, as the `reads` benchmark drives them. */
+/** Three application processes and their store, for the `reads` and `busy` benchmarks. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -11,6 +11,7 @@ export interface DeploymentOptions {
    */
   readonly checkout?: string;
   readonly localReads?: boolean;
+  readonly thread?: boolean;
   readonly directory: string;
   /** The first of three ports. */
   readonly port: number;
@@ -51,7 +52,7 @@ export class Deployment {
     this.#redis = redis;
   }
 
-  static async start({ checkout, localReads = false, directory, port }: DeploymentOptions): Promise<Deployment> {
+  static async start({ checkout, localReads, thread, directory, port }: DeploymentOptions): Promise<Deployment> {
     const names = ['m1', 'm2', 'm3'];
     rmSync(directory, { recursive: true, force: true });
     if (checkout === undefined) {
@@ -62,7 +63,7 @@ export class Deployment {
     if (!existsSync(join(library, 'quorate', 'dist', 'index.js')))
       throw new Error(`${checkout} is not a built checkout; run "npm run setup" there`);
     const members = Object.fromEntries(names.map((name, i) => [name, `http://127.0.0.1:${port + i}`]));
-    const common = { cluster: { members }, ...(localReads ? { localReads } : {}) };
+    const common = { cluster: { members }, ...(localReads ? { localReads } : {}), ...(thread ? { thread } : {}) };
     const stores = names.map((name) => ({ library, options: { ...common, name, dataDir: join(directory, name) } }));
     return new Deployment(stores, directory);
   }

@@ -1,4 +1,4 @@
-/** The messages between the `reads` benchmark and its application processes. */
+/** The messages between the `reads` and `busy` benchmarks and their application processes. */
 import type { OpenOptions } from 'quorate';
 
 /** The store of a process: a Redis server, or a member embedded with one checkout's library. */
@@ -11,6 +11,20 @@ export interface Turn {
   readonly operation: Operation;
   readonly callers: number;
   readonly durationMs: number;
+  /** Size of the values that puts write. Defaults to 256. */
+  readonly valueBytes?: number;
+}
+
+/** One reader and one writer that pause between calls, in a process that also runs other tasks. */
+export interface PacedTurn {
+  readonly durationMs: number;
+  /** Duration of each synchronous task, or 0 for an idle application. */
+  readonly taskMs: number;
+}
+
+export interface PacedResult {
+  readonly getMeanMs: number;
+  readonly putMeanMs: number;
 }
 
 export interface TurnResult {
@@ -32,4 +46,14 @@ export interface Commands {
    */
   keepReading(isOn: boolean): Promise<void>;
   run(turn: Turn): Promise<TurnResult>;
+  runPaced(turn: PacedTurn): Promise<PacedResult>;
+  /** Blocks the event loop. */
+  block(durationMs: number): Promise<void>;
+  /** Occupies all threads of libuv's pool, and returns without waiting for their release. */
+  fillPool(durationMs: number): Promise<void>;
+  /** Returns the Raft term, or 0 for Redis. */
+  term(): Promise<number>;
+  /** Returns how long it took to load the library and open the store. */
+  startupMs(): Promise<number>;
+  residentBytes(): Promise<number>;
 }
