@@ -6,7 +6,7 @@
  */
 import { lookup as systemLookup } from 'node:dns';
 import { Resolver } from 'node:dns/promises';
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { hostname, networkInterfaces, platform } from 'node:os';
 import {
@@ -46,7 +46,8 @@ export class HostNames {
   constructor(sources: Partial<NameSources> = {}) {
     this.#sources = {
       resolver: sources.resolver ?? new Resolver({ timeout: queryTimeoutMs, tries: 2 }),
-      readFile: sources.readFile ?? ((path) => readFile(path, 'utf8')),
+      // The files are small, and a reconnect must not wait for libuv's pool, which may be full.
+      readFile: sources.readFile ?? (async (path) => readFileSync(path, 'utf8')),
       system: sources.system ?? systemAddresses,
     };
   }

@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { type DiskFile, FatalError } from '@quorate/base';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { type FileCalls, NodeDisk, nodeFileCalls } from './node-disk.ts';
+import { type FileCalls, nodeFileCalls } from './file-calls.ts';
+import { NodeDisk } from './node-disk.ts';
 
 let root: string;
 let disk: NodeDisk;
@@ -38,6 +39,7 @@ function hesitant(pieces: readonly number[]): FileCalls {
   let turn = 0;
   const next = (limit: number): number => Math.min(limit, pieces[turn++ % pieces.length]!);
   return {
+    ...nodeFileCalls,
     read: (fd, target, position) => nodeFileCalls.read(fd, target.subarray(0, next(target.length)), position),
     write: (fd, chunks, position) => {
       const all = Buffer.concat(chunks);
@@ -47,7 +49,6 @@ function hesitant(pieces: readonly number[]): FileCalls {
       const all = Buffer.concat(chunks);
       return nodeFileCalls.writeNow(fd, [all.subarray(0, next(all.length))], position);
     },
-    sync: nodeFileCalls.sync,
   };
 }
 

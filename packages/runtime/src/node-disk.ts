@@ -17,31 +17,13 @@
  * Windows has no O_DSYNC, and on macOS it does not flush the drive cache, so both sync explicitly.
  */
 
-import {
-  close,
-  constants,
-  type Dirent,
-  fdatasync,
-  fstat,
-  ftruncate,
-  lstat,
-  mkdir,
-  open,
-  readdir,
-  rename,
-  type StatsFs,
-  statfs,
-  unlink,
-  write,
-  writeSync,
-  writev,
-  writevSync,
-} from 'node:fs';
+import { constants } from 'node:fs';
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
-import { inheritOwner, nodeClock, type PinnedDirectory, readAsync, syncPath } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
 /**
@@ -50,40 +32,6 @@ import { SyncWritePolicy } from './sync-write-policy.ts';
 const uncheckedReadBytesMax = 4 * 1024 * 1024;
 const fileMode = 0o600;
 const directoryMode = 0o700;
-
-/**
- * The system calls that may transfer fewer bytes than requested. Tests override them to force that.
- */
-export interface FileCalls {
-  /**
-   * Reads into `target`. Resolves with the number of bytes read, which is 0 at the end of the file.
-   */
-  read(fd: number, target: Buffer, position: number): Promise<number>;
-  /** Writes `chunks` consecutively at `position`. Resolves with the number of bytes written. */
-  write(fd: number, chunks: readonly Uint8Array[], position: number): Promise<number>;
-  /** Like `write`, but blocks the calling thread. */
-  writeNow(fd: number, chunks: readonly Uint8Array[], position: number): number;
-  sync(fd: number): Promise<void>;
-}
-
-/** The real system calls. All but `writeNow` run on libuv's thread pool. */
-export const nodeFileCalls: FileCalls = {
-  read: readAsync,
-  write: (fd, chunks, position) =>
-    new Promise((done, fail) => {
-      const finish = (error: Error | null, bytes: number): void => (error === null ? done(bytes) : fail(error));
-      const [first] = chunks;
-      if (chunks.length === 1) write(fd, first!, 0, first!.length, position, finish);
-      else writev(fd, chunks as Uint8Array[], position, finish);
-    }),
-  writeNow: (fd, chunks, position) => {
-    const [first] = chunks;
-    return chunks.length === 1
-      ? writeSync(fd, first!, 0, first!.length, position)
-      : writevSync(fd, chunks as Uint8Array[], position);
-  },
-  sync: (fd) => call<void>((done) => fdatasync(fd, done)),
-};
 
 /**
  * Files under `root`, an existing directory. Files have mode 0600, directories 0700; symbolic links
@@ -117,59 +65,60 @@ export class NodeDisk implements Disk {
   }
 
   async exists(path: string): Promise<boolean> {
-    const stats = this.#at(path, (real) => call<unknown>((done) => lstat(real, done)));
+    const stats = this.#at(path, (real) => this.#calls.lstat(real));
     return (await unlessAbsent(stats)) !== undefined;
   }
 
   async list(directory: string): Promise<string[]> {
-    const entries = await unlessAbsent(
-      this.#at(directory, (real) => call<Dirent[]>((done) => readdir(real, { withFileTypes: true }, done))),
-    );
-    return (entries ?? []).map((entry) => entry.name).sort();
+    const names = await unlessAbsent(this.#at(directory, (real) => this.#calls.readdir(real)));
+    return (names ?? []).sort();
   }
 
   /** Creates a directory and its parents, and makes the new entries durable. */
   makeDirectory(path: string): Promise<void> {
     return this.#at(path, async (made) => {
-      const options = { recursive: true, mode: directoryMode };
-      const first = await call<string | undefined>((done) => mkdir(made, options, done));
+      const first = await this.#calls.mkdir(made, directoryMode);
       if (first === undefined) return;
       inheritOwner(first);
-      for (let at = made; at.length >= first.length; at = dirname(at)) await syncPath(dirname(at));
+      for (let at = made; at.length >= first.length; at = dirname(at)) await this.#calls.syncDirectory(dirname(at));
     });
   }
 
   rename(from: string, to: string): Promise<void> {
-    return this.#inRoot((root) => call<void>((done) => rename(resolve(root, from), resolve(root, to), done)));
+    return this.#inRoot((root) => this.#calls.rename(resolve(root, from), resolve(root, to)));
   }
 
   async remove(path: string): Promise<void> {
-    await unlessAbsent(this.#at(path, (real) => call<void>((done) => unlink(real, done))));
+    await unlessAbsent(this.#at(path, (real) => this.#calls.unlink(real)));
   }
 
   syncDirectory(path: string): Promise<void> {
-    return this.#at(path, syncPath);
+    return this.#at(path, (real) => this.#calls.syncDirectory(real));
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, bsize } = await this.#inRoot((root) => call<StatsFs>((done) => statfs(root, done)));
+    const { bavail, bsize } = await this.#inRoot((root) => this.#calls.statfs(root));
     return bavail * bsize;
   }
 
   #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {
     return this.#at(path, async (real) => {
-      const fd = await openDescriptor(real, flags);
+      const fd = await this.#openDescriptor(real, flags);
       if ((flags & constants.O_CREAT) !== 0) inheritOwner(real);
       const writesSync = this.#writesSync;
       if (!writable) return new NodeFile(path, { fd, commitFd: undefined, writesSync }, this.#calls, this.#syncWrites);
       try {
-        const commitFd = await openDescriptor(real, constants.O_WRONLY | (writesSync ? constants.O_DSYNC : 0));
+        const commitFd = await this.#openDescriptor(real, constants.O_WRONLY | (writesSync ? constants.O_DSYNC : 0));
         return new NodeFile(path, { fd, commitFd, writesSync }, this.#calls, this.#syncWrites);
       } catch (error) {
-        await closeDescriptor(fd);
+        await this.#calls.close(fd);
         throw error;
       }
     });
+  }
+
+  #openDescriptor(path: string, flags: number): Promise<number> {
+    return this.#calls.open(path, flags | constants.O_NOFOLLOW, fileMode);
   }
 
   #at<T>(path: string, operation: (real: string) => Promise<T>): Promise<T> {
@@ -251,11 +200,11 @@ class NodeFile implements DiskFile {
   async truncate(sizeBytes: number): Promise<void> {
     this.#assertWritable();
     this.#isUnsynced = true;
-    await call<void>((done) => ftruncate(this.#fd, sizeBytes, done));
+    await this.#calls.truncate(this.#fd, sizeBytes);
   }
 
   async size(): Promise<number> {
-    const { size } = await call<{ readonly size: number }>((done) => fstat(this.#fd, done));
+    const { size } = await this.#calls.fstat(this.#fd);
     return size;
   }
 
@@ -264,8 +213,8 @@ class NodeFile implements DiskFile {
   }
 
   async close(): Promise<void> {
-    await closeDescriptor(this.#fd);
-    if (this.#commitFd !== undefined) await closeDescriptor(this.#commitFd);
+    await this.#calls.close(this.#fd);
+    if (this.#commitFd !== undefined) await this.#calls.close(this.#commitFd);
   }
 
   /**
@@ -306,25 +255,6 @@ function skipBytes(chunks: readonly Uint8Array[], count: number): Uint8Array[] {
     skip = Math.max(0, skip - chunk.length);
   }
   return rest;
-}
-
-function openDescriptor(path: string, flags: number): Promise<number> {
-  return call<number>((done) => open(path, flags | constants.O_NOFOLLOW, fileMode, done));
-}
-
-function closeDescriptor(fd: number): Promise<void> {
-  return call<void>((done) => close(fd, done));
-}
-
-/**
- * Converts a callback-style call to a promise. util.promisify is avoided because it wraps the
- * results of some functions in objects. On success, Node.js passes null and Deno may pass
- * undefined.
- */
-function call<T>(run: (done: (error: Error | null, value?: T) => void) => void): Promise<T> {
-  return new Promise((done, fail) => {
-    run((error, value) => (error ? fail(error) : done(value as T)));
-  });
 }
 
 /** Resolves with undefined instead of rejecting with ENOENT. */

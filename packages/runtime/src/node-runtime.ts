@@ -15,6 +15,8 @@ import {
 import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
 import { deletionCheck } from './deletion-check.ts';
+import { nodeFileCalls } from './file-calls.ts';
+import { ioThreadCalls } from './io-threads.ts';
 import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
@@ -36,6 +38,8 @@ export interface NodeRuntimeOptions {
    * keeps serving, so that an operator can still save a snapshot. Requires the default `walDir`.
    */
   readonly stopsIfDeleted?: boolean;
+  /** Whether the member has its own I/O threads. By default it uses libuv's pool. */
+  readonly hasIoThreads?: boolean;
   /** Called when the cluster no longer recognizes this member. */
   readonly onRejected: (error: StartError) => void;
   /** Must terminate the process. Also called when one of the directories is replaced. */
@@ -53,13 +57,22 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
       });
   };
   for (const directory of [dataDir, walDir]) directory?.watch({ onReplaced: onFatal, onDeleted });
+  const calls = options.hasIoThreads === true ? ioThreadCalls() : nodeFileCalls;
+  const diskOf = ({ pinned }: DataDir): NodeDisk => new NodeDisk(pinned, calls);
   return {
     clock: nodeClock,
     random: nodeRandom,
     // Hide lock files at the default location too: an earlier run may have used it as `--wal-dir`
     // and crashed.
-    disk: new RelocatedDisk(new NodeDisk(dataDir.pinned), walDirectory, walDir && new NodeDisk(walDir.pinned)),
-    backends: lmdbBackendFactory({ directory: dataDir.pinned, clock: nodeClock, logger, meter, crash }),
+    disk: new RelocatedDisk(diskOf(dataDir), walDirectory, walDir && diskOf(walDir)),
+    backends: lmdbBackendFactory({
+      directory: dataDir.pinned,
+      clock: nodeClock,
+      logger,
+      meter,
+      crash,
+      read: calls.read,
+    }),
     peers,
     logger,
     meter,

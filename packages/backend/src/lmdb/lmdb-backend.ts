@@ -30,6 +30,7 @@ import type { ChangeSet } from '../write-buffer.ts';
 import { openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
+import type { ReadCall } from './pages/page-reader.ts';
 import { type ReadAt, readerOf } from './pages/read-at.ts';
 import { RemovedValues } from './pages/removed-values.ts';
 import type { FileRowSource } from './pages/row-finder.ts';
@@ -45,6 +46,8 @@ export interface LmdbOptions {
   /** Address space reserved for the file. The file can outgrow it, at the cost of a remap. */
   readonly mapSizeBytes: number;
   readonly crash: CrashPoints;
+  /** Reads the pages that a commit verifies first. Defaults to libuv's pool. */
+  readonly read?: ReadCall | undefined;
 }
 
 let filesOpened = 0;
@@ -111,7 +114,7 @@ export class LmdbEngine implements Engine {
     this.#database = openDatabase(options, this.#codec, this.#values);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
-    this.#removed = new RemovedValues(this.#file.descriptor);
+    this.#removed = new RemovedValues(this.#file.descriptor, options.read);
     this.#measure();
   }
 

@@ -31,6 +31,7 @@ import { LmdbCopies } from './lmdb-copies.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
 import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
+import type { ReadCall } from './pages/page-reader.ts';
 import { assertSupportedPlatform } from './platform.ts';
 import {
   attempt,
@@ -61,6 +62,8 @@ export interface LmdbFactoryOptions {
   readonly meteredName?: string;
   /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: (path: string) => Promise<number>;
+  /** Reads the pages that a commit verifies first. Defaults to libuv's pool. */
+  readonly read?: ReadCall;
 }
 
 const mapSizeBytesDefault = 16 * 1024 ** 3;
@@ -239,9 +242,9 @@ class LmdbBackendFactory implements BackendFactory {
 
   async #engine(path: string, crash: CrashPoints): Promise<LmdbEngine> {
     const lmdb = await loadLmdb();
-    const { mapSizeBytes = mapSizeBytesDefault } = this.#options;
+    const { mapSizeBytes = mapSizeBytesDefault, read } = this.#options;
     await prepareLockFile(path);
-    const engine = new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes });
+    const engine = new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes, read });
     inheritOwner(path);
     return engine;
   }

@@ -112,7 +112,7 @@ export class HostWatch {
 }
 
 /**
- * Measures how long the main thread waited for a CPU. This distinguishes an overloaded host from
+ * Measures how long this thread waited for a CPU. This distinguishes an overloaded host from
  * slow work in this process.
  */
 class CpuWait {
@@ -131,7 +131,7 @@ class CpuWait {
 /** Reads the run queue time, which is the second field, in nanoseconds (Linux sched-stats.rst). */
 function readWaitedMs(): number | undefined {
   try {
-    const waited = Number(readFileSync('/proc/self/schedstat', 'latin1').split(' ')[1]);
+    const waited = Number(readFileSync('/proc/thread-self/schedstat', 'latin1').split(' ')[1]);
     return Number.isFinite(waited) ? waited / 1e6 : undefined;
   } catch {
     return undefined;

@@ -10,12 +10,15 @@ import { readAsync } from '@quorate/base/node';
 /** The read-only part of a file's interface. */
 export type ReadableFile = Pick<DiskFile, 'size' | 'read'>;
 
+/** A positional read on another thread. Resolves with the number of bytes read. */
+export type ReadCall = typeof readAsync;
+
 /** Wraps a file descriptor, which must stay open while the result is in use. */
-export function readableFile(descriptor: number): ReadableFile {
+export function readableFile(descriptor: number, read: ReadCall = readAsync): ReadableFile {
   return {
     size: async () => (await promisify(fstat)(descriptor)).size,
     read: async (position, length, target = Buffer.allocUnsafe(length)) =>
-      target.subarray(0, await readAsync(descriptor, target.subarray(0, length), position)),
+      target.subarray(0, await read(descriptor, target.subarray(0, length), position)),
   };
 }
 

@@ -25,7 +25,7 @@ import {
   PageKind,
   storedRowKey,
 } from './page.ts';
-import { type Extent, type ReadableFile, readableFile, readExtents } from './page-reader.ts';
+import { type Extent, type ReadableFile, type ReadCall, readableFile, readExtents } from './page-reader.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Number of rows to look up per batch. Each may need a separate page. */
@@ -52,8 +52,8 @@ export class RemovedValues {
   readonly #file: ReadableFile;
   readonly #readNow: ReadAt;
 
-  constructor(descriptor: number) {
-    this.#file = readableFile(descriptor);
+  constructor(descriptor: number, read?: ReadCall) {
+    this.#file = readableFile(descriptor, read);
     this.#readNow = readerOf(descriptor);
   }
 
