@@ -70,13 +70,14 @@ copyDeclarations(
  */
 async function writeModules() {
   await build({
-    // Two more entry points are the standby guard, whose path in package.json older runners rely
-    // on, and the worker thread that reads large ranges.
+    // Further entry points are the standby guard, whose path in package.json older runners rely
+    // on, and the worker threads that read large ranges and run a member.
     input: {
       ...libraryInputs,
       kvd: sourceOf('kvd', 'main.ts'),
       'standby/guard': sourceOf('standby', 'guard/main.ts'),
       'list-thread': sourceOf('runtime', 'lists/thread.ts'),
+      'member-thread': sourceOf('quorate', 'member-thread.ts'),
     },
     platform: 'node',
     external: isThirdParty,

@@ -16,7 +16,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
  */
 const typesOnlyMark = ' (types)';
 const rules = readRules();
-const testLibraries = ['vitest', 'fast-check', '@grpc/grpc-js'];
+const testLibraries = ['vitest', 'fast-check', '@grpc/grpc-js', 'rolldown'];
 
 /** One row of the package table. */
 interface Rule {

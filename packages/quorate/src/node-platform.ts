@@ -9,12 +9,16 @@ import { ownerChannel } from '@quorate/client/internal';
 import type { ByteBudget } from '@quorate/rpc';
 import {
   acquireDataDir,
+  borrowDataDir,
   type DataDir,
+  type DataDirReference,
   nodeClock,
   nodeRandom,
   nodeRuntime,
   processMemory,
+  referenceTo,
   SharedDataDir,
+  SocketPath,
   ThreadedPasswords,
 } from '@quorate/runtime';
 import {
@@ -29,6 +33,7 @@ import {
 } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
+import { prepareWorker } from './node-thread.ts';
 import {
   advertisedPeerUrlsOf,
   type DurableOptions,
@@ -60,7 +65,14 @@ export const nodePlatform: Platform = {
       logger: logs.peers,
     }),
   startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
+  prepareThread: () => prepareWorker(),
 };
+
+/** Returns the platform of a member's thread, whose directory the application has locked. */
+export function threadPlatform(directory: DataDirReference | undefined): Platform {
+  if (directory === undefined) return nodePlatform;
+  return { ...nodePlatform, openStorage: async (options) => borrowDirectory(directory, options) };
+}
 
 const memoryStorage: ExclusiveStorage = {
   paths: [],
@@ -88,6 +100,17 @@ async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage>
   };
 }
 
+function borrowDirectory(reference: DataDirReference, options: OpenOptions): ExclusiveStorage {
+  const socket = options.shared === true ? new SocketPath(reference.path) : undefined;
+  // Opened second, so that its check of the directory's identity also covers the socket.
+  const directory = borrowDataDir(reference);
+  const release = (): Promise<void> => {
+    socket?.close();
+    return directory.release();
+  };
+  return { ...storageIn(directory, memoryOf(options), socket), release, abandon: release };
+}
+
 async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
   const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
   const { socket } = dataDir;
@@ -96,12 +119,7 @@ async function shareStorage(...[options, logs, start]: Parameters<Platform['shar
     tryLock: async () => {
       const locked = await dataDir.tryLock(logs.notices);
       if (locked === undefined) return undefined;
-      const memory = memoryOf(options);
-      return {
-        listen: (methods) => socket.listen(methods, logs.logger, memory?.budget),
-        start: start(storageIn(locked, memory)),
-        release: () => locked.release(),
-      };
+      return { start: start(storageIn(locked, memoryOf(options), socket)), release: () => locked.release() };
     },
     checkOwner: () => dataDir.checkOwner(),
     close: () => socket.close(),
@@ -114,9 +132,11 @@ function memoryOf({ inMemory, tuning }: OpenOptions): MemberMemory | undefined {
   return inMemory === true && memoryBudgetBytes === 0 ? undefined : processMemory(memoryBudgetBytes);
 }
 
-function storageIn(directory: DataDir, memory: MemberMemory | undefined): Storage {
+function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?: SocketPath): Storage {
   return {
     paths: [directory.path],
+    directory: () => referenceTo(directory),
+    ...(socket && { listen: (methods, logs) => socket.listen(methods, logs.logger, memory?.budget) }),
     createRuntime: async (options, environment) => {
       const peers = await peersOf(options, environment, memory?.budget);
       const { logs, ...rest } = environment;

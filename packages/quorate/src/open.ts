@@ -4,13 +4,13 @@ import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
 import type { ReplicaContext } from './embedded-member.ts';
+import { replicaStarter } from './locked-replica.ts';
 import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { type OpenOptions, parseOpenOptions } from './options.ts';
 import type { Platform } from './platform.ts';
 import { Quorate } from './quorate.ts';
 import { startShared } from './shared.ts';
-import { startReplica } from './start-replica.ts';
 
 /**
  * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
@@ -19,7 +19,8 @@ import { startReplica } from './start-replica.ts';
  *
  * - StorageError if the directory is in use and not shared, or cannot be read or written;
  * - StartError if the cluster rejects the member or has no quorum within `timeoutMs`, or if the
- *   options conflict with what the directory holds or with those of its owner;
+ *   options conflict with what the directory holds or with those of its owner, or if a bundle lacks
+ *   the file that `thread` needs;
  * - CorruptionError if the files are corrupt, in which case nothing was changed;
  * - ListenError if a port cannot be bound;
  * - TypeError if an option is invalid;
@@ -90,10 +91,11 @@ async function openUntil(
   };
   const context = { ...startup, logs, broken: broken.signal, onFatal, onRejected: onFatal };
   const parts = { platform, broken: broken.signal, canLeave: options.cluster?.voters !== undefined };
-  if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context) });
+  const start = replicaStarter(options, platform);
+  if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context, start) });
   const storage = await platform.openStorage(options);
   try {
-    return new Quorate({ ...parts, storage, replica: await startReplica(options, { ...context, storage }) });
+    return new Quorate({ ...parts, storage, replica: await start({ ...context, storage }) });
   } catch (error) {
     if (!broken.signal.aborted) await storage.abandon();
     throw error;

@@ -74,6 +74,12 @@ interface CommonOptions extends PortOptions {
    */
   readonly localReads?: boolean | undefined;
   /**
+   * Runs the member in a [worker thread](../embedding.md#a-thread-for-the-member), so that a busy
+   * event loop does not delay the cluster. It cannot be combined with `meter`, `clock` or
+   * `addServices`. Default: false.
+   */
+  readonly thread?: boolean | undefined;
+  /**
    * Aborts `open` with the signal's reason and releases its resources. It has no effect once the
    * member is open.
    */
@@ -219,6 +225,7 @@ function checkOptions(options: OpenOptions): void {
     throw new TypeError('clock must be a clock, such as new TestClock()');
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
     throw new TypeError('timeoutMs must be a number of milliseconds');
+  if (options.thread === true) checkThread(options);
   checkTuning(tuning);
   checkListenUrls('listenClientUrls', options.listenClientUrls);
   checkListenUrls('listenMetricsUrls', options.listenMetricsUrls);
@@ -228,6 +235,14 @@ function checkOptions(options: OpenOptions): void {
   checkPorts(options, cluster ?? {}, listenPeerUrlsOf(options));
   if (cluster !== undefined) checkDiscovery(cluster);
   checkName(options.name, cluster?.members);
+}
+
+/** Rejects the options whose objects the member would have to call synchronously. */
+function checkThread({ meter, clock }: OpenOptions): void {
+  if (meter !== undefined)
+    throw new TypeError('meter cannot be combined with thread; set listenMetricsUrls, and scrape /metrics there');
+  if (clock !== undefined)
+    throw new TypeError('clock cannot be combined with thread; omit thread in tests with a clock');
 }
 
 function checkName(name: string | undefined, members: ClusterOptions['members']): void {
@@ -296,6 +311,7 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   tuning: true,
   exactlyOnce: 'flag',
   localReads: 'flag',
+  thread: 'flag',
   signal: 'signal',
   timeoutMs: true,
   logger: true,

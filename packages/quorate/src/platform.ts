@@ -4,9 +4,10 @@
  */
 import type { Clock, Meter, Random } from '@quorate/base';
 import type { ServiceMethod } from '@quorate/rpc';
-import type { HostLookup } from '@quorate/runtime';
+import type { DataDirReference, HostLookup } from '@quorate/runtime';
 import type {
   DirectoryLock,
+  DirectorySocket,
   FleetHost,
   Member,
   MemberConfig,
@@ -17,6 +18,7 @@ import type {
 } from '@quorate/server';
 import type { MemberLogs } from './logger.ts';
 import type { DurableOptions, OpenOptions } from './options.ts';
+import type { MemberThread, ThreadListener } from './thread/thread-replica.ts';
 
 export interface Platform {
   readonly clock: Clock;
@@ -35,6 +37,18 @@ export interface Platform {
   /** Returns the function that connects a replica of a fleet to the peer port of another. */
   peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
   startMember(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member>;
+  /** Returns the function that starts threads for replicas. Throws StartError if there can be none. */
+  prepareThread?(): StartThread;
+}
+
+/** Starts a thread that runs `hostReplica` on `storage`, which the caller keeps locked. */
+export type StartThread = (storage: Storage, startup: ThreadStartup, listener: ThreadListener) => MemberThread;
+
+/** What the thread of a replica starts with. Structured cloning preserves it. */
+export interface ThreadStartup {
+  readonly options: OpenOptions;
+  readonly hasLogger: boolean;
+  readonly isLeaving: boolean;
 }
 
 /** A locked data directory, or the memory of an in-memory member. It outlives its members. */
@@ -43,6 +57,10 @@ export interface Storage {
   readonly paths: readonly string[];
   /** Creates the runtime of a member, and binds its peer URLs. Rejects with StartError. */
   createRuntime(options: OpenOptions, environment: MemberEnvironment): Promise<Runtime>;
+  /** Serves `methods` on the directory's socket. Only a shared directory has one. */
+  listen?(methods: readonly ServiceMethod[], logs: MemberLogs): Promise<DirectorySocket>;
+  /** Identifies a directory on disk to another thread. */
+  readonly directory?: () => DataDirReference;
 }
 
 export interface ExclusiveStorage extends Storage {

@@ -185,6 +185,7 @@ export async function makeServer(
     problems,
     directories,
     replica,
+    applicationStallMs: runtime.applicationStallMs,
     // Clients may connect from any address.
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
     certFiles: [certFile, options.cluster?.peerCertFile ?? ''],

@@ -174,8 +174,8 @@ export class Quorate extends Services {
     if (this.#closing !== undefined || broken.aborted) throw closedError();
     if (!(replica instanceof EmbeddedMember))
       throw new TypeError(
-        'addServices needs a member that always runs in this process, so it cannot be combined with shared or ' +
-          'cluster.voters; use listenClientUrls',
+        'addServices needs a member that always runs in this thread, so it cannot be combined with thread, ' +
+          'shared or cluster.voters; use listenClientUrls',
       );
     this.#externalServers.push(serve(replica.methods, replica.callSettings));
   }

@@ -1,6 +1,6 @@
 /** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
 import { geteuid } from 'node:process';
-import { type Settings, SharedReplica } from '@quorate/server';
+import { DirectoryOwner, type Replica, type Settings, SharedReplica } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
 import { type DurableOptions, memberConfigOf } from './options.ts';
 import { startReplica } from './start-replica.ts';
@@ -12,6 +12,7 @@ const requiredSettings = ['name', 'cluster', 'the user id'];
 export async function startShared(
   options: DurableOptions,
   context: Omit<ReplicaContext, 'storage'>,
+  start: (context: ReplicaContext) => Promise<Replica>,
 ): Promise<SharedReplica> {
   const { platform, logs, stop, broken, onFatal } = context;
   const { logger, notices } = logs;
@@ -19,10 +20,23 @@ export async function startShared(
   const directory = await platform.shareStorage(
     options,
     logs,
-    (storage) => (stop, isLeaving) => startReplica(options, { ...context, storage, stop, isLeaving }),
+    (storage) => (stop, isLeaving) => start({ ...context, storage, stop, isLeaving }),
   );
   const reporting = { logger, notices, broken, onFatal };
   return SharedReplica.start({ ...reporting, clock: platform.clock, directory, settings, requiredSettings }, stop);
+}
+
+/** Starts the replica of a directory that this process has locked, and serves it to the others. */
+export function startOwner(options: DurableOptions, context: ReplicaContext): Promise<Replica> {
+  const { platform, storage, logs, broken, isLeaving = false } = context;
+  return DirectoryOwner.start({
+    clock: platform.clock,
+    settings: settingsOf(options),
+    broken,
+    isLeaving,
+    listen: (methods) => storage.listen!(methods, logs),
+    startReplica: (isLeavingNow) => startReplica(options, { ...context, isLeaving: isLeavingNow }),
+  });
 }
 
 /** Lists the options that configure the member rather than one handle. None contains a secret. */

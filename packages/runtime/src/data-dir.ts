@@ -183,18 +183,9 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
     }
     await writeOwner(lockFile, mode, claimed.name);
     inheritOwner(lockFile);
-    let timer: Timer | undefined;
-    const watch = (listener: DirectoryListener): void => {
-      timer?.cancel();
-      timer = backgroundClock.after(replacementPollMs, () => {
-        const status = statusOf(pinned);
-        if (status === 'replaced') listener.onReplaced(new DirectoryReplacedError(pinned.path));
-        else if (status === 'deleted') listener.onDeleted();
-        else watch(listener);
-      });
-    };
+    const watch = new DirectoryWatch(pinned);
     const unlock = async (): Promise<void> => {
-      timer?.cancel();
+      watch.stop();
       try {
         await pinned.useWhereverItIs(async () => {
           await rm(lockFile, { force: true });
@@ -215,7 +206,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       // Windows has no mode bits, and the ones that Node.js reports are synthetic.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
       unseen: isHostWide ? await unseenOn(root) : 'members in other containers',
-      watch,
+      watch: (listener) => watch.start(listener),
       release: () => {
         released ??= unlock();
         return released;
@@ -224,6 +215,31 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
   } catch (error) {
     await claimed.release();
     throw error;
+  }
+}
+
+/** Polls the path of a pinned directory until it is stopped, or has reported a change. */
+export class DirectoryWatch {
+  readonly #pinned: PinnedDirectory;
+  #timer: Timer | undefined;
+
+  constructor(pinned: PinnedDirectory) {
+    this.#pinned = pinned;
+  }
+
+  /** Replaces an earlier listener. */
+  start(listener: DirectoryListener): void {
+    this.stop();
+    this.#timer = backgroundClock.after(replacementPollMs, () => {
+      const status = statusOf(this.#pinned);
+      if (status === 'replaced') listener.onReplaced(new DirectoryReplacedError(this.#pinned.path));
+      else if (status === 'deleted') listener.onDeleted();
+      else this.start(listener);
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
   }
 }
 

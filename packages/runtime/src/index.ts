@@ -1,5 +1,6 @@
 export { nodeClock } from '@quorate/base/node';
 export { type GuardedMethods, guardedMethods } from '@quorate/server';
+export { borrowDataDir, type DataDirReference, referenceTo } from './borrowed-data-dir.ts';
 export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
 export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';
@@ -18,7 +19,7 @@ export { type HostLookup, peerFinder, reachableUrls } from './peer-lookup.ts';
 export { tuneGarbageCollection } from './platform/gc-tuning.ts';
 export { killSelf } from './platform/kill-self.ts';
 export { notifyServiceManager, type ServiceState } from './platform/service-manager.ts';
-export { processMemory } from './process-memory.ts';
+export { memberYoungGenerationMb, processMemory } from './process-memory.ts';
 export { warningLogger } from './process-warnings.ts';
 export { PromMeter } from './prometheus.ts';
 export { RelocatedDisk } from './relocated-disk.ts';

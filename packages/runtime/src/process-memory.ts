@@ -12,3 +12,12 @@ export function processMemory(budgetBytes: number): MemberMemory | undefined {
   const limitBytes = memoryLimitBytes();
   return limitBytes === undefined ? undefined : new MemberMemory(nodeClock, { limitBytes, usedBytes: memoryUse() });
 }
+
+/**
+ * Returns the size in MiB of the young generation of a member's thread. V8 would let it grow to 192
+ * MiB, as if the thread had the container to itself.
+ */
+export function memberYoungGenerationMb(limitBytes: number = memoryLimitBytes() ?? Number.POSITIVE_INFINITY): number {
+  // It consists of three spaces whose size is a power of two, and takes at most 5% of the limit.
+  return [48, 24, 12].find((sizeMb) => 20 * sizeMb * 1024 * 1024 <= limitBytes) ?? 6;
+}

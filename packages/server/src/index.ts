@@ -46,13 +46,19 @@ export type {
   SnapshotStream,
 } from './peers/peer-transport.ts';
 export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
-export type { DirectoryLock, DirectorySocket } from './replica/directory-owner.ts';
+export { DirectoryOwner, type DirectorySocket } from './replica/directory-owner.ts';
 export { Forwarder, rawMethod } from './replica/forwarder.ts';
 export { MovableChannel } from './replica/movable-channel.ts';
-export type { Replica, ReplicaStatus } from './replica/replica.ts';
+export type { LeaveMode, Replica, ReplicaStatus } from './replica/replica.ts';
 export type { Settings } from './replica/shared-protocol.ts';
-export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replica/shared-replica.ts';
+export {
+  type DirectoryLock,
+  type OwnerChannel,
+  type SharedDirectory,
+  SharedReplica,
+} from './replica/shared-replica.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
+export type { Relay, RelayedCall } from './services/channel-calls.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';
 export { memberServices } from './services/services.ts';

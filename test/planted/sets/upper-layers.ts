@@ -98,9 +98,9 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'The owner releases the directory lock concurrently with closing its replica, so the next owner starts a member while the old one still uses the files and ports.',
-    file: 'packages/server/src/replica/directory-owner.ts',
-    from: '    await this.#replica?.close();\n    if (!broken.aborted) await this.#lock.release();',
-    to: '    await Promise.all([this.#replica?.close(), broken.aborted ? undefined : this.#lock.release()]);',
+    file: 'packages/server/src/replica/shared-replica.ts',
+    from: '    await this.#owned?.close();\n    if (!this.#options.broken.aborted) await this.#lock?.release();',
+    to: '    await Promise.all([this.#owned?.close(), this.#options.broken.aborted ? undefined : this.#lock?.release()]);',
   },
   {
     id: 'shared-leave-overwritten-by-new-owner',

@@ -76,6 +76,10 @@ export class Call implements WaitLimits, AttemptListener {
     return id === undefined ? bytes : encodeIdentifiedWrite(identifiedMethods.get(method.path)!, id, bytes);
   }
 
+  decode(response: Buffer): unknown {
+    return decodeResponse(response, this.method.response);
+  }
+
   succeeded(): void {
     this.write?.succeeded(this.sentMs);
     this.write?.end();

@@ -58,7 +58,7 @@ export interface Channel {
 
 /**
  * @internal A faster way to make the first attempt of a unary call to a member in this process. It
- * takes one promise instead of three, and the response of a put is never encoded.
+ * takes one promise instead of three, and within one thread, the response of a put is never encoded.
  */
 export interface InProcessChannel {
   /** Resolves with the decoded response, or with the result of the listener after a failure. */
@@ -67,6 +67,7 @@ export interface InProcessChannel {
 
 /** @internal Learns the outcome of an attempt. */
 export interface AttemptListener {
+  decode(response: Buffer): unknown;
   succeeded(): void;
   failed(failure: unknown): Promise<unknown>;
 }

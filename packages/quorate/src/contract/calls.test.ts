@@ -290,7 +290,7 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
   });
 
   describe('tracing', () => {
-    const isEmbedded = kind === 'plain' || kind === 'shared owner';
+    const isEmbedded = kind === 'plain' || kind === 'thread' || kind === 'shared owner';
 
     test('publishes each phase of a call once, without keys or values', async () => {
       await db.text.put('traced/key', 'secret');

@@ -5,11 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
 import { Client, type OpenOptions, open, type Quorate, type Tuning } from '../index.ts';
+import { openOn } from '../open.ts';
+import { sourcePlatform } from './source-thread.ts';
 
 export type Handle = Quorate | Client;
 
 export const handleKinds = [
   'plain',
+  'thread',
   'shared owner',
   'shared non-owner',
   'fleet replica without a seat',
@@ -30,7 +33,8 @@ export async function openHandle(kind: HandleKind, tuning: Tuning = {}): Promise
   const directory = mkdtempSync(join(tmpdir(), 'contract-'));
   const opened: Handle[] = [];
   const db = await connect(kind, directory, async (options) => {
-    const member = await open({ ...options, tuning, logger: silentLogger });
+    const all = { ...options, tuning, logger: silentLogger };
+    const member = await (options.thread ? openOn(await sourcePlatform(directory), all) : open(all));
     opened.unshift(member);
     return member;
   });
@@ -50,6 +54,8 @@ async function connect(
   switch (kind) {
     case 'plain':
       return start({ inMemory: true });
+    case 'thread':
+      return start({ dataDir: shared.dataDir, thread: true });
     case 'shared owner':
       return start(shared);
     case 'shared non-owner':
@@ -69,7 +75,7 @@ async function connect(
   }
 }
 
-async function freeUrl(): Promise<string> {
+export async function freeUrl(): Promise<string> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;

@@ -78,6 +78,8 @@ export interface ServingOptions extends HostWatchOptions {
   readonly metrics: MetricsSource | undefined;
   /** The replica of a fleet that runs the member, and may be without one indefinitely. */
   readonly replica?: ReplicaHealth | undefined;
+  /** Adds the check of an application in another thread to /livez and /readyz. */
+  readonly applicationStallMs?: (() => number) | undefined;
 }
 
 export class MemberServer {
@@ -162,7 +164,7 @@ export class MemberServer {
    */
   async serve(member: Member, published: Promise<void>): Promise<void> {
     const { listenClientUrls, listenMetricsUrls, hasGateway, dashboardAt } = this.#config;
-    const { clock, logger, meter, metrics, problems } = this.#options;
+    const { clock, logger, meter, metrics, problems, applicationStallMs } = this.#options;
     this.#observe(member);
     const health = this.#healthOf(memberHealth(member, { problems, host: this.#host }));
     const methods = this.#methods(member);
@@ -170,7 +172,7 @@ export class MemberServer {
     const gateway = lazyGateway(methods, { clock, logger, budget, receiveBytesMax: this.#receiveBytesMax });
     const hasClientGateway = hasGateway || dashboardAt === 'client';
     const routes = makeRoutes({
-      ...{ health, metrics, meter, logger },
+      ...{ health, metrics, meter, logger, applicationStallMs },
       pastRevisions: () => member.pastRevisions,
       gateway: hasClientGateway ? gateway.http : undefined,
       dashboard: dashboardAt && { at: dashboardAt, gateway: gateway.http },

@@ -1,20 +1,12 @@
 /** Runs the replica of a shared data directory, and serves it to the other processes. */
 import type { Clock, Timer } from '@quorate/base';
+import type { Channel } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, type ServiceMethod, StatusError } from '@quorate/rpc';
 import { Forwarder, rawMethod } from './forwarder.ts';
 import { MovableChannel } from './movable-channel.ts';
-import type { Replica } from './replica.ts';
+import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import { emptyMessage, encodeOwnerState, type Operation, type Settings, sharedPaths } from './shared-protocol.ts';
-
-/** The lock of a shared directory, and what holding it permits. */
-export interface DirectoryLock {
-  /** Serves `methods` on the directory's socket. */
-  listen(methods: readonly ServiceMethod[]): Promise<DirectorySocket>;
-  /** Starts the replica, unless `stop` aborts that. A leaving replica takes no seat. */
-  start(stop: AbortSignal, isLeaving: boolean): Promise<Replica>;
-  release(): Promise<void>;
-}
 
 /** The listening side of a shared directory's socket. */
 export interface DirectorySocket {
@@ -27,6 +19,12 @@ export interface DirectoryOwnerOptions {
   readonly settings: Settings;
   /** Aborted by a fatal error, after which the directory stays locked until the process exits. */
   readonly broken: AbortSignal;
+  /** Whether a process of this host has already called `leave()`. */
+  readonly isLeaving: boolean;
+  /** Serves `methods` on the directory's socket. */
+  readonly listen: (methods: readonly ServiceMethod[]) => Promise<DirectorySocket>;
+  /** Starts the replica. A leaving one takes no seat. */
+  readonly startReplica: (isLeaving: boolean) => Promise<Replica>;
 }
 
 /** How often the replica's status is checked for changes while other processes are attached. */
@@ -34,8 +32,8 @@ const statusIntervalMs = 100;
 /** How long closing waits for the calls of other processes, which also delays their takeover. */
 const drainLimitMs = 500;
 
-export class DirectoryOwner {
-  readonly #lock: DirectoryLock;
+/** Its creator must hold the directory's lock until it has closed. */
+export class DirectoryOwner implements Replica {
   readonly #options: DirectoryOwnerOptions;
   readonly #channel: MovableChannel;
   readonly #forwarder: Forwarder;
@@ -47,25 +45,55 @@ export class DirectoryOwner {
   #isClosing = false;
   #isLeaving: boolean;
 
-  constructor(lock: DirectoryLock, options: DirectoryOwnerOptions, isLeaving: boolean) {
-    this.#isLeaving = isLeaving;
-    this.#lock = lock;
+  /** Resolves when the replica has started. On failure, it stops listening. */
+  static async start(options: DirectoryOwnerOptions): Promise<DirectoryOwner> {
+    const owner = new DirectoryOwner(options);
+    try {
+      await owner.#start();
+      return owner;
+    } catch (error) {
+      await owner.close();
+      throw error;
+    }
+  }
+
+  private constructor(options: DirectoryOwnerOptions) {
+    this.#isLeaving = options.isLeaving;
     this.#options = options;
     this.#channel = new MovableChannel(options.clock);
     this.#forwarder = new Forwarder(this.#channel);
   }
 
-  /** The replica, once it has started. */
-  get replica(): Replica | undefined {
-    return this.#replica;
+  get channel(): Channel {
+    return this.#replica!.channel;
   }
 
-  /** Starts the replica. Call {@link close} afterward, even if this rejects. */
-  async start(stop: AbortSignal): Promise<Replica> {
+  get status(): ReplicaStatus {
+    return this.#replica!.status;
+  }
+
+  compacted(): Promise<void> {
+    return this.#perform('compacted');
+  }
+
+  leave(mode: LeaveMode = 'leave'): Promise<void> {
+    return this.#perform(mode);
+  }
+
+  /** Disconnects the other processes, and closes the replica. */
+  async close(): Promise<void> {
+    const { broken } = this.#options;
+    if (broken.aborted) return;
+    broken.removeEventListener('abort', this.#disconnect);
+    await this.#stopServing(drainLimitMs);
+    await this.#replica?.close();
+  }
+
+  async #start(): Promise<void> {
     const operation = (name: Operation): ServiceMethod =>
       rawMethod(sharedPaths[name], { kind: 'unary', handler: (_request, _call, reply) => void this.#run(name, reply) });
     // Listening first lets other processes wait on the socket instead of polling the lock.
-    this.#socket = await this.#lock.listen([
+    this.#socket = await this.#options.listen([
       ...this.#forwarder.methods,
       rawMethod(sharedPaths.attach, { kind: 'serverStream', handler: (_, call, stream) => this.#attach(call, stream) }),
       operation('compacted'),
@@ -73,15 +101,14 @@ export class DirectoryOwner {
       operation('leaveIfSpare'),
     ]);
     this.#options.broken.addEventListener('abort', this.#disconnect);
-    this.#replica = await this.#lock.start(stop, this.#isLeaving);
+    this.#replica = await this.#options.startReplica(this.#isLeaving);
     if (this.#isLeaving) this.#replica.leave?.().catch(() => {});
     this.#channel.moveTo(this.#replica.channel);
     this.#publish();
-    return this.#replica;
   }
 
   /** Calls a method of the replica. Rejects while that is starting. */
-  async perform(operation: Operation): Promise<void> {
+  async #perform(operation: Operation): Promise<void> {
     if (operation !== 'compacted') {
       // Any of the attached processes may become the next owner.
       this.#isLeaving = true;
@@ -92,16 +119,6 @@ export class DirectoryOwner {
     if (operation === 'compacted') return replica.compacted();
     if (replica.leave === undefined) throw new TypeError('leave() requires cluster.voters');
     return replica.leave(operation);
-  }
-
-  /** Disconnects the other processes, closes the replica and releases the lock. */
-  async close(): Promise<void> {
-    const { broken } = this.#options;
-    if (broken.aborted) return;
-    broken.removeEventListener('abort', this.#disconnect);
-    await this.#stopServing(drainLimitMs);
-    await this.#replica?.close();
-    if (!broken.aborted) await this.#lock.release();
   }
 
   readonly #disconnect = (): void => void this.#stopServing(0);
@@ -142,7 +159,7 @@ export class DirectoryOwner {
   async #run(operation: Operation, reply: Reply<Buffer>): Promise<void> {
     const replica = this.#replica;
     try {
-      await this.perform(operation);
+      await this.#perform(operation);
       reply.encoded(emptyMessage);
     } catch (error) {
       const status = replica === undefined || this.#isClosing ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION;

@@ -6,12 +6,11 @@
  * No timeout is involved: only the owner itself, or the kernel when it exits, releases the lock. A
  * frozen owner therefore delays the other processes, but there are never two owners.
  */
-import { type Backoff, backoffDelayMs, Deferred, type Logger, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, unlessAborted } from '@quorate/base';
 import { ClosedError, RpcError } from '@quorate/client';
 import { type Channel, pause, publicError } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
-import { type DirectoryLock, DirectoryOwner, type DirectoryOwnerOptions } from './directory-owner.ts';
 import { MovableChannel } from './movable-channel.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import { decodeOwnerState, emptyMessage, type Operation, type Settings, sharedPaths } from './shared-protocol.ts';
@@ -27,13 +26,24 @@ export interface SharedDirectory {
   close(): void;
 }
 
+/** The lock of a shared directory, and what holding it permits. */
+export interface DirectoryLock {
+  /** Starts the replica and serves it on the socket, unless `stop` aborts that. A leaving one takes no seat. */
+  start(stop: AbortSignal, isLeaving: boolean): Promise<Replica>;
+  release(): Promise<void>;
+}
+
 /** A connection to the owner of a directory. */
 export interface OwnerChannel extends Channel {
   /** Closes the connection and fails the calls in flight. */
   abort(): void;
 }
 
-export interface SharedReplicaOptions extends DirectoryOwnerOptions {
+export interface SharedReplicaOptions {
+  readonly clock: Clock;
+  readonly settings: Settings;
+  /** Aborted by a fatal error, after which the directory stays locked until the process exits. */
+  readonly broken: AbortSignal;
   readonly directory: SharedDirectory;
   /** Names of the settings that must equal the owner's. Other differences cause a warning. */
   readonly requiredSettings: readonly string[];
@@ -69,7 +79,9 @@ export class SharedReplica implements Replica {
   #isOpen = false;
   /** Whether any process has called `leave()`, which each further owner must then honor. */
   #isLeaving = false;
-  #owner: DirectoryOwner | undefined;
+  #lock: DirectoryLock | undefined;
+  /** The replica that this process runs as the owner, once it has started. */
+  #owned: Replica | undefined;
   /** The last status that an owner in another process reported. */
   #status = noStatus;
   /** The differences that were last warned about, so that each takeover does not repeat them. */
@@ -104,11 +116,11 @@ export class SharedReplica implements Replica {
 
   /** True while this process holds the lock. */
   get isOwner(): boolean {
-    return this.#owner !== undefined;
+    return this.#lock !== undefined;
   }
 
   get status(): ReplicaStatus {
-    return this.#owner?.replica?.status ?? this.#status;
+    return this.#owned?.status ?? this.#status;
   }
 
   compacted(): Promise<void> {
@@ -194,15 +206,17 @@ export class SharedReplica implements Replica {
   }
 
   async #own(lock: DirectoryLock): Promise<void> {
-    this.#owner = new DirectoryOwner(lock, this.#options, this.#isLeaving);
-    const replica = await this.#owner.start(this.#closed.signal);
-    this.#serveFrom(replica.channel, 'became the owner of the data directory');
+    this.#lock = lock;
+    this.#owned = await lock.start(this.#closed.signal, this.#isLeaving);
+    this.#serveFrom(this.#owned.channel, 'became the owner of the data directory');
   }
 
   async #resign(): Promise<void> {
     this.#status = { ...this.status, leader: 0n };
-    await this.#owner?.close();
-    this.#owner = undefined;
+    await this.#owned?.close();
+    if (!this.#options.broken.aborted) await this.#lock?.release();
+    this.#lock = undefined;
+    this.#owned = undefined;
   }
 
   #serveFrom(channel: Channel, message: string): void {
@@ -237,7 +251,8 @@ export class SharedReplica implements Replica {
     const request = { timeoutMs: undefined, signal, metadata: {} };
     for (let attempt = 1; ; attempt++) {
       await this.channel.connect(connectTimeoutMs, signal);
-      if (this.#owner?.replica !== undefined) return this.#owner.perform(operation);
+      const owned = this.#owned;
+      if (owned !== undefined) return operation === 'compacted' ? owned.compacted() : owned.leave!(operation);
       try {
         await this.channel.unary(sharedPaths[operation], emptyMessage, request);
         return;

@@ -5,7 +5,6 @@ import {
   type Attempt,
   type AttemptListener,
   deadlineError,
-  decodeResponse,
   embeddedEndpoint as endpoint,
   ReadAhead,
   valuesOnlyHeader,
@@ -28,6 +27,9 @@ export interface ForwardedAttempt extends Attempt {
   /** The memory of that process's call, which holds the request and will hold the response. */
   readonly memory?: ResponseMemory | undefined;
 }
+
+/** A response of this size takes no more memory than its caller holds anyway. */
+const unheldBytesMax = 1_024;
 
 const noMetadata = new OwnMetadata();
 const requireLeader = new OwnMetadata({ hasleader: 'true' });
@@ -180,7 +182,7 @@ export class DecodedCall extends UnaryCall {
   }
 
   encoded(bytes: Buffer): void {
-    this.deliver(decodeResponse(bytes, this.method.response));
+    this.deliver(this.listener.decode(bytes));
   }
 
   protected reject(error: unknown): void {
@@ -192,6 +194,49 @@ export class DecodedCall extends UnaryCall {
     this.close();
     this.listener.succeeded();
     this.resolve(response);
+  }
+}
+
+/** Carries the outcome of unary calls to their caller in another thread. */
+export interface Relay {
+  /** Copies the response. If it `isHeld`, the relay must close the call once the caller has received it. */
+  respond(call: RelayedCall, response: Buffer | readonly Buffer[], isHeld: boolean): void;
+  fail(id: number, error: unknown): void;
+}
+
+/** A call from another thread of this process. Closing it cancels it. */
+export class RelayedCall extends UnaryCall {
+  readonly id: number;
+  private readonly relay: Relay;
+
+  constructor(calls: ChannelCalls, method: ServiceMethod, attempt: Attempt, relay: Relay, id: number) {
+    super(calls, method, attempt);
+    this.relay = relay;
+    this.id = id;
+  }
+
+  encoded(bytes: Buffer): void {
+    this.deliver(bytes, bytes.length);
+  }
+
+  override pieces(pieces: readonly Buffer[]): void {
+    const sizeBytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
+    this.deliver(pieces, sizeBytes);
+  }
+
+  /** Does nothing, because a response cannot be taken back from the other thread. */
+  override evict(): void {}
+
+  protected reject(error: unknown): void {
+    this.relay.fail(this.id, error);
+  }
+
+  private deliver(response: Buffer | readonly Buffer[], sizeBytes: number): void {
+    if (!this.respond()) return;
+    const isHeld = this.reserved !== undefined && sizeBytes > unheldBytesMax;
+    if (isHeld) this.reserved!.sent(sizeBytes);
+    else this.close();
+    this.relay.respond(this, response, isHeld);
   }
 }
 

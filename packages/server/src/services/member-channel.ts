@@ -7,7 +7,15 @@ import type { Attempt, AttemptListener, BidiStream, Channel, InProcessChannel } 
 import { orderedWritePaths, Status } from '@quorate/proto';
 import { type ByteBudget, RequestQueue, type ServiceMethod, StatusError } from '@quorate/rpc';
 import type { Credentials } from '../auth/access.ts';
-import { type ChannelCall, ChannelCalls, DecodedCall, EncodedCall, StreamCall } from './channel-calls.ts';
+import {
+  type ChannelCall,
+  ChannelCalls,
+  DecodedCall,
+  EncodedCall,
+  type Relay,
+  RelayedCall,
+  StreamCall,
+} from './channel-calls.ts';
 import { WriteQueue } from './write-queue.ts';
 
 export interface MemberChannelOptions {
@@ -56,6 +64,13 @@ export class MemberChannel implements Channel, InProcessChannel {
     const call = new DecodedCall(this.#calls, this.#methodOf(path), attempt, listener);
     this.#submit(call, request);
     return call.response;
+  }
+
+  /** Starts a unary call for another thread, which knows it by `id`. */
+  relay(path: string, request: Buffer, attempt: Attempt, relay: Relay, id: number): RelayedCall {
+    const call = new RelayedCall(this.#calls, this.#methodOf(path), attempt, relay, id);
+    this.#submit(call, request);
+    return call;
   }
 
   serverStream(path: string, request: Buffer, attempt: Attempt): AsyncIterable<Buffer> {

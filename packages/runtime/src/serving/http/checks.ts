@@ -13,11 +13,25 @@ type CheckKind = 'livez' | 'readyz';
 /** A check passes by returning, and fails by throwing or rejecting with the reason. */
 type Check = () => void | Promise<void>;
 
+/** How long an application may be blocked. A failed liveness probe also restarts its healthy member. */
+const applicationStallMsMax = { readyz: 1_000, livez: 30_000 };
+
 /** Returns a member's checks by endpoint and name. */
-export function memberChecks(source: HealthSource): Readonly<Record<CheckKind, Readonly<Record<string, Check>>>> {
+export function memberChecks(
+  source: HealthSource,
+  applicationStallMs?: () => number,
+): Readonly<Record<CheckKind, Readonly<Record<string, Check>>>> {
   const serializable_read = (): Promise<void> => source.serializableRead();
+  const applicationCheck = (kind: CheckKind): Record<string, Check> => {
+    if (applicationStallMs === undefined) return {};
+    const application = (): void => {
+      const stallMs = Math.round(applicationStallMs());
+      if (stallMs > applicationStallMsMax[kind]) throw new Error(`its event loop has been blocked for ${stallMs} ms`);
+    };
+    return { application };
+  };
   return {
-    livez: { serializable_read },
+    livez: { serializable_read, ...applicationCheck('livez') },
     readyz: {
       data_corruption: () => {
         if (source.alarms().includes(AlarmType.CORRUPT)) throw new Error('alarm activated: CORRUPT');
@@ -27,6 +41,7 @@ export function memberChecks(source: HealthSource): Readonly<Record<CheckKind, R
       non_learner: () => {
         if (source.isLearner()) throw new Error('not supported for learner');
       },
+      ...applicationCheck('readyz'),
     },
   };
 }

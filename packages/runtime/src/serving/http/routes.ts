@@ -17,6 +17,8 @@ export interface MetricsSource {
 
 export interface RouteOptions {
   readonly health: HealthSource;
+  /** Returns how long an application in another thread has failed to respond. */
+  readonly applicationStallMs?: (() => number) | undefined;
   /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
   /** Supplies the data for `/metrics?past-revisions`. Absent until the member has started. */
@@ -50,7 +52,7 @@ type Route = (method: string | undefined, query: URLSearchParams, response: Http
 export function makeRoutes(options: RouteOptions): Routes {
   const { health, metrics, pastRevisions = () => [], meter, logger, gateway, dashboard } = options;
   const healthEndpoint = new HealthEndpoint(health, meter, logger);
-  const checks = memberChecks(health);
+  const checks = memberChecks(health, options.applicationStallMs);
   const livez = new ChecksEndpoint('livez', checks.livez, meter, logger);
   const readyz = new ChecksEndpoint('readyz', checks.readyz, meter, logger);
   const find = (path: string): Route | undefined => {

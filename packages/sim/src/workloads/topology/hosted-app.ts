@@ -5,7 +5,7 @@
 import { type Clock, type Logger, type Random, SimulatedCrash } from '@quorate/base';
 import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
 import type { Member, OwnerChannel, SharedDirectory } from '@quorate/server';
-import { type ClusterOptions, openOn, type Platform, type Quorate } from 'quorate/internal';
+import { type ClusterOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
 import { type AppContext, type Direction, SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
@@ -195,11 +195,9 @@ export class HostedApp extends SimApp {
             systemCall(() => {
               // Contenders that see each other can all withdraw.
               if (chance(random, 10) || !directory.tryLock(contender)) return undefined;
-              return {
-                listen: (methods) => systemCall(() => directory.listen(simProcess, clock, methods)),
-                start: start(simStorage(options)),
-                release,
-              };
+              const listen: Storage['listen'] = (methods) =>
+                systemCall(() => directory.listen(simProcess, clock, methods));
+              return { start: start({ ...simStorage(options), listen }), release };
             }),
           checkOwner: () => Promise.resolve(),
           close: () => {},

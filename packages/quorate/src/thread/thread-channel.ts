@@ -1,0 +1,275 @@
+/**
+ * The application's channel to a replica in another thread. Deadlines and aborts take effect here,
+ * so they do not depend on that thread.
+ */
+import { type Clock, Fifo, type Timer } from '@quorate/base';
+import { RpcError } from '@quorate/client';
+import {
+  type Attempt,
+  type AttemptListener,
+  type BidiStream,
+  type Channel,
+  deadlineError,
+  embeddedEndpoint as endpoint,
+  type InProcessChannel,
+  Mailbox,
+} from '@quorate/client/internal';
+import { emptyBytes, orderedWritePaths, Status } from '@quorate/proto';
+import { type ErrorCopy, restoreError } from './error-copy.ts';
+import { FrameKind, type FrameReader, type FrameWriter } from './frames.ts';
+import { flagsOf, type Operation, type ReplicaState, streamWindowBytes, windowBytesOf } from './protocol.ts';
+
+/** The thread gets a copy of each request, so further writes wait here. One write may exceed it. */
+export const writeWindowBytes: number = 16 * 1024 * 1024;
+/** Keeps IDs small integers. */
+const idMask = 2 ** 30 - 1;
+
+interface Path {
+  readonly number: number;
+  readonly isWrite: boolean;
+}
+
+/** Receives the outcome of a call. */
+interface Receiver {
+  /** Takes the response of a unary call, or a message of a stream. */
+  push(bytes: Buffer): void;
+  fail(error: unknown): void;
+  end?(): void;
+}
+
+interface Call {
+  readonly id: number;
+  readonly kind: FrameKind;
+  readonly path: Path;
+  readonly request: Buffer;
+  readonly attempt: Attempt;
+  readonly receiver: Receiver;
+  isSent: boolean;
+  deadlineMs: number;
+  timer: Timer | undefined;
+  onAbort: (() => void) | undefined;
+}
+
+export class ThreadChannel implements Channel, InProcessChannel {
+  /** The last state that the thread has reported. */
+  state: ReplicaState | undefined;
+  readonly #clock: Clock;
+  readonly #writer: FrameWriter;
+  readonly #paths = new Map<string, Path>();
+  readonly #calls = new Map<number, Call>();
+  /** It needs no limit, because the callers hold the memory of these writes anyway. */
+  readonly #waitingWrites = new Fifo<Call>();
+  #sentWriteBytes = 0;
+  #lastId = 0;
+  #isStopped = false;
+
+  constructor(clock: Clock, writer: FrameWriter) {
+    this.#clock = clock;
+    this.#writer = writer;
+  }
+
+  get isConnected(): boolean {
+    return !this.#isStopped && this.state?.isConnected === true;
+  }
+
+  get carriesAnyPath(): boolean {
+    return this.state?.carriesAnyPath === true;
+  }
+
+  get inProcess(): InProcessChannel | undefined {
+    return this.state?.hasMember === true ? this : undefined;
+  }
+
+  async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    if (!this.isConnected && !this.#isStopped) await this.perform('connect', timeoutMs, signal);
+  }
+
+  async perform(operation: Operation, timeoutMs?: number, signal?: AbortSignal): Promise<void> {
+    await this.unary(operation, emptyBytes, { timeoutMs, signal, metadata: {} });
+  }
+
+  unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer> {
+    return new Promise((push, fail) => this.#start(FrameKind.unary, path, request, attempt, { push, fail }));
+  }
+
+  call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
+    const receiver = new DecodedResponse(listener);
+    this.#start(FrameKind.unary, path, request, attempt, receiver);
+    return receiver.promise;
+  }
+
+  serverStream(path: string, request: Buffer, attempt: Attempt): AsyncIterable<Buffer> {
+    return this.#stream(FrameKind.serverStream, path, request, attempt).responses;
+  }
+
+  bidiStream(path: string, attempt: Attempt): BidiStream {
+    return this.#stream(FrameKind.bidiStream, path, emptyBytes, attempt);
+  }
+
+  /** Does nothing, because the channel lives as long as the thread. See {@link stop}. */
+  close(): void {}
+
+  /** Fails all current and future calls with UNAVAILABLE. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const call of [...this.#calls.values()]) {
+      this.#forget(call);
+      call.receiver.fail(stoppedError(call.isSent));
+    }
+  }
+
+  /** Handles a frame of a call. */
+  receive(frame: FrameReader): void {
+    const { kind, id } = frame;
+    if (kind === FrameKind.heldResponse) this.#writer.write(FrameKind.close, id);
+    const call = this.#calls.get(id);
+    if (call === undefined) return;
+    if (kind !== FrameKind.message) this.#forget(call);
+    if (kind === FrameKind.failure) call.receiver.fail(restoreError(frame.value as ErrorCopy));
+    else if (kind === FrameKind.end) call.receiver.end?.();
+    else call.receiver.push(frame.payload);
+  }
+
+  #stream(kind: FrameKind, path: string, request: Buffer, attempt: Attempt): BidiStream {
+    const write = (frameKind: FrameKind, payload?: Buffer, amount?: number): void => {
+      if (this.#isOpen(call)) this.#writer.write(frameKind, call.id, payload, amount);
+    };
+    let readBytes = 0;
+    const onTake = (response: Buffer): void => {
+      readBytes += windowBytesOf(response);
+      if (readBytes < streamWindowBytes / 2) return;
+      write(FrameKind.credit, undefined, readBytes);
+      readBytes = 0;
+    };
+    const responses = new Mailbox<Buffer>({ onTake, onLeave: () => this.#cancel(call) });
+    const call = this.#start(kind, path, request, attempt, responses);
+    return {
+      responses,
+      send: (message) => write(FrameKind.message, message),
+      end: () => write(FrameKind.end),
+      cancel: () => {
+        responses.drop();
+        this.#cancel(call);
+      },
+    };
+  }
+
+  #start(kind: FrameKind, pathName: string, request: Buffer, attempt: Attempt, receiver: Receiver): Call {
+    const { signal, timeoutMs } = attempt;
+    const path = this.#paths.get(pathName) ?? this.#define(pathName);
+    const call: Call = {
+      id: this.#nextId(),
+      kind,
+      path,
+      request,
+      attempt,
+      receiver,
+      isSent: false,
+      deadlineMs: Number.NaN,
+      timer: undefined,
+      onAbort: undefined,
+    };
+    if (signal?.aborted === true || this.#isStopped) {
+      receiver.fail(signal?.aborted === true ? signal.reason : stoppedError(false));
+      return call;
+    }
+    this.#calls.set(call.id, call);
+    if (signal !== undefined || timeoutMs !== undefined) this.#limit(call);
+    if (!path.isWrite || (this.#waitingWrites.length === 0 && this.#sentWriteBytes < writeWindowBytes))
+      this.#send(call, timeoutMs ?? Number.NaN);
+    else this.#waitingWrites.push(call);
+    return call;
+  }
+
+  #define(name: string): Path {
+    const path = { number: this.#paths.size, isWrite: orderedWritePaths.has(name) };
+    this.#paths.set(name, path);
+    this.#writer.write(FrameKind.path, 0, Buffer.from(name));
+    return path;
+  }
+
+  #nextId(): number {
+    do this.#lastId = (this.#lastId + 1) & idMask;
+    while (this.#calls.has(this.#lastId));
+    return this.#lastId;
+  }
+
+  // A separate method, because its closures would make every call allocate their scope.
+  #limit(call: Call): void {
+    const { signal, timeoutMs } = call.attempt;
+    const drop = (error: unknown): void => {
+      this.#cancel(call);
+      call.receiver.fail(error);
+    };
+    if (signal !== undefined) {
+      call.onAbort = () => drop(signal.reason);
+      signal.addEventListener('abort', call.onAbort);
+    }
+    if (timeoutMs === undefined) return;
+    call.deadlineMs = this.#clock.nowMs() + timeoutMs;
+    call.timer = this.#clock.after(timeoutMs, () => drop(deadlineError({ endpoint, sent: call.isSent })));
+  }
+
+  #send(call: Call, timeoutMs: number): void {
+    const { path, request } = call;
+    call.isSent = true;
+    if (path.isWrite) this.#sentWriteBytes += request.length;
+    this.#writer.write(call.kind, call.id, request, timeoutMs, path.number, flagsOf(call.attempt.metadata));
+  }
+
+  #isOpen(call: Call): boolean {
+    return this.#calls.get(call.id) === call;
+  }
+
+  #cancel(call: Call): void {
+    if (!this.#isOpen(call)) return;
+    if (call.isSent) this.#writer.write(FrameKind.close, call.id);
+    this.#forget(call);
+  }
+
+  #forget(call: Call): void {
+    this.#calls.delete(call.id);
+    call.timer?.cancel();
+    if (call.onAbort !== undefined) call.attempt.signal!.removeEventListener('abort', call.onAbort);
+    if (!call.isSent || !call.path.isWrite) return;
+    this.#sentWriteBytes -= call.request.length;
+    while (this.#waitingWrites.length > 0 && this.#sentWriteBytes < writeWindowBytes) {
+      const next = this.#waitingWrites.shift()!;
+      if (this.#isOpen(next) && !this.#isStopped) this.#send(next, Math.max(next.deadlineMs - this.#clock.nowMs(), 0));
+    }
+  }
+}
+
+/** The outcome of a call through {@link InProcessChannel}. */
+class DecodedResponse implements Receiver {
+  readonly promise: Promise<unknown>;
+  private resolve!: (response: unknown) => void;
+  private readonly listener: AttemptListener;
+
+  constructor(listener: AttemptListener) {
+    this.listener = listener;
+    this.promise = new Promise((resolve) => {
+      this.resolve = resolve;
+    });
+  }
+
+  push(bytes: Buffer): void {
+    let response: unknown;
+    try {
+      response = this.listener.decode(bytes);
+    } catch (error) {
+      this.fail(error);
+      return;
+    }
+    this.listener.succeeded();
+    this.resolve(response);
+  }
+
+  fail(error: unknown): void {
+    this.resolve(this.listener.failed(error));
+  }
+}
+
+function stoppedError(sent: boolean): RpcError {
+  return new RpcError({ status: Status.UNAVAILABLE, details: 'the member has stopped', endpoint, sent });
+}
