@@ -13,7 +13,9 @@ interface Replica {
   readonly isLeader?: boolean;
   readonly isLeaving?: boolean;
   readonly isDown?: boolean;
+  readonly downReason?: string;
   readonly absentMs?: string;
+  readonly zone?: string;
 }
 
 interface FleetStatus {
@@ -22,6 +24,8 @@ interface FleetStatus {
   readonly spares?: number;
   readonly handover?: boolean;
   readonly canLoseVoter?: boolean;
+  readonly zones?: number;
+  readonly canLoseZone?: boolean;
   readonly replicas?: readonly Replica[];
 }
 
@@ -30,26 +34,34 @@ export function FleetSection(): VNode {
   usePolling(2_000, status);
   return (
     <Section title="Fleet">
-      <Loaded of={status}>
-        {({ seats = 0, voters = 0, spares = 0, handover, canLoseVoter, replicas = [] }) => (
-          <>
-            <dl class="stats">
-              <Stat label="Replicas" value={count(replicas.length)} />
-              <Stat label="Voters running" value={`${voters} of ${seats}`} />
-              <Stat label="Spares" value={count(spares)} />
-              <Stat label="Handover" value={handover ? 'in progress' : 'none'} />
-              <Stat label="Safe to stop a replica" value={canLoseVoter ? 'yes' : 'no'} />
-            </dl>
-            <Table label="Replicas" columns={columns} rows={replicas} keyOf={(one) => `${one.role} ${one.peerURLs}`} />
-          </>
-        )}
-      </Loaded>
+      <Loaded of={status}>{(loaded) => <Fleet status={loaded} />}</Loaded>
     </Section>
+  );
+}
+
+function Fleet({ status }: { readonly status: FleetStatus }): VNode {
+  const { seats = 0, voters = 0, spares = 0, zones = 0, handover, canLoseVoter, canLoseZone, replicas = [] } = status;
+  const hasZones = replicas.some(({ zone }) => zone);
+  const shown = columns.filter(({ title }) => hasZones || title !== 'Zone');
+  return (
+    <>
+      <dl class="stats">
+        <Stat label="Replicas" value={count(replicas.length)} />
+        <Stat label="Voters running" value={`${voters} of ${seats}`} />
+        <Stat label="Spares" value={count(spares)} />
+        <Stat label="Handover" value={handover ? 'in progress' : 'none'} />
+        <Stat label="Safe to stop a replica" value={canLoseVoter ? 'yes' : 'no'} />
+        {hasZones && <Stat label="Zones with a voter" value={count(zones)} />}
+        {hasZones && <Stat label="Safe to stop a zone" value={canLoseZone ? 'yes' : 'no'} />}
+      </dl>
+      <Table label="Replicas" columns={shown} rows={replicas} keyOf={(one) => `${one.role} ${one.peerURLs}`} />
+    </>
   );
 }
 
 const columns: readonly Column<Replica>[] = [
   { title: 'Name', cell: ({ name }) => <b>{name ?? '–'}</b> },
+  { title: 'Zone', cell: ({ zone }) => zone || '–' },
   { title: 'Role', cell: ({ role, isLeader }) => (isLeader ? <b>leader</b> : role) },
   { title: 'State', cell: (replica) => <State replica={replica} /> },
   { title: 'Peer URLs', cell: ({ peerURLs = [] }) => <code>{peerURLs.join(', ')}</code> },
@@ -57,6 +69,7 @@ const columns: readonly Column<Replica>[] = [
 
 function State({ replica }: { readonly replica: Replica }): VNode {
   const absentS = Math.round(numberOf(replica.absentMs) / 1_000);
-  if (replica.isDown) return <Tag kind="error">{absentS === 0 ? 'down' : `down for ${span(absentS)}`}</Tag>;
+  const state = replica.downReason || 'down';
+  if (replica.isDown) return <Tag kind="error">{absentS === 0 ? state : `${state} for ${span(absentS)}`}</Tag>;
   return replica.isLeaving ? <Tag>leaving</Tag> : <Tag kind="good">running</Tag>;
 }

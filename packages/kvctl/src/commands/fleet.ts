@@ -12,15 +12,18 @@ import { type ByteString, fromText } from '../text/bytes.ts';
 
 const statusCommand: Command = command({
   name: 'status',
-  summary: 'Prints the replicas, seats and spares, and whether a replica may be stopped',
-  more: 'After a summary line, the columns are: name, role, state, member ID, peer addresses.\n',
+  summary: 'Prints the replicas, seats and spares, and whether a replica or a zone may be stopped',
+  more: 'After a summary line, the columns are: name, role, state, member ID, peer addresses.\nWith cluster.zone, the zone follows.\n',
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'fleet status command accepts no arguments');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
       const show =
         format.name === 'table'
           ? format.list(FleetStatusResponse, rowsOf)
-          : format.response(FleetStatusResponse, (status) => summaryOf(status) + lines(rowsOf(status)));
+          : format.response(
+              FleetStatusResponse,
+              (status) => summaryOf(status) + zoneSummaryOf(status) + lines(rowsOf(status)),
+            );
       const status = await client.cluster.fleetStatus(call);
       if (status.seats > 0) return show(status);
       throw new ExitError(Exit.error, 'this member does not run with cluster.voters; use "kvctl member list"');
@@ -40,20 +43,34 @@ function summaryOf({ seats, voters, spares, handover, canLoseVoter }: FleetStatu
   return `${counts}${handover ? ', handover in progress' : ''}: ${advice}\n`;
 }
 
-function rowsOf({ replicas }: FleetStatusResponse): Rows {
+function zoneSummaryOf(status: FleetStatusResponse): ByteString {
+  if (!hasZones(status)) return '';
+  const { zones, canLoseZone } = status;
+  const advice = canLoseZone ? 'one zone may be stopped' : 'do not stop a zone';
+  return `voters running in ${zones} ${zones === 1 ? 'zone' : 'zones'}: ${advice}\n`;
+}
+
+function rowsOf(status: FleetStatusResponse): Rows {
+  const showsZones = hasZones(status);
   return {
-    header: ['Name', 'Role', 'State', 'Member ID', 'Peer Addrs'],
-    rows: replicas.map((replica) => [
+    header: ['Name', 'Role', 'State', 'Member ID', 'Peer Addrs', ...(showsZones ? ['Zone'] : [])],
+    rows: status.replicas.map((replica) => [
       fromText(replica.name),
       replica.isLeader ? 'leader' : fromText(replica.role),
       stateOf(replica),
       replica.memberID === 0n ? '-' : formatId(replica.memberID),
       fromText(replica.peerURLs.join(',')),
+      ...(showsZones ? [fromText(replica.zone || '-')] : []),
     ]),
   };
 }
 
-function stateOf({ isDown, isLeaving, absentMs }: ReplicaInfo): string {
-  if (isDown) return absentMs === 0 ? 'down' : `down for ${Math.round(absentMs / 1_000)}s`;
-  return isLeaving ? 'leaving' : 'running';
+function hasZones({ replicas }: FleetStatusResponse): boolean {
+  return replicas.some(({ zone }) => zone !== '');
+}
+
+function stateOf({ isDown, downReason, isLeaving, absentMs }: ReplicaInfo): ByteString {
+  if (!isDown) return isLeaving ? 'leaving' : 'running';
+  const state = fromText(downReason || 'down');
+  return absentMs === 0 ? state : `${state} for ${Math.round(absentMs / 1_000)}s`;
 }

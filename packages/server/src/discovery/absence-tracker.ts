@@ -1,6 +1,6 @@
 /**
  * Measures how long each member has been disconnected. Followers track it too, so that a leader
- * change does not restart a grace period. It counts ticks, so a pause of this process adds nothing.
+ * change does not restart a wait. It counts ticks, so a pause of this process adds nothing.
  */
 import type { MemberId } from '@quorate/base';
 import type { MemberConfig } from '../config.ts';

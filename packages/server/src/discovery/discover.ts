@@ -76,6 +76,12 @@ export function ownUrlsOf({ name, initialCluster }: MemberConfig): string[] {
   return [...(initialCluster.find((member) => member.name === name)?.peerUrls ?? [])].sort();
 }
 
+/** Returns how the member introduces itself to its peers. */
+export function ownPeerOf(config: MemberConfig, incarnation: bigint): BootstrapPeer {
+  const { name, discovery } = config;
+  return BootstrapPeer.create({ name, peerUrls: ownUrlsOf(config), incarnation, zone: discovery?.fleet?.zone ?? '' });
+}
+
 class Discovery {
   readonly #config: MemberConfig;
   readonly #settings: DiscoverySettings;
@@ -112,7 +118,7 @@ class Discovery {
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
     this.#record = note;
-    this.#own = BootstrapPeer.create({ name: config.name, peerUrls: ownUrlsOf(config), incarnation: note.incarnation });
+    this.#own = ownPeerOf(config, note.incarnation);
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);

@@ -9,6 +9,7 @@ export interface SeatedMember {
   readonly identity: PeerIdentity;
   /** Whether the member has applied its promotion, and not yet its removal. */
   readonly isVoter: boolean;
+  readonly isConnectedToQuorum: boolean;
   /** Returns the leader and the members from local state. */
   view(): PeerSeatResponse;
   /** Handles a replica's report. Only the leader confirms its response. */

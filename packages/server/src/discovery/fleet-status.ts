@@ -1,7 +1,8 @@
-/** Describes a fleet as its leader sees it, and decides whether it can lose a voter. */
+/** Describes a fleet as its leader sees it, and decides whether it can lose a voter or a zone. */
 import { type MemberId, noMember } from '@quorate/base';
 import { FleetStatusResponse, type PeerMember, type PeerSeatRequest, ReplicaInfo } from '@quorate/proto';
 import { type SeatView, targetOf } from './seat-rules.ts';
+import { survivesZoneLoss } from './zone-spread.ts';
 
 /** A member, and whether its vote can be counted on. */
 export interface Seat extends Pick<PeerMember, 'isLearner'> {
@@ -24,7 +25,7 @@ export function isInHandover(members: readonly Pick<Seat, 'isLearner'>[], seats:
 /** Lists the members. `isSilent` tells which connected ones have stopped reporting. */
 export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolean): FleetStatusResponse {
   const seats = targetOf(view);
-  const replicas = view.members.map(({ id, name, peerUrls, isLearner, absentMs, report }) =>
+  const replicas = view.members.map(({ id, name, peerUrls, isLearner, zone, absentMs, downReason = '', report }) =>
     ReplicaInfo.create({
       name,
       peerURLs: [...peerUrls],
@@ -34,30 +35,37 @@ export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolea
       isLeaving: report?.leaving === true,
       isDown: absentMs !== undefined || isSilent(id),
       absentMs: absentMs ?? 0,
+      zone,
+      downReason,
     }),
   );
   const members = replicas.map(({ role, isDown, isLeaving }) => ({
     isLearner: role === 'learner',
     isAvailable: !isDown && !isLeaving,
   }));
+  const running = replicas.filter(({ role, isDown }) => role === 'voter' && !isDown);
+  const available = running.filter(({ isLeaving }) => !isLeaving);
   return FleetStatusResponse.create({
     seats,
-    voters: replicas.filter(({ role, isDown }) => role === 'voter' && !isDown).length,
+    voters: running.length,
     spares: view.candidates.length,
     handover: isInHandover(members, seats),
     canLoseVoter: canLoseVoter(members, seats),
     replicas,
+    zones: new Set(running.flatMap(({ zone }) => zone || [])).size,
+    canLoseZone: canLoseVoter(members, seats) && survivesZoneLoss(available, members.length),
   });
 }
 
 /** Describes a replica without a seat by its report. */
 export function seatlessInfoOf({ replica, leaving }: PeerSeatRequest): ReplicaInfo {
-  const { name, peerUrls: peerURLs } = replica!;
+  const { name, peerUrls: peerURLs, zone } = replica!;
   return ReplicaInfo.create({
     name,
     peerURLs,
     memberID: noMember,
     role: leaving ? 'client' : 'spare',
     isLeaving: leaving,
+    zone,
   });
 }

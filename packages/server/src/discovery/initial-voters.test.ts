@@ -1,6 +1,7 @@
 import { MemoryDisk } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
+import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { settingNamesOf } from '../common/setting-names.ts';
 import type { AgreementView } from './agreement.ts';
@@ -30,6 +31,48 @@ function promisedNames(voters: InitialVoters, view: AgreementView): string | und
 test('only the lowest name proposes, and it selects the three lowest', () => {
   const lists = [...'abcdef'].map((own) => promisedNames(new InitialVoters(new ManualClock()), viewOf(own, 'abcdef')));
   expect(lists).toEqual(['abc', undefined, undefined, undefined, undefined, undefined]);
+});
+
+/** Returns what each of `names` proposes if they are in `zones`, where a space stands for none. */
+function proposalsIn(names: string, zones: string): (string | undefined)[] {
+  const zoned = <State extends { own?: BootstrapPeer | undefined }>(state: State): State => ({
+    ...state,
+    own: { ...state.own!, zone: zones[names.indexOf(state.own!.name)]!.trim() },
+  });
+  return [...names].map((name) => {
+    const view = viewOf(name, names);
+    return promisedNames(new InitialVoters(new ManualClock()), {
+      ...view,
+      own: zoned(view.own),
+      others: view.others.map(zoned),
+    });
+  });
+}
+
+test.each([
+  ['xxyyzz', 'ace'],
+  ['xxxxxy', 'abf'],
+  ['  xxyz', 'ace'],
+])('replicas in the zones "%s" bootstrap with %s', (zones, expected) => {
+  expect(proposalsIn('abcdef', zones)[0]).toBe(expected);
+});
+
+test('in any zones, only the lowest name proposes', () => {
+  const anyZones = fc.array(fc.constantFrom(...'xyz '), { minLength: 6, maxLength: 6 });
+  fc.assert(
+    fc.property(anyZones, (zones) => {
+      const proposals = proposalsIn('abcdef', zones.join(''));
+      expect(proposals).toEqual([expect.stringMatching(/^a..$/), ...Array(5).fill(undefined)]);
+    }),
+  );
+});
+
+test('a replica that selects by name adopts a list that was selected by zone', () => {
+  const changes = { a: { promise: BootstrapProposal.create({ round: 1, founders: [...'ace'].map(peer) }) } };
+  const lists = [...'bcdef'].map((own) =>
+    promisedNames(new InitialVoters(new ManualClock()), viewOf(own, 'abcdef', changes)),
+  );
+  expect(lists).toEqual([undefined, 'ace', undefined, 'ace', undefined]);
 });
 
 test('proposes nothing until every replica has seen the proposer', () => {

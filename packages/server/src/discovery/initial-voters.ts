@@ -4,17 +4,18 @@
  *
  * Only one list is ever proposed among replicas that have met:
  *
- * - The replica with the lowest name proposes the lowest names, and only when all replicas that it
- *   sees report the same view and no promise.
+ * - The replica with the lowest name proposes a list that includes itself, and only when all
+ *   replicas that it sees report the same view and no promise.
  * - Each of them has then seen the proposer, and proposes nothing while it is reachable (it has a
  *   lower name) or has just become unreachable (it may have promised).
  * - A replica records whom it has met before it reports that, so a restart does not change this.
  * - A replica that starts later adopts the promised list, even if its own name is lower.
  */
 import type { Clock } from '@quorate/base';
-import type { BootstrapProposal, BootstrapState } from '@quorate/proto';
+import type { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
 import { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
 import type { MetReplica } from './discovery-file.ts';
+import { leastRepresented } from './zone-spread.ts';
 
 /** How long a replica that became unreachable prevents a proposal, if `join` does not list it. */
 const rememberMs = 30_000;
@@ -43,8 +44,7 @@ export class InitialVoters {
       return { at: 'wait', reason: 'two groups of replicas have agreed to bootstrap different clusters' };
     }
     const blockers = lists.length > 0 ? view.blockers : [...view.blockers, ...vanished, ...disagreements(view)];
-    const all = [own, ...others].map((state) => state.own!.name).sort();
-    const names = lists[0] ?? all.slice(0, own.expected);
+    const names = lists[0] ?? selectNames([own.own, ...others.map((other) => other.own!)], own.expected);
     if (!names.includes(own.own.name)) {
       return {
         at: 'wait',
@@ -70,6 +70,15 @@ export class InitialVoters {
       .filter(([urls]) => !reachable.has(urls))
       .map(([, { replica }]) => `${replica.name} is no longer reachable`);
   }
+}
+
+/** Selects the lowest name, and then each time the lowest one from the zones with the fewest seats. */
+function selectNames(replicas: readonly BootstrapPeer[], count: number): string[] {
+  const left = replicas.toSorted((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)));
+  const selected = left.splice(0, 1);
+  while (selected.length < count && left.length > 0)
+    selected.push(...left.splice(left.indexOf(leastRepresented(left, selected)!), 1));
+  return selected.map(({ name }) => name).sort();
 }
 
 /** Returns the promised lists, except those with a replica that has promised other names. */

@@ -3,9 +3,9 @@
  * seat-rules.ts one at a time. Every step and every confirmed response follows a linearizable read,
  * so a leader without a quorum changes nothing and confirms nothing.
  */
-import { formatId, noMember } from '@quorate/base';
+import { formatId, type MemberId, noMember } from '@quorate/base';
 import { KvError, type MemberRecord, PeerMember, type PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
-import type { FleetSettings } from '../config.ts';
+import { type FleetSettings, requestTimeoutMs } from '../config.ts';
 import { caughtUp } from '../consensus/read-index.ts';
 import { sortedPeerUrls } from '../membership/peer-urls.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
@@ -13,9 +13,18 @@ import type { SeatedMember } from './fleet-host.ts';
 import { fleetStatusOf, seatlessInfoOf } from './fleet-status.ts';
 import type { JoinServerOptions } from './join-server.ts';
 import { descendsFrom } from './lineage.ts';
+import { type Health, MemberHealth } from './member-health.ts';
 import type { PeerLocator } from './peer-locator.ts';
 import type { FoundReplica } from './peer-search.ts';
-import { nextSeatStep, type SeatHolder, type SeatStep, type SeatView } from './seat-rules.ts';
+import { ReplacementBackoff } from './replacement-backoff.ts';
+import {
+  type Candidate,
+  nextSeatStep,
+  type SeatHolder,
+  type SeatStep,
+  type SeatView,
+  stableMsOf,
+} from './seat-rules.ts';
 
 /** Interval between a replica's reports. */
 export const reportIntervalMs = 1_000;
@@ -28,6 +37,8 @@ const lagMaxMs = 1_000;
 
 interface Report extends PeerSeatRequest {
   readonly atMs: number;
+  /** Since when the replica has been reporting without a gap or a restart. */
+  readonly sinceMs: number;
 }
 
 export class SeatKeeper implements SeatedMember {
@@ -37,6 +48,9 @@ export class SeatKeeper implements SeatedMember {
   readonly #settings: FleetSettings;
   /** The last report of each incarnation since this member became the leader. */
   readonly #reports = new Map<bigint, Report>();
+  /** Followers keep this too, so that a leader change does not restart a grace period. */
+  readonly #health = new Map<MemberId, MemberHealth>();
+  readonly #backoff: ReplacementBackoff;
   #recentCommit = { index: 0, atMs: Number.NEGATIVE_INFINITY };
   #leaderChangedMs: number;
   #isBusy = false;
@@ -47,6 +61,7 @@ export class SeatKeeper implements SeatedMember {
     this.#options = options;
     this.#locator = locator;
     this.#settings = settings;
+    this.#backoff = new ReplacementBackoff(runtime.clock, stableMsOf(settings));
     this.#leaderChangedMs = runtime.clock.nowMs();
     leadership.onChange(() => {
       this.#reports.clear();
@@ -57,6 +72,11 @@ export class SeatKeeper implements SeatedMember {
 
   get isVoter(): boolean {
     return this.#options.consensus.isVoter(this.identity.memberId);
+  }
+
+  get isConnectedToQuorum(): boolean {
+    const { voters } = this.#options.consensus.rawNode.confState();
+    return voters.filter((id) => this.#isConnected(id)).length > voters.length / 2;
   }
 
   view(): PeerSeatResponse {
@@ -79,6 +99,8 @@ export class SeatKeeper implements SeatedMember {
       if (!this.#isOwn(request)) return PeerSeatResponse.create({ isForeign: true });
     }
     this.#record(request);
+    // Of two voters that begin to leave together, only the second must wait for the other.
+    const statusAtArrival = request.leaving ? this.#statusFor(request) : undefined;
     if (live.state.members.wasRemoved(memberId)) {
       // The replica discards its vote next, so the removal must survive a crash of this member, and
       // the read below must tell the other voters that it is committed.
@@ -91,7 +113,8 @@ export class SeatKeeper implements SeatedMember {
     await caughtUp(reads);
     if (wasMember && !live.state.members.has(memberId)) return this.report(request);
     const serving = this.#members().filter((member) => this.#isServing(member));
-    return { ...this.view(), ...this.#statusFor(request), confirmed: true, serving: serving.map(({ id }) => id) };
+    const status = statusAtArrival ?? this.#statusFor(request);
+    return { ...this.view(), ...status, confirmed: true, serving: serving.map(({ id }) => id) };
   }
 
   #isOwn({ knownMembers }: PeerSeatRequest): boolean {
@@ -119,15 +142,19 @@ export class SeatKeeper implements SeatedMember {
     const isKnown = this.#reports.has(replica.incarnation) || live.state.members.has(memberId);
     if (!isKnown && this.#reports.size >= reportsMax) return;
     const peerUrls = sortedPeerUrls(replica.peerUrls);
+    const nowMs = runtime.clock.nowMs();
+    const previous = this.#reports.get(replica.incarnation);
+    const reportingSinceMs = previous !== undefined && this.#isRecent(previous.atMs) ? previous.sinceMs : nowMs;
     this.#reports.set(replica.incarnation, {
       ...request,
       replica: { ...replica, peerUrls },
-      atMs: runtime.clock.nowMs(),
+      atMs: nowMs,
+      sinceMs: Math.max(reportingSinceMs, nowMs - request.uptimeMs),
     });
   }
 
   #isServing({ id, isLearner, incarnation }: MemberRecord): boolean {
-    if (isLearner || this.#options.absences.absentMs(id) !== undefined) return false;
+    if (isLearner || this.#healthOf(id).absentMs !== undefined) return false;
     const report = this.#reports.get(incarnation);
     // A new leader has no reports yet.
     return id === this.identity.memberId || this.#isRecent(report?.atMs ?? this.#leaderChangedMs);
@@ -135,9 +162,11 @@ export class SeatKeeper implements SeatedMember {
 
   #tick(): void {
     const { consensus, leadership, live, runtime } = this.#options;
-    if (!live.isServing || !leadership.isLeader) return;
-    const nowMs = runtime.clock.nowMs();
+    if (!live.isServing) return;
     const members = this.#members();
+    this.#sampleHealth(members);
+    if (!leadership.isLeader) return;
+    const nowMs = runtime.clock.nowMs();
     for (const [incarnation, { atMs }] of this.#reports) {
       const isMember = members.some((member) => member.incarnation === incarnation);
       if (!isMember && !this.#isRecent(atMs)) this.#reports.delete(incarnation);
@@ -155,6 +184,34 @@ export class SeatKeeper implements SeatedMember {
       .finally(() => {
         this.#isBusy = false;
       });
+  }
+
+  #sampleHealth(members: readonly MemberRecord[]): void {
+    const { config, consensus } = this.#options;
+    const { rawNode } = consensus;
+    const common = { hasQuorum: this.isConnectedToQuorum, committedIndex: rawNode.committedIndex };
+    for (const id of this.#health.keys()) if (!members.some((member) => member.id === id)) this.#health.delete(id);
+    for (const { id } of members) {
+      // A leader whose own disk stalls transfers its leadership.
+      const progress = id === this.identity.memberId ? undefined : rawNode.progress(id);
+      this.#trackerOf(id).tick({ ...common, isConnected: this.#isConnected(id), progress }, config.heartbeatMs);
+    }
+  }
+
+  #trackerOf(id: MemberId): MemberHealth {
+    const tracker =
+      this.#health.get(id) ??
+      new MemberHealth({ stallMs: requestTimeoutMs(this.#options.config), stableMs: stableMsOf(this.#settings) });
+    this.#health.set(id, tracker);
+    return tracker;
+  }
+
+  #healthOf(id: MemberId): Health {
+    return this.#trackerOf(id).current(this.#isConnected(id));
+  }
+
+  #isConnected(id: MemberId): boolean {
+    return this.#options.absences.absentMs(id) === undefined;
   }
 
   async #advance(): Promise<void> {
@@ -178,7 +235,7 @@ export class SeatKeeper implements SeatedMember {
       leader: this.identity.memberId,
       isNewLeader: this.#isRecent(this.#leaderChangedMs),
       members: this.#members().map((member) => this.#holderOf(member)),
-      candidates: this.#seatlessReports().flatMap(({ replica, leaving }) => (leaving ? [] : replica!)),
+      candidates: this.#seatlessReports().flatMap((report) => (report.leaving ? [] : this.#candidateOf(report))),
     };
   }
 
@@ -191,13 +248,20 @@ export class SeatKeeper implements SeatedMember {
     );
   }
 
+  #candidateOf({ replica, atMs, sinceMs }: Report): Candidate {
+    const isStable = atMs - sinceMs >= stableMsOf(this.#settings);
+    return { ...replica!, isStable, isBackingOff: this.#backoff.isBackingOff(replica!.peerUrls) };
+  }
+
   #holderOf(member: MemberRecord): SeatHolder {
     const { id, incarnation } = member;
     const match = this.#options.consensus.matchOf(id) ?? 0;
     const report = this.#reports.get(incarnation);
     return {
       ...member,
-      absentMs: this.#options.absences.absentMs(id),
+      ...this.#healthOf(id),
+      zone: report?.replica?.zone ?? '',
+      disconnectedMs: this.#options.absences.absentMs(id),
       log: match === 0 ? 'none' : match < this.#recentCommit.index ? 'lagging' : 'current',
       report: report && { ...report, leaving: report.leaving && this.#isRecent(report.atMs) },
     };
@@ -205,28 +269,30 @@ export class SeatKeeper implements SeatedMember {
 
   #take(step: SeatStep): Promise<void> {
     const { consensus, executor, runtime } = this.#options;
-    const { logger, startNotices = logger } = runtime;
+    const { logger } = runtime;
     if (step.at === 'transfer') return consensus.leadershipTransfer.toBestCandidate();
     if (step.at === 'add') {
-      const { name, peerUrls } = step.replica;
-      logger.info('adding a replica as a learner', { name });
+      const { name, peerUrls, zone } = step.replica;
+      logger.info('adding a replica as a learner', { name, ...(zone !== '' && { zone }) });
       return executor.execute({ at: 'add', peerUrls, learnersMax: 1 });
     }
     if (step.at === 'bind') return executor.execute({ ...step.replica, at: 'bind', id: step.id });
+    if (step.at === 'remove') return this.#remove(step.id, step.reason);
     const member = formatId(step.id);
     if (step.at === 'promote') logger.info('promoting a replica to a voter', { member });
-    else if (step.at === 'update')
-      logger.info('updating the peer URLs of a member', { member, urls: step.peerUrls.join() });
-    else {
-      const removed = this.#seatView().members.find(({ id }) => id === step.id)!;
-      const isLostVoter = !removed.isLearner && removed.absentMs !== undefined;
-      (isLostVoter ? startNotices : logger).warn('removing a member', {
-        member,
-        name: removed.name,
-        reason: step.reason,
-      });
-    }
+    else logger.info('updating the peer URLs of a member', { member, urls: step.peerUrls.join() });
     return executor.execute(step);
+  }
+
+  async #remove(id: MemberId, reason: string): Promise<void> {
+    const { executor, runtime } = this.#options;
+    const { logger, startNotices = logger } = runtime;
+    const { name, peerUrls, isLearner, absentMs } = this.#seatView().members.find((member) => member.id === id)!;
+    const isLostVoter = !isLearner && absentMs !== undefined;
+    (isLostVoter ? startNotices : logger).warn('removing a member', { member: formatId(id), name, reason });
+    await executor.execute({ at: 'remove', id });
+    // A voter that was removed sooner has left, or was redeployed on an empty disk.
+    if (absentMs !== undefined && (isLearner || absentMs >= this.#settings.graceMs)) this.#backoff.failed(peerUrls);
   }
 
   #members(): MemberRecord[] {

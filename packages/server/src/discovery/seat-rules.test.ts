@@ -1,37 +1,11 @@
-import { BootstrapPeer } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
+import { member, replica } from '../testing/seats.ts';
+import { type Candidate, nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
 
 const graceMs = 60_000;
 
-function replica(host: number, incarnation = BigInt(host)): BootstrapPeer {
-  return BootstrapPeer.create({ name: `h${host}`, peerUrls: [`http://h${host}:2380`], incarnation });
-}
-
-function member(
-  host: number,
-  { leaving = false, voters = 3, ...changes }: Partial<SeatHolder> & { leaving?: boolean; voters?: number } = {},
-): SeatHolder {
-  const { peerUrls, incarnation } = replica(host);
-  const report = { replica: replica(host), voters, leaving };
-  return {
-    id: BigInt(host),
-    name: `h${host}`,
-    peerUrls,
-    incarnation,
-    isLearner: false,
-    absentMs: undefined,
-    log: 'current',
-    report,
-    ...changes,
-  };
-}
-
 /** Member 1 leads and member 2 is healthy. */
-function stepOf(
-  others: readonly SeatHolder[],
-  candidates: readonly BootstrapPeer[] = [replica(9)],
-): SeatStep | undefined {
+function stepOf(others: readonly SeatHolder[], candidates: readonly Candidate[] = [replica(9)]): SeatStep | undefined {
   return nextSeatStep({ voters: 3, graceMs, leader: 1n, members: [member(1), member(2), ...others], candidates });
 }
 
@@ -75,7 +49,7 @@ test('keeps a leaving voter that the quorum needs', () => {
 });
 
 test('replaces a voter without the grace period if an empty replica is at its address', () => {
-  const empty = replica(3, 33n);
+  const empty = replica(3, { incarnation: 33n });
   expect(stepOf([member(3)], [empty])).toBeUndefined();
   expect(stepOf([member(3, { absentMs: 5_000 })], [empty])).toMatchObject({ at: 'remove', id: 3n });
 });
@@ -104,7 +78,7 @@ test('a new leader that is leaving waits for all reports, so that two such voter
 
 test('corrects the URLs of two voters that swapped addresses, through a temporary URL', () => {
   const at = (host: number, id: number): SeatHolder['report'] => ({
-    replica: replica(host, BigInt(id)),
+    replica: replica(host, { incarnation: BigInt(id) }),
     voters: 3,
     leaving: false,
   });
@@ -121,4 +95,16 @@ test('corrects the URLs of two voters that swapped addresses, through a temporar
   });
   // Two running members that claim one address are a mistake in their settings.
   expect(stepFor(second, member(3))).toBeUndefined();
+});
+
+test('replaces a voter that is connected but stalled, and does not count on its vote', () => {
+  const stalled = { absentMs: graceMs, disconnectedMs: undefined };
+  expect(stepOf([member(3, stalled), learner])).toMatchObject({ at: 'remove', id: 3n });
+  const members = [member(1), member(2, { ...stalled, absentMs: 0 }), member(3, { absentMs: graceMs }), learner];
+  expect(nextSeatStep({ voters: 3, graceMs, leader: 1n, members, candidates: [] })).toBeUndefined();
+});
+
+test("does not take a replica with a stalled voter's address for that voter without its data", () => {
+  const stalled = member(3, { absentMs: 5_000, disconnectedMs: undefined });
+  expect(stepOf([stalled], [replica(3, { incarnation: 33n })])).toBeUndefined();
 });

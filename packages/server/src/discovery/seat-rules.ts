@@ -1,31 +1,34 @@
 /**
- * Decides how the leader of a fleet keeps the target number of voters. Each step is derived from
- * the member list and the replicas' latest reports, so any leader can continue a handover.
- *
- * | the voter | steps | voters |
- * |---|---|---|
- * | leaves | add a learner, promote it, remove the voter | 3, 4, 3 |
- * | exceeds the grace period | add a learner, remove the voter, promote the learner | 3, 2, 3 |
- * | returns without its data | remove the voter, add a learner, promote it | 3, 2, 3 |
- *
- * A voter that is down is removed before the promotion, because a fourth voter would raise the
- * quorum. It keeps its seat until a successor has caught up, because it may still return. While
- * another voter is leaving, the promotion comes first: two voters would not survive that one's
- * loss.
+ * Decides how the leader of a fleet keeps the target number of voters, and spreads them over the
+ * zones. Each step is derived from the member list and the replicas' latest reports, so any leader
+ * can continue a handover. docs/internals/seats.md explains the order of the steps.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { BootstrapPeer, MemberRecord, PeerSeatRequest } from '@quorate/proto';
 import type { FleetSettings } from '../config.ts';
 import { addressOf, originOf } from './join-rules.ts';
+import type { Health } from './member-health.ts';
+import { improvesSpread, leastRepresented, mostRepresented, type Zoned } from './zone-spread.ts';
 
 /** A member as the leader sees it. */
-export interface SeatHolder extends Pick<MemberRecord, 'id' | 'name' | 'peerUrls' | 'incarnation' | 'isLearner'> {
+export interface SeatHolder
+  extends Pick<MemberRecord, 'id' | 'name' | 'peerUrls' | 'incarnation' | 'isLearner'>,
+    Health,
+    Zoned {
   /** How long the member has been disconnected, or undefined if it is connected. */
-  readonly absentMs: number | undefined;
+  readonly disconnectedMs: number | undefined;
   /** How much of the leader's log it has acknowledged. */
   readonly log: 'none' | 'lagging' | 'current';
   /** Its last report to this leader. Members without the `voters` option never send one. */
   readonly report: Pick<PeerSeatRequest, 'replica' | 'voters' | 'leaving'> | undefined;
+}
+
+/** A replica without data that would accept a seat. */
+export interface Candidate extends BootstrapPeer {
+  /** Whether it has been running and reporting for the stable period. */
+  readonly isStable: boolean;
+  /** Whether a member at its address had to be replaced recently. */
+  readonly isBackingOff: boolean;
 }
 
 export interface SeatView extends FleetSettings {
@@ -33,8 +36,8 @@ export interface SeatView extends FleetSettings {
   /** Whether the leader was elected so recently that some reports may not have reached it. */
   readonly isNewLeader?: boolean;
   readonly members: readonly SeatHolder[];
-  /** The replicas without data that would accept a seat, in order of preference. */
-  readonly candidates: readonly BootstrapPeer[];
+  /** In order of preference among equally good zones. */
+  readonly candidates: readonly Candidate[];
 }
 
 export type SeatStep =
@@ -47,10 +50,16 @@ export type SeatStep =
   /** The leader is to be removed, which the next leader does. */
   | { readonly at: 'transfer' };
 
-/** How long a member must be disconnected to count as down, rather than as reconnecting. */
+/** How long a member must be absent to count as down, rather than as reconnecting. */
 export const downMs = 5_000;
 /** A learner that is down blocks the handover and has little to lose, so it is replaced sooner. */
 const learnerGraceMs = 10_000;
+const stableMaxMs = 30_000;
+
+/** Returns how long a replica must run without an outage to count as stable. */
+export function stableMsOf({ graceMs }: FleetSettings): number {
+  return Math.min(graceMs, stableMaxMs);
+}
 
 /** Returns the next membership change, or undefined if none is needed or possible. */
 export function nextSeatStep(view: SeatView): SeatStep | undefined {
@@ -64,13 +73,19 @@ export function nextSeatStep(view: SeatView): SeatStep | undefined {
 
   const learner = view.members.find(({ isLearner }) => isLearner);
   if (learner === undefined) {
-    const replica = view.candidates.find((one) => !view.members.some((member) => sharesAddress(member, one)));
-    return hasVacancy && replica !== undefined ? { at: 'add', replica } : undefined;
+    const spares = view.candidates.filter((one) => !view.members.some((member) => sharesAddress(member, one)));
+    const replica = hasVacancy ? successorAmong(spares, staying) : spreaderAmong(spares, voters, target);
+    return replica && { at: 'add', replica };
   }
-  if (!hasVacancy) return removal(view, learner, 'no seat is vacant');
+  if (!hasVacancy && !isSpreading(learner, voters, target)) {
+    // A new leader does not know the zones yet.
+    const mustWait = view.isNewLeader === true && view.zone !== undefined;
+    return mustWait ? undefined : removal(view, learner, 'no seat is vacant');
+  }
   if (isLeaving(learner)) return removal(view, learner, 'it is leaving');
   if (isAbsentFor(learner, learnerGraceMs)) return removal(view, learner, 'it is unreachable');
   if (learner.log !== 'current' || learner.absentMs !== undefined || voters.length > target) return undefined;
+  if (!hasVacancy && voters.some(({ absentMs }) => absentMs !== undefined)) return undefined;
   const isAnyLeaving = voters.some((voter) => isLeaving(voter) && !expired.includes(voter));
   if (voters.length === target && expired.length > 0 && !isAnyLeaving)
     return removal(view, expired[0]!, 'its grace period expired');
@@ -82,20 +97,47 @@ export function targetOf({ voters, members }: SeatView): number {
   return Math.max(voters, ...members.map(({ isLearner, report }) => (isLearner ? 0 : (report?.voters ?? 0))));
 }
 
+/** Picks the replica for a vacant seat. One that is backing off has no claim because of its zone. */
+function successorAmong(spares: readonly Candidate[], staying: readonly SeatHolder[]): Candidate | undefined {
+  const ranked = spares.map((spare) => ({ spare, zone: spare.isBackingOff ? '' : spare.zone }));
+  return leastRepresented(ranked, staying)?.spare;
+}
+
+/** Picks a replica whose promotion evens out the zones, if the fleet is stable enough for that. */
+function spreaderAmong(
+  spares: readonly Candidate[],
+  voters: readonly SeatHolder[],
+  target: number,
+): Candidate | undefined {
+  const isSettled = voters.every(({ isStable, report, log }) => isStable && report !== undefined && log === 'current');
+  if (!isSettled) return undefined;
+  const eligible = spares.filter(
+    (spare) => spare.isStable && !spare.isBackingOff && isSpreading(spare, voters, target),
+  );
+  return leastRepresented(eligible, voters);
+}
+
+/** Whether a replica should take a seat that is not vacant. */
+function isSpreading(replica: Zoned, voters: readonly SeatHolder[], target: number): boolean {
+  const isIntact = voters.length === target && !voters.some((voter) => isAbsentFor(voter, downMs));
+  return isIntact && improvesSpread(replica, voters);
+}
+
 /** Reconciles the member list with the replicas that are at the members' addresses. */
 function repairStep(view: SeatView): SeatStep | undefined {
   const { members, candidates } = view;
   for (const member of members) {
-    const { id, isLearner, incarnation, log, report } = member;
+    const { id, isLearner, incarnation, log, report, disconnectedMs } = member;
     const successor = candidates.find((replica) => sharesAddress(member, replica));
     if (successor !== undefined) {
       const isUnused = isLearner && incarnation === 0n && log === 'none';
       if (isUnused && hasSameUrls(member, successor)) return { at: 'bind', id, replica: successor };
-      const step = isAbsentFor(member, downMs) ? removal(view, member, 'it returned without its data') : undefined;
+      const isGone = disconnectedMs !== undefined && disconnectedMs >= downMs;
+      const step = isGone ? removal(view, member, 'it returned without its data') : undefined;
       if (step !== undefined) return step;
     }
     const replica = report?.replica;
-    if (replica === undefined || member.absentMs !== undefined || hasSameUrls(member, replica)) continue;
+    if (replica === undefined || disconnectedMs !== undefined || hasSameUrls(member, replica)) continue;
     const holder = members.find(
       (other) => other !== member && other.peerUrls.some((url) => replica.peerUrls.includes(url)),
     );
@@ -110,8 +152,8 @@ function repairStep(view: SeatView): SeatStep | undefined {
 }
 
 /** Whether `member` is no longer at the address of `replica`. */
-function hasMoved({ report, absentMs }: SeatHolder, replica: BootstrapPeer): boolean {
-  return absentMs !== undefined || (report?.replica !== undefined && !sharesAddress(report.replica, replica));
+function hasMoved({ report, disconnectedMs }: SeatHolder, replica: BootstrapPeer): boolean {
+  return disconnectedMs !== undefined || (report?.replica !== undefined && !sharesAddress(report.replica, replica));
 }
 
 /** Picks a voter to remove when there are too many. */
@@ -125,17 +167,18 @@ function surplusStep(view: SeatView, voters: readonly SeatHolder[]): SeatStep | 
   if (unwanted !== undefined) return removal(view, unwanted, isLeaving(unwanted) ? 'it is leaving' : 'it is down');
   // A voter that has not reported to this leader may be leaving, or may have a higher target.
   const isSettled = voters.every(({ report, absentMs }) => report !== undefined && absentMs === undefined);
-  return isSettled ? removal(view, followers.at(-1)!, 'there are more voters than the target') : undefined;
+  if (!isSettled) return undefined;
+  return removal(view, mostRepresented(followers, voters)!, 'there are more voters than the target');
 }
 
-/** Returns undefined if the remaining voters would have no connected quorum, or it is too early. */
+/** Returns undefined if the remaining voters would have no healthy quorum, or it is too early. */
 function removal({ members, leader, isNewLeader }: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
   const remaining = members.filter((one) => one !== member && !one.isLearner);
-  const connected = remaining.filter(({ absentMs }) => absentMs === undefined);
-  if (connected.length <= remaining.length / 2) return undefined;
+  const healthy = remaining.filter(({ absentMs }) => absentMs === undefined);
+  if (healthy.length <= remaining.length / 2) return undefined;
   if (member.id !== leader) return { at: 'remove', id: member.id, reason };
   // A voter that has not reported may be leaving too, and would transfer the leadership back.
-  const mustWait = isNewLeader === true && connected.some(({ report }) => report === undefined);
+  const mustWait = isNewLeader === true && healthy.some(({ report }) => report === undefined);
   return mustWait ? undefined : { at: 'transfer' };
 }
 

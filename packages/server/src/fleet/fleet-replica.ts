@@ -8,7 +8,6 @@
 import { backoffDelayMs, Deferred, type Logger, type Meter, noMember, type Random, unlessAborted } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
-  BootstrapPeer,
   type FleetStatusResponse,
   KvError,
   kvService,
@@ -20,7 +19,7 @@ import {
 } from '@quorate/proto';
 import { type ServiceMethod, StatusError } from '@quorate/rpc';
 import { type FleetSettings, type MemberConfig, requestTimeoutMs } from '../config.ts';
-import { ownUrlsOf } from '../discovery/discover.ts';
+import { ownPeerOf, ownUrlsOf } from '../discovery/discover.ts';
 import type { FleetHost } from '../discovery/fleet-host.ts';
 import { knownMembersOf } from '../discovery/lineage.ts';
 import { reportIntervalMs } from '../discovery/seat-keeper.ts';
@@ -106,6 +105,7 @@ export class FleetReplica implements Replica {
   readonly #opening: Opening;
   readonly #monitor: FleetMonitor;
   readonly #departure = new Departure();
+  readonly #startedMs: number;
   readonly #closed = new AbortController();
   #state: ReplicaState = initialState;
   /** Stops the current member, or its startup. */
@@ -142,6 +142,7 @@ export class FleetReplica implements Replica {
     this.#finder = new LeaderFinder(openChannel);
     this.#opening = new Opening(options, this.#closed.signal);
     this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
+    this.#startedMs = clock.nowMs();
     if (options.isLeaving === true) this.#departure.begin();
     this.#route();
   }
@@ -273,11 +274,7 @@ export class FleetReplica implements Replica {
         const { phase } = this.#state;
         if (phase.at === 'seatless' && !phase.isRecorded) report({ type: 'recorded' });
       },
-      started: (member) => {
-        const { incarnation } = member.identity;
-        const own = BootstrapPeer.create({ name: config.name, peerUrls: ownUrlsOf(config), incarnation });
-        report({ type: 'started', own, member });
-      },
+      started: (member) => report({ type: 'started', own: ownPeerOf(config, member.identity.incarnation), member }),
       status: () => this.#fetchStatus(),
     };
   }
@@ -347,6 +344,7 @@ export class FleetReplica implements Replica {
       ...identityIn(phase),
       voters,
       leaving: this.#departure.hasBegun,
+      uptimeMs: Math.floor(this.#options.clock.nowMs() - this.#startedMs),
       knownMembers: this.#knownMembers().map((known) => PeerMember.create(known)),
     });
     const response = await this.#finder.report(request, this.#clusterId, memberIn(phase), this.#closed.signal);

@@ -43,6 +43,12 @@ test("what the replica finds out itself overrides the leader's older view", () =
   expect(obstacleToOpening({ ...view, findings: new Map([[2n, 'does not respond']]) })).toMatch(/^voter h2 does not/);
 });
 
+test('names why a connected voter counts as down', () => {
+  const response = responseOf(['up', 'up', 'down']);
+  response.status!.replicas[2]!.downReason = 'stalled';
+  expect(obstacle(response)).toMatch(/^voter h3 is stalled/);
+});
+
 test('the second voter of a growing fleet opens, unless a third is about to be added', () => {
   expect(obstacle(responseOf(['up', 'up']), replicaAt(2))).toBeUndefined();
   expect(obstacle(responseOf(['up', 'up'], { spares: 1 }), replicaAt(2))).toMatch(/vacant seat/);

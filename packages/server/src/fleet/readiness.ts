@@ -43,7 +43,7 @@ export function obstacleToOpening({ response, own, voters, findings }: Readiness
 
 function leadersFinding({ status, serving }: PeerSeatResponse, id: MemberId): string | undefined {
   const replica = status?.replicas.find(({ memberID }) => memberID === id);
-  if (replica?.isDown ?? !serving.includes(id)) return 'is down';
+  if (replica?.isDown ?? !serving.includes(id)) return `is ${replica?.downReason || 'down'}`;
   return replica?.isLeaving === true ? 'is leaving' : undefined;
 }
 

@@ -189,8 +189,8 @@ export class FleetDrills {
     await this.#settle('before a drill');
     await expectStatus(fleet, this.#context.random);
     await this.#waitFor(() => unsettled(fleet));
-    // Members sample their connections once per tick, so they can miss a shorter return of a voter.
-    await this.#context.scheduler.sleep(2 * fleet.cluster.config.heartbeatMs);
+    // Members remember a failure for a grace period, which they count in ticks of a clock that may be slow.
+    await this.#context.scheduler.sleep(1.5 * fleet.settings.graceMs);
     fleet.forgetAbsences();
   }
 

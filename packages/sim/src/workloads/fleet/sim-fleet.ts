@@ -3,14 +3,14 @@
  *
  * - There is only ever one cluster, and each member ID has one data directory.
  * - The number of voters stays within one of the target.
- * - A voter loses its seat only to a handover, a lost disk or an absence of the grace period, and
- *   no replica gets a copy of the data for any other reason.
+ * - A voter loses its seat only to a handover, a lost disk, repeated failures or an absence of the
+ *   grace period, and no replica gets a copy of the data for any other reason.
  * - A replica does not open without a quorum, nor a new one while a voter is gone.
  * - A replica discards its data only after its removal is committed.
  */
 import { formatId, type MemberId, type Random } from '@quorate/base';
 import { type MemberRecord, type Message, MessageType } from '@quorate/proto';
-import type { FleetSettings, Member } from '@quorate/server';
+import { type FleetSettings, type Member, requestTimeoutMs } from '@quorate/server';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { MarkReached } from '../../cluster/sometimes.ts';
@@ -72,6 +72,10 @@ export class SimFleet implements HostFleet {
   readonly #lostMs = new Map<MemberId, number>();
   /** For how long in total each member has been down or cut off from another member. */
   readonly #absentMs = new Map<MemberId, number>();
+  /** How often each member has become absent, and when it last was. */
+  readonly #outages = new Map<MemberId, { readonly count: number; readonly atMs: number }>();
+  /** The highest index that each member has acknowledged, and when it last had no reason to acknowledge more. */
+  readonly #acknowledged = new Map<MemberId, { readonly index: number; readonly atMs: number }>();
 
   constructor(context: WorkloadContext, settings: FleetSettings) {
     const { cluster, random, tally } = context;
@@ -90,6 +94,10 @@ export class SimFleet implements HostFleet {
     };
     cluster.network.onSent(observe);
     cluster.network.onDelivered(observe);
+    cluster.network.onDelivered(({ type, from, index, reject }) => {
+      if (type === MessageType.MSG_APP_RESP && !reject && index > (this.#acknowledged.get(from)?.index ?? 0))
+        this.#acknowledged.set(from, { index, atMs: cluster.scheduler.nowMs });
+    });
     this.#poll();
   }
 
@@ -127,6 +135,7 @@ export class SimFleet implements HostFleet {
   /** Call only while the fleet is idle. From then on, earlier absences justify no handover. */
   forgetAbsences(): void {
     this.#absentMs.clear();
+    this.#outages.clear();
     this.#replaceable.clear();
   }
 
@@ -210,7 +219,8 @@ export class SimFleet implements HostFleet {
     this.#observe();
     const running = this.hosts.filter(({ sim, apps }) => sim.running !== undefined && !apps.some(isPausedOwner));
     const healthy = running.filter((host) => this.#isConnected(host, running)).map(({ sim }) => sim.id);
-    for (const { id } of this.#latest.members) if (!healthy.includes(id)) this.#countAbsence(id, pollMs);
+    for (const { id } of this.#latest.members)
+      if (this.#isStalled(id) || !healthy.includes(id)) this.#countAbsence(id, pollMs);
     for (const host of this.hosts.filter(({ isLeaving }) => isLeaving)) {
       if (host.hasLeft) this.#checkLeft(host);
       else host.leave();
@@ -241,6 +251,20 @@ export class SimFleet implements HostFleet {
     this.#absentMs.set(id, absentMs);
     // The margin covers clock drift and the polling intervals.
     if (absentMs >= 0.7 * this.settings.graceMs) this.#replaceable.add(id);
+    const { nowMs } = this.cluster.scheduler;
+    const last = this.#outages.get(id);
+    const count = (last?.count ?? 0) + Number(last === undefined || nowMs - last.atMs > pollMs);
+    this.#outages.set(id, { count, atMs: nowMs });
+    if (count >= 3) this.#replaceable.add(id);
+  }
+
+  #isStalled(id: MemberId): boolean {
+    const { scheduler, config } = this.cluster;
+    const { index = 0, atMs = scheduler.nowMs } = this.#acknowledged.get(id) ?? {};
+    const isLeader = this.hosts.some(({ sim }) => sim.id === id && sim.running?.leadership.isLeader === true);
+    const isLagging = index < this.#latest.index && !isLeader;
+    this.#acknowledged.set(id, { index, atMs: isLagging ? atMs : scheduler.nowMs });
+    return isLagging && scheduler.nowMs - atMs >= 0.7 * requestTimeoutMs(config);
   }
 
   /** Records the most recent member list. */
