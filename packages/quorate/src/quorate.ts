@@ -30,8 +30,9 @@ interface Parts {
 /** Options of {@link Quorate.leave}. */
 export interface LeaveOptions extends Pick<CallOptions, 'signal' | 'timeoutMs'> {
   /**
-   * With `false`, `leave` also resolves as soon as no other replica could take the seat. The
-   * replica then keeps its seat and its data. Use that on every shutdown. Default: true.
+   * With `false`, `leave` also resolves if no other replica could take the seat. The replica then
+   * keeps its seat and its data. While its exit would cost the quorum, it first waits for the other
+   * voters, but no longer than `timeoutMs`. Use that on every shutdown. Default: true.
    */
   readonly waitForSpare?: boolean | undefined;
 }
@@ -144,7 +145,18 @@ export class Quorate extends Services {
     const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
     const limits = { clock: platform.clock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
     try {
-      await withSignal(limits, (stop) => unlessAborted(replica.leave!(waitForSpare ? 'leave' : 'leaveIfSpare'), stop));
+      await withSignal(limits, async (stop) => {
+        await unlessAborted(replica.leave!(waitForSpare ? 'leave' : 'leaveIfSpare'), stop);
+        if (waitForSpare) return;
+        // The missing voter may never return, so this wait is always limited, and its end is no error.
+        const limit = {
+          ...limits,
+          signals: [stop],
+          timeoutMs: Number.isFinite(timeoutMs) ? undefined : leaveTimeoutMs,
+        };
+        const safeExit = withSignal(limit, (end) => unlessAborted(replica.leave!('awaitSafeExit'), end));
+        await safeExit.catch(() => broken.throwIfAborted());
+      });
     } catch (error) {
       // A fatal error closes the replica, which must not hide it.
       broken.throwIfAborted();

@@ -1,7 +1,7 @@
 /** What an application and the thread of its member tell each other, apart from the framing. */
 import type { LogFields } from '@quorate/base';
 import { type Attempt, valuesOnlyHeader } from '@quorate/client/internal';
-import type { ReplicaStatus } from '@quorate/server';
+import type { LeaveMode, ReplicaStatus } from '@quorate/server';
 import type { ErrorCopy } from './error-copy.ts';
 
 /**
@@ -44,7 +44,7 @@ export type ThreadEvent =
 export type ApplicationEvent = 'close' | 'logRead' | 'stateRead';
 
 /** The methods of the replica and its channel. They are unary calls with these paths, and no messages. */
-export type Operation = 'connect' | 'compacted' | 'leave' | 'leaveIfSpare';
+export type Operation = 'connect' | 'compacted' | LeaveMode;
 
 export function isOperation(path: string): path is Operation {
   return !path.startsWith('/');

@@ -1,4 +1,5 @@
-import { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
+import { ManualClock } from '@quorate/base/testing';
+import { FleetStatusResponse, PeerSeatResponse, ReplicaInfo } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { Departure } from './departure.ts';
 
@@ -9,7 +10,7 @@ test.for([
   { spares: 0, handover: false, hasAllReports: true, givesUp: true },
 ])('a voter that does not wait for a spare gives up only if it has no successor: %j', async (state) => {
   const { spares, handover, hasAllReports, givesUp } = state;
-  const departure = new Departure();
+  const departure = new Departure(new ManualClock());
   const finished: string[] = [];
   departure.begin();
   for (const mode of ['leave', 'leaveIfSpare'] as const) void departure.finished(mode).then(() => finished.push(mode));
@@ -19,4 +20,75 @@ test.for([
   await new Promise(setImmediate);
 
   expect(finished).toEqual(givesUp ? ['leaveIfSpare'] : []);
+});
+
+type Voter = 'up' | 'down' | 'leaving';
+
+/** A leaving voter whose caller waits until it may exit. */
+function waitingVoter() {
+  const clock = new ManualClock();
+  const departure = new Departure(clock);
+  departure.begin();
+  const finished = departure.finished('awaitSafeExit').then(() => true);
+  return {
+    clock,
+    departure,
+    mayExit: () => Promise.race([finished, new Promise((resolve) => setImmediate(resolve, false))]),
+    sees(others: readonly Voter[], { spares = 0, hasAllReports = true } = {}): void {
+      const replicas = ['leaving', ...others].map((state) =>
+        ReplicaInfo.create({ role: 'voter', isDown: state === 'down', isLeaving: state === 'leaving' }),
+      );
+      const status = FleetStatusResponse.create({ spares, replicas });
+      departure.update(PeerSeatResponse.create({ status, hasAllReports }), true);
+    },
+  };
+}
+
+test.each<[Voter[], boolean]>([
+  [[], true],
+  [['up'], false],
+  [['up', 'up'], true],
+  [['up', 'down'], false],
+  [['up', 'leaving'], false],
+  [['up', 'up', 'up', 'down'], true],
+  [['up', 'up', 'leaving', 'down'], false],
+])('with the other voters %j, whether a voter may exit is %s', async (others, expected) => {
+  const { clock, departure, sees, mayExit } = waitingVoter();
+  sees(others);
+  clock.advance(60_000);
+  expect([await mayExit(), departure.isWaiting]).toEqual([expected, !expected]);
+});
+
+test('a voter may exit once the missing one is back, no handover is possible and the leader knows all replicas', async () => {
+  const { sees, mayExit } = waitingVoter();
+  sees(['up', 'down']);
+  sees(['up', 'up'], { hasAllReports: false });
+  sees(['up', 'up'], { spares: 1 });
+  expect(await mayExit()).toBe(false);
+  sees(['up', 'up']);
+  expect(await mayExit()).toBe(true);
+});
+
+test('a voter may exit once its seat has moved', async () => {
+  const { departure, sees, mayExit } = waitingVoter();
+  sees(['up', 'down']);
+  departure.hasNoSeat();
+  expect(await mayExit()).toBe(true);
+});
+
+test('in a shutdown of the whole fleet, a voter stays only until the others can have seen it', async () => {
+  const { clock, sees, mayExit } = waitingVoter();
+  sees(['leaving', 'down'], { hasAllReports: false });
+  expect(await mayExit()).toBe(false);
+  clock.advance(250);
+  expect(await mayExit()).toBe(true);
+});
+
+test('a voter stays through an election, but not once the quorum is gone', async () => {
+  const { departure, sees, mayExit } = waitingVoter();
+  sees(['up', 'down']);
+  departure.lostLeader(true);
+  expect(await mayExit()).toBe(false);
+  departure.lostLeader(false);
+  expect(await mayExit()).toBe(true);
 });

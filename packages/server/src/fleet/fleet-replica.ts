@@ -104,7 +104,7 @@ export class FleetReplica implements Replica {
   readonly #finder: LeaderFinder;
   readonly #opening: Opening;
   readonly #monitor: FleetMonitor;
-  readonly #departure = new Departure();
+  readonly #departure: Departure;
   readonly #startedMs: number;
   readonly #closed = new AbortController();
   #state: ReplicaState = initialState;
@@ -142,6 +142,7 @@ export class FleetReplica implements Replica {
     this.#finder = new LeaderFinder(openChannel);
     this.#opening = new Opening(options, this.#closed.signal);
     this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
+    this.#departure = new Departure(clock);
     this.#startedMs = clock.nowMs();
     if (options.isLeaving === true) this.#departure.begin();
     this.#route();
@@ -317,13 +318,13 @@ export class FleetReplica implements Replica {
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) {
-        this.#departure.lostLeader();
+        this.#departure.lostLeader(memberIn(this.#state.phase)?.isConnectedToQuorum === true);
         // The members that this one knows may all have been replaced, or have moved.
         this.#finder.sighted((await memberIn(this.#state.phase)?.search()) ?? []);
       }
       this.#route();
       this.#tryToOpen(undefined);
-      const isUrgent = !isConfirmed || !this.#opening.isOpen || this.#isChangingRole();
+      const isUrgent = !isConfirmed || !this.#opening.isOpen || this.#isChangingRole() || this.#departure.isWaiting;
       const timer = clock.after(isUrgent ? backoffDelayMs(reportBackoff, failures) : reportIntervalMs, () =>
         this.#wakeup.resolve(),
       );

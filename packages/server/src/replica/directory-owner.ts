@@ -99,6 +99,7 @@ export class DirectoryOwner implements Replica {
       operation('compacted'),
       operation('leave'),
       operation('leaveIfSpare'),
+      operation('awaitSafeExit'),
     ]);
     this.#options.broken.addEventListener('abort', this.#disconnect);
     this.#replica = await this.#options.startReplica(this.#isLeaving);

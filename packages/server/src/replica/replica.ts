@@ -15,8 +15,11 @@ export interface ReplicaStatus {
   readonly metricsPorts: readonly number[];
 }
 
-/** `leaveIfSpare` also resolves, with the seat kept, as soon as no replica could take it. */
-export type LeaveMode = 'leave' | 'leaveIfSpare';
+/**
+ * `leaveIfSpare` also resolves, with the seat kept, as soon as no replica could take it.
+ * `awaitSafeExit` follows that, and resolves once the quorum does not depend on this replica.
+ */
+export type LeaveMode = 'leave' | 'leaveIfSpare' | 'awaitSafeExit';
 
 /** One participant in a cluster, as seen by the application. */
 export interface Replica {

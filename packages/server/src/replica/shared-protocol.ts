@@ -26,6 +26,7 @@ export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
   compacted: '/quoratepb.SharedDirectory/Compacted',
   leave: '/quoratepb.SharedDirectory/Leave',
   leaveIfSpare: '/quoratepb.SharedDirectory/LeaveIfSpare',
+  awaitSafeExit: '/quoratepb.SharedDirectory/AwaitSafeExit',
 };
 
 export const emptyMessage: Buffer = Buffer.alloc(0);

@@ -132,7 +132,7 @@ export class SharedReplica implements Replica {
     return this.#perform(mode).catch((error: unknown) => {
       // An owner that runs 0.10.0 always waits for a spare.
       const isUnknown = error instanceof RpcError && error.status === Status.UNIMPLEMENTED;
-      if (!isUnknown || mode === 'leave') throw error;
+      if (!isUnknown || mode !== 'leaveIfSpare') throw error;
       return this.#perform('leave');
     });
   }
