@@ -50,14 +50,17 @@ export class Fleet {
   }
 
   /** Opens a handle that the caller must close. */
-  openHandle(i: number, { cluster, at = i, open: opener = open, ...options }: ReplicaOptions = {}): Promise<Quorate> {
-    return opener({
+  openHandle(i: number, { open: opener = open, ...options }: ReplicaOptions = {}): Promise<Quorate> {
+    return opener({ logger: silent, ...this.optionsOf(i, options) });
+  }
+
+  optionsOf(i: number, { cluster, at = i, ...options }: Omit<ReplicaOptions, 'open'> = {}): DurableOptions {
+    return {
       name: `r${i}`,
       dataDir: this.dataDir(i),
-      logger: silent,
       ...options,
       cluster: { ...this.#cluster, listenPeerUrls: [this.urls[at]!], ...cluster },
-    });
+    };
   }
 
   async stop(i: number): Promise<void> {

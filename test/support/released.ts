@@ -48,6 +48,8 @@ export interface ReleasedBuild {
   /** Scripts to run with Node.js. */
   readonly kvd: string;
   readonly kvctl: string;
+  /** The main entry point, for another process to import. */
+  readonly library: string;
   /** Imports an entry point: `quorate`, `client`, or a recipe such as `parts/queue`. */
   load<Module>(entry: string): Promise<Module>;
 }
@@ -62,6 +64,7 @@ export function releasedBuild(commit: string): ReleasedBuild | undefined {
   return {
     kvd: join(directory, 'packages', 'kvd', 'bin', 'kvd.js'),
     kvctl: join(directory, 'packages', 'kvctl', 'bin', 'kvctl.js'),
+    library: join(directory, 'dist', 'quorate.js'),
     load: (entry) => import(join(directory, 'dist', `${entry}.js`)),
   };
 }
