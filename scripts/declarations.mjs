@@ -1,11 +1,12 @@
 /**
- * Copies the declaration files that the public entry points reach, rewriting imports between
+ * Copies the declarations that the public entry points reach, rewriting imports between
  * packages as relative paths. A name imported through a package's index is imported from its
  * declaring file instead, because the index would pull in many internal types.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { reachableDeclarations } from './reachable-declarations.mjs';
 
 const packages = fileURLToPath(new URL('../packages/', import.meta.url));
 /** These patterns match the exact formatting that tsc emits. */
@@ -15,18 +16,12 @@ const exportOfAll = /^export (?:type )?\* from '([^']+)';/gm;
 const declaration = /^export (?:declare )?(?:abstract )?(?:class|const|enum|function|interface|let|type) (\w+)/gm;
 
 /**
- * Copies the declaration files `libraries` and everything they import into `target`. The copies are
+ * Copies the declaration files `libraries` and everything they use into `target`. The copies are
  * marked as CommonJS. Each library also gets an ESM declaration file that re-exports its copy, so
  * that `import` and `require` see the same classes. Libraries must have no default export.
  */
 export function copyDeclarations(libraries, target) {
-  const copied = new Set();
-  const waiting = [...libraries];
-  for (let file = waiting.pop(); file !== undefined; file = waiting.pop()) {
-    if (copied.has(file)) continue;
-    copied.add(file);
-    const { text, imported } = withRelativePaths(file);
-    waiting.push(...imported);
+  for (const [file, text] of reachableDeclarations(libraries, withRelativePaths)) {
     const destination = join(target, targetPathOf(file));
     mkdirSync(dirname(destination), { recursive: true });
     // These types are missing if the application's target is ES2021 or older.
@@ -40,13 +35,14 @@ export function copyDeclarations(libraries, target) {
   writeFileSync(join(target, 'package.json'), '{ "type": "commonjs" }\n');
 }
 
-/** Returns a file's text with its imports rewritten, and the files that it imports. */
+/** Returns a file's text with its imports rewritten, and the file of each new specifier. */
 function withRelativePaths(file) {
-  const imported = [];
+  const imported = new Map();
   const pathTo = (other) => {
-    imported.push(other);
     const path = relative(dirname(targetPathOf(file)), targetPathOf(other)).replaceAll(sep, '/');
-    return `'${path.startsWith('.') ? path : `./${path}`}'`.replace(/\.d\.ts'$/, ".js'");
+    const specifier = (path.startsWith('.') ? path : `./${path}`).replace(/\.d\.ts$/, '.js');
+    imported.set(specifier, other);
+    return `'${specifier}'`;
   };
   const text = readFileSync(file, 'utf8')
     .replace(namedImport, (whole, verb, type = '', names, specifier) => {

@@ -8,6 +8,7 @@ import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
+import { compactChunks } from './compact-chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
@@ -47,10 +48,8 @@ const plugins = [
   { name: 'old-node', renderChunk: checkNodeFirst },
   { name: 'libraries-inside', renderChunk: findInside },
   { name: 'shared-dashboard', resolveId: resolveDashboard, renderChunk: requireDashboard },
+  compactChunks,
 ];
-
-/** Omits the comment that rolldown puts around each source module, to keep the package small. */
-const noRegionComments = { attachDebugInfo: 'none' };
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
@@ -83,7 +82,6 @@ async function writeModules() {
     external: isThirdParty,
     resolve: { conditionNames: ['kvsource', 'node', 'import'] },
     plugins,
-    experimental: noRegionComments,
     output: {
       dir: output,
       format: 'es',
@@ -107,7 +105,6 @@ async function writeCommonJs() {
   ];
   await bundlePrograms(shared, output, {
     plugins,
-    experimental: noRegionComments,
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
     output: { codeSplitting: { groups } },

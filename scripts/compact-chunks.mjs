@@ -1,0 +1,40 @@
+/**
+ * A rolldown plugin that shrinks the package's chunks, and keeps stack traces readable. Handwritten
+ * code loses only its indentation. Generated codecs are minified, but each keeps its name and its
+ * own line.
+ */
+import { minifySync } from 'rolldown/utils';
+
+/** The comment that rolldown puts above each source module. */
+const moduleComment = /^\/\/ (\S+\.[cm]?[jt]s)\n/m;
+const generatedModule = /\/proto\/src\/gen\//;
+/** A top-level declaration of several lines. It ends with brackets in the first column. */
+const longDeclaration = /^(?:const|function) .*[{[]\n[\s\S]*?^[}\])]+;?$/gm;
+/** rolldown indents with tabs and the sources with spaces, so this spares their template literals. */
+const indentation = /^\t+/gm;
+
+export const compactChunks = {
+  name: 'compact-chunks',
+  transform(code, id) {
+    if (code.includes('\n\t')) this.error(`${id} has a line that starts with a tab, which the package would lose`);
+  },
+  // rolldown would reformat the result of `renderChunk`.
+  generateBundle(_options, bundle) {
+    for (const chunk of Object.values(bundle)) if (chunk.type === 'chunk') chunk.code = compact(chunk.code);
+  },
+};
+
+function compact(code) {
+  // The parts alternate between code and the path of the module that follows.
+  const parts = code.split(moduleComment).map((part, at, all) => {
+    if (at % 2 === 1) return '';
+    return generatedModule.test(all[at - 1] ?? '') ? part.replace(longDeclaration, minified) : part;
+  });
+  return parts.join('').replace(indentation, '');
+}
+
+function minified(declaration) {
+  const { code, errors } = minifySync('codec.js', declaration, { compress: false, mangle: { toplevel: false } });
+  if (errors.length > 0) throw new Error(`cannot minify a generated codec: ${errors[0].message}`);
+  return code;
+}
