@@ -48,6 +48,8 @@ interface Parts {
   readonly server: MemberServer | undefined;
   readonly broken: AbortSignal;
   readonly isStandalone: boolean;
+  /** Stops monitoring the event loop, if the member shares it with the application. */
+  readonly unwatchLoop: (() => void) | undefined;
 }
 
 /** Interval between warnings about a slow startup. */
@@ -88,7 +90,9 @@ export class EmbeddedMember implements Replica {
       await server?.listen();
       await fleet?.prepare(runtime);
       const member = await platform.startMember(config, runtime, fleet?.host);
-      started = new EmbeddedMember({ runtime, member, server, broken, isStandalone: options.cluster === undefined });
+      const isStandalone = options.cluster === undefined;
+      const unwatchLoop = isStandalone || options.thread === true ? undefined : platform.watchLoop?.(logs.notices);
+      started = new EmbeddedMember({ runtime, member, server, broken, isStandalone, unwatchLoop });
       const known = published(member, context);
       await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
       return started;
@@ -145,6 +149,7 @@ export class EmbeddedMember implements Replica {
   async close(): Promise<void> {
     const { member, server, broken } = this.#parts;
     if (broken.aborted) return;
+    this.#parts.unwatchLoop?.();
     await (server === undefined ? member.stop() : server.stop(member));
     broken.removeEventListener('abort', this.#fail);
     this.channel.stop();
@@ -152,6 +157,7 @@ export class EmbeddedMember implements Replica {
   }
 
   readonly #fail = (): void => {
+    this.#parts.unwatchLoop?.();
     this.channel.stop();
     this.#calls.stop();
     // Disconnect, so that the other members elect a new leader instead of waiting for this one.

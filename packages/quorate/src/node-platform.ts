@@ -20,6 +20,7 @@ import {
   SharedDataDir,
   SocketPath,
   ThreadedPasswords,
+  warnOfLoopDelay,
 } from '@quorate/runtime';
 import {
   etcdVersion,
@@ -66,6 +67,7 @@ export const nodePlatform: Platform = {
     }),
   startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
   prepareThread: () => prepareWorker(),
+  watchLoop: warnOfLoopDelay,
 };
 
 /** Returns the platform of a member's thread, whose directory the application has locked. */
@@ -144,7 +146,7 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
       const stopsIfDeleted = (options.listenClientUrls ?? []).length === 0;
       const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints, stopsIfDeleted };
       return {
-        ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers, memory }),
+        ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers, memory, hasIoThreads: options.thread === true }),
         spaceNotices: noticesOf(logs),
       };
     },

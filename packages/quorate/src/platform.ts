@@ -2,7 +2,7 @@
  * Everything that `open` needs from its host. Node.js provides it in production, and the simulator
  * on virtual time, so that both run the same option handling and startup code.
  */
-import type { Clock, Meter, Random } from '@quorate/base';
+import type { Clock, Logger, Meter, Random } from '@quorate/base';
 import type { ServiceMethod } from '@quorate/rpc';
 import type { DataDirReference, HostLookup } from '@quorate/runtime';
 import type {
@@ -39,6 +39,8 @@ export interface Platform {
   startMember(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member>;
   /** Returns the function that starts threads for replicas. Throws StartError if there can be none. */
   prepareThread?(): StartThread;
+  /** Warns if the event loop keeps delaying Raft. Returns a function that stops monitoring it. */
+  watchLoop?(logger: Logger): () => void;
 }
 
 /** Starts a thread that runs `hostReplica` on `storage`, which the caller keeps locked. */
