@@ -14,7 +14,7 @@ const nothing = '\0nothing';
  * the installation: grpc-js adds 33 packages, and prom-client 4 MB of tests. get-east-asian-width
  * is an ES module, which Node.js 21 and early 22 cannot `require`.
  */
-export const librariesInside = ['@grpc/grpc-js', 'croner', 'get-east-asian-width', 'jose', 'prom-client', 'yaml'];
+export const librariesInside = ['@grpc/grpc-js', 'croner', 'get-east-asian-width', 'jose', 'prom-client', 'ws', 'yaml'];
 
 /** Returns the file name of a bundled library. */
 export function fileOf(library) {
