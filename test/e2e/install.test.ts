@@ -16,6 +16,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
+import { get } from 'node:http';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
@@ -106,6 +107,14 @@ console.log(await db.text.get('hello'));
 await db.close();
 `;
 
+const threadProgram = `
+open({ dataDir: 'threaded', thread: true }).then(async (db) => {
+  await db.text.put('hello', 'world');
+  console.log(await db.text.get('hello'));
+  await db.close();
+});
+`;
+
 function blocks(language: string): string[] {
   return [...getStarted.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)]
     .filter((match) => match[1] === language)
@@ -187,6 +196,15 @@ async function followReadme(app: string): Promise<void> {
   });
 }
 
+/** Runs a member in a thread with `import`, and with `require` of both builds. */
+function expectThreadToRun(app: string): void {
+  const [imported, required] = ["import { open } from 'quorate';", "const { open } = require('quorate');"];
+  writeFileSync(join(app, 'thread.mjs'), imported + threadProgram);
+  writeFileSync(join(app, 'thread.cjs'), required + threadProgram);
+  for (const args of [['thread.mjs'], ['thread.cjs'], ['--no-experimental-require-module', 'thread.cjs']])
+    expect(node(app, ...args), args.join(' ')).toMatchObject({ status: 0, stderr: '', stdout: 'world\n' });
+}
+
 describe('in a project created as the README describes', needs('mkdir'), () => {
   const app = join(folder, 'my-app');
   let checkout: string;
@@ -218,6 +236,20 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
 
   test('the library and the programs behave as the README describes', () => followReadme(app));
 
+  test('a member runs in a thread, with import and require', () => expectThreadToRun(app));
+
+  test('a member runs in a thread under the inspector, and without the preloaded OpenTelemetry', () => {
+    const sdk = createRequire(import.meta.url).resolve('@opentelemetry/sdk-trace-node');
+    const preload = `new (require(${JSON.stringify(sdk)}).NodeTracerProvider)().register();
+      require('node:fs').writeSync(1, 'tracing\\n');`;
+    writeFileSync(join(app, 'tracing.cjs'), preload);
+    writeFileSync(join(app, 'traced.mjs'), `import { open } from 'quorate';${threadProgram}`);
+    const flags = ['--inspect=127.0.0.1:0', '--require', './tracing.cjs'];
+    const withOptions = { cwd: app, encoding: 'utf8', env: { ...env, NODE_OPTIONS: flags.join(' ') } } as const;
+    for (const result of [node(app, ...flags, 'traced.mjs'), spawnSync('node', ['traced.mjs'], withOptions)])
+      expect(result).toMatchObject({ status: 0, stdout: 'tracing\nworld\n' });
+  });
+
   test('a member opens with the file handles of Yarn’s Plug’n’Play, which lack some methods', () => {
     const handles = `
       const handle = await (await import('node:fs/promises')).open('.');
@@ -230,7 +262,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     expect(result).toMatchObject({ stderr: '', stdout: 'world\n' });
   });
 
-  test('the bundled libraries work: config files, JWT tokens, metrics and grpc-js', async () => {
+  test('the bundled libraries work: config files, JWT tokens, metrics, WebSockets and grpc-js', async () => {
     const [client, peer] = await freePorts(2);
     const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`];
     const config = [
@@ -253,6 +285,16 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       const metrics = (): Promise<Response | undefined> => fetch(`${clientUrl}/metrics`).catch(() => undefined);
       const text = await waitFor('the metrics', 60_000, async () => (await metrics())?.text());
       expect(text).toContain('process_cpu_seconds_total');
+      const key = Buffer.alloc(16).toString('base64');
+      const headers = {
+        connection: 'upgrade',
+        upgrade: 'websocket',
+        'sec-websocket-version': '13',
+        'sec-websocket-key': key,
+      };
+      const [response, socket] = await once(get(`${clientUrl}/v3/watch`, { headers }), 'upgrade');
+      socket.destroy();
+      expect(response.statusCode).toBe(101);
       const program = `const client = new Client({ endpoints: ['${clientUrl}'], transport: grpcTransport() });
         client.kv.put('a', 'b').then(({ header }) => console.log(header.revision)).finally(() => client.close());`;
       const names = '{ Client, grpcTransport }';
@@ -346,6 +388,22 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     await build({ input: join(app, 'source.mjs'), platform: 'node', external: ['lmdb'], output, logLevel: 'silent' });
     expect(node(app, 'bundle.mjs')).toMatchObject({ status: 0, stderr: '', stdout: 'world\n' });
   });
+
+  test.each(['es', 'cjs'] as const)(
+    'a single-file %s bundle explains that it cannot start a thread',
+    async (format) => {
+      const input = join(app, 'bundled-thread.mjs');
+      writeFileSync(input, `import { open } from 'quorate';${threadProgram}`);
+      const output = {
+        file: join(app, `thread-bundle.${format === 'es' ? 'mjs' : 'cjs'}`),
+        format,
+        codeSplitting: false,
+      };
+      await build({ input, platform: 'node', external: ['lmdb'], output, logLevel: 'silent' });
+      const stderr = expect.stringMatching(/^StartError: thread: true needs .* mark quorate as external/m);
+      expect(node(app, output.file)).toMatchObject({ status: 1, stdout: '', stderr });
+    },
+  );
 
   test.each(['es', 'cjs'] as const)('passwords and the dashboard work in a standalone %s bundle', async (format) => {
     const source = `import { open } from 'quorate';
@@ -493,4 +551,5 @@ test('the package can be installed from git', { timeout: 600_000, ...needs('git'
   mkdirSync(app);
   await type(`npm init -y\nnpm install git+file://${root.replace(/\/$/, '')}`, app);
   await followReadme(app);
+  expectThreadToRun(app);
 });

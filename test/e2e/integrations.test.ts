@@ -3,8 +3,11 @@
  * test suite if it has one. `install.test.ts` runs this file against the installed package.
  */
 import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import fastifyCookie from '@fastify/cookie';
 import fastifySession from '@fastify/session';
@@ -43,6 +46,14 @@ type Callback = (error: unknown, result?: unknown) => void;
 const secret = 'a secret for the tests, which is long enough';
 const db = await open({ inMemory: true });
 afterAll(() => db.close());
+
+test('a member runs in a thread under Vitest', async ({ onTestFinished }) => {
+  const dataDir = mkdtempSync(join(tmpdir(), 'quorate-vitest-'));
+  onTestFinished(() => rmSync(dataDir, { recursive: true }));
+  await using threaded = await open({ dataDir, thread: true });
+  await threaded.text.put('hello', 'world');
+  expect(await threaded.text.get('hello')).toBe('world');
+});
 
 describe('keyv', () => {
   const store = (): KeyvStore => new KeyvStore(db);

@@ -3,21 +3,18 @@
  * killed, paused and partitioned. Porcupine must accept their history, by default and with local
  * reads. `QUORATE_READS_SECONDS` sets the duration of each.
  */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { FaultyCluster, memberNames } from '../support/faulty-cluster.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { porcupineProgram, runPorcupine } from '../support/porcupine.ts';
+import { historyOf, readMostlyProgram as program } from '../support/read-mostly.ts';
 import { freshRandom } from '../support/storm.ts';
 
 type Result = 'local' | 'fallback';
 
 const durationMs = 1_000 * Number(process.env['QUORATE_READS_SECONDS'] ?? 120);
-const program = fileURLToPath(new URL('../support/read-mostly-worker.mjs', import.meta.url));
 const options = { ...needs(porcupineProgram), timeout: durationMs + 300_000 };
 const scrapeEveryMs = 200;
 
@@ -80,15 +77,4 @@ class ReadMetrics {
       this.#last[result] = count;
     }
   }
-}
-
-/** Returns the last line that each call recorded. */
-function historyOf({ directory }: FaultyCluster): string[] {
-  const lines = memberNames.flatMap((name) => readFileSync(join(directory, `${name}.history`), 'utf8').split('\n'));
-  const calls = new Map<string, string>();
-  for (const line of lines.filter((text) => text !== '')) {
-    const { client, op, key, callUs } = JSON.parse(line) as Record<string, unknown>;
-    calls.set(op === 'get' ? line : `${client} ${key} ${callUs}`, line);
-  }
-  return [...calls.values()];
 }

@@ -1,6 +1,7 @@
 /**
  * A cluster of three real members with one random fault at a time: a kill, a pause, a partition,
- * both of those together, and, where the host supports it, a disk stall or a power failure.
+ * both of those together, and, where the host supports it, a disk stall or a power failure. An
+ * application that embeds its member can also exit or block its event loop.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +21,7 @@ const restMaxMs = 1_000;
 /** The power fails at a random write or flush up to this count. */
 const requestsMax = 100;
 
-export type Fault = 'kill' | 'pause' | 'suspend' | 'cut' | 'hang' | 'power';
+export type Fault = 'kill' | 'pause' | 'suspend' | 'cut' | 'hang' | 'power' | 'exit' | 'block';
 
 export interface FaultyClusterOptions {
   /** Whether the members run on disks that can stall and lose power. */
@@ -29,6 +30,8 @@ export interface FaultyClusterOptions {
   readonly localReaders: readonly string[];
   /** A script to run instead of kvd, with the same flags. */
   readonly program?: string;
+  /** Further flags for that script. */
+  readonly programFlags?: readonly string[];
 }
 
 export class FaultyCluster {
@@ -76,8 +79,12 @@ export class FaultyCluster {
       await pause(this.#random.below(restMaxMs));
       this.#expectAll();
     }
-    await Promise.all(this.#members.map((member) => member.healthy()));
+    await this.healthy();
     return counts;
+  }
+
+  async healthy(): Promise<void> {
+    await Promise.all(this.#members.map((member) => member.healthy()));
   }
 
   /** Throws if a member exited without an injected fault. */
@@ -98,7 +105,7 @@ export class FaultyCluster {
     rmSync(this.directory, { recursive: true });
   }
 
-  async #start({ hasPower = false, localReaders, program }: FaultyClusterOptions): Promise<void> {
+  async #start({ hasPower = false, localReaders, program, programFlags = [] }: FaultyClusterOptions): Promise<void> {
     const ports = await freePorts(2 * memberNames.length);
     for (const i of memberNames.keys()) this.#cables.push(await CuttableProxy.to(`127.0.0.1:${ports[2 * i + 1]}`));
     const urls = this.#cables.map(({ endpoint }) => `http://${endpoint}`);
@@ -112,6 +119,7 @@ export class FaultyCluster {
         initialCluster,
         flags: [
           ...flags,
+          ...programFlags,
           '--initial-advertise-peer-urls',
           urls[i]!,
           ...(localReaders.includes(name) ? ['--local-reads'] : []),
@@ -122,7 +130,7 @@ export class FaultyCluster {
       if (hasPower) this.#hosts.set(member, new PoweredMember(member, this.#random));
     }
     await Promise.all(this.#members.map((member) => this.#hosts.get(member)?.start() ?? member.start()));
-    await Promise.all(this.#members.map((member) => member.healthy()));
+    await this.healthy();
   }
 
   async #cause(fault: Fault, i: number): Promise<void> {
@@ -130,9 +138,14 @@ export class FaultyCluster {
     const lasts = (): Promise<void> => pause(this.#random.below(faultMaxMs));
     switch (fault) {
       case 'kill':
-        await member.kill('SIGKILL');
+      case 'exit':
+        await member.kill(fault === 'kill' ? 'SIGKILL' : 'SIGUSR2');
         await lasts();
         member.start();
+        return;
+      case 'block':
+        member.signal('SIGHUP');
+        await pause(faultMaxMs);
         return;
       case 'pause':
         member.signal('SIGSTOP');

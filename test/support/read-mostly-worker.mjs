@@ -2,6 +2,10 @@
  * An application that embeds a member and mostly reads. It takes the flags of kvd that
  * `FaultyCluster` passes, and appends its calls to `<data directory>.history` in Porcupine's
  * format. A write is recorded before it starts and again when it returns, so a kill loses none.
+ *
+ * With `--thread`, its member runs in a thread, and it also writes new keys below `once/`, which it
+ * appends to `<data directory>.acknowledged`. SIGUSR2 makes it call `process.exit`, and SIGHUP
+ * blocks its event loop.
  */
 import { openSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,13 +22,22 @@ const keyCount = 4;
 const epochUs = 5e6;
 const writeEveryMs = 50;
 const limits = { timeoutMs: 5_000 };
+/** Longer than the election timeout. */
+const blockMs = 1_800;
+/** Makes a write too large for the member's own thread, and fills WAL segments quickly. */
+const padding = 'x'.repeat(8_192);
+const hasThread = flags.thread === true;
+
+process.on('SIGUSR2', () => process.exit());
+process.on('SIGHUP', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs));
 
 const db = await open({
   name: flags.name,
   dataDir: flags['data-dir'],
   listenClientUrls: [flags['listen-client-urls']],
   localReads: flags['local-reads'] === true,
-  tuning: { snapshotCount: Number(flags['snapshot-count']) },
+  thread: hasThread,
+  tuning: { snapshotCount: Number(flags['snapshot-count']), ...(hasThread && { walSegmentBytes: 1024 * 1024 }) },
   cluster: {
     members: Object.fromEntries(flags['initial-cluster'].split(',').map((member) => member.split('='))),
     listenPeerUrls: [flags['listen-peer-urls']],
@@ -67,7 +80,19 @@ async function keepWriting() {
   }
 }
 
+/** Writes each key once, so its version shows whether the write was lost or applied twice. */
+async function keepWritingNewKeys() {
+  const acknowledged = openSync(`${flags['data-dir']}.acknowledged`, 'a');
+  for (; ; await sleep(below(writeEveryMs))) {
+    const key = `once/${process.pid}.${nowUs()}`;
+    await db.kv.put(key, below(4) === 0 ? padding : '', {}, limits).then(
+      () => writeSync(acknowledged, `${key}\n`),
+      () => {},
+    );
+  }
+}
+
 const withRevision = (space) => async (key) => (await space.kv.get(key, {}, limits)).kvs[0]?.value.toString();
 const valueOnly = (space) => (key) => space.text.get(key, limits);
 const reads = [valueOnly(db), valueOnly(db), withRevision(db), valueOnly(remote), withRevision(remote)];
-await Promise.all([keepWriting(), ...reads.map(keepReading)]);
+await Promise.all([keepWriting(), hasThread && keepWritingNewKeys(), ...reads.map(keepReading)]);

@@ -1,10 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, mkdtempSync, openSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs';
-import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { needs } from '@quorate/base/testing';
+import { fillThreadPool, needs } from '@quorate/base/testing';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { nodeFileCalls } from './file-calls.ts';
 import { ioThreadCalls } from './io-threads.ts';
@@ -74,15 +73,9 @@ test('rejects a failed write or sync with its error code', async () => {
 
 describe('with blocked threads', needs('mkfifo'), () => {
   test("behaves like libuv's pool while that is full", async () => {
-    const [pooled, threaded, fifo] = [newDirectory(), newDirectory(), newFifo()];
+    const [pooled, threaded] = [newDirectory(), newDirectory()];
     const expected = await exercise(new NodeDisk(pooled, nodeFileCalls), pooled);
-    const { UV_THREADPOOL_SIZE: size = 4 } = process.env;
-    const blocked = Array.from({ length: Number(size) }, () => open(fifo, 'r'));
-    onTestFinished(async () => {
-      const writer = openSync(fifo, 'r+');
-      for (const reader of await Promise.all(blocked)) await reader.close();
-      closeSync(writer);
-    });
+    onTestFinished(fillThreadPool());
     expect(await exercise(new NodeDisk(threaded, ioThreadCalls()), threaded)).toEqual(expected);
   });
 
