@@ -2,9 +2,8 @@
  * Tree-shakes declaration files. A file that declares a public option often also declares internal
  * functions, whose types would pull in most of the server.
  */
+import { parseSync } from 'rolldown/utils';
 
-/** tsc starts each top-level statement, or the comment above it, in the first column. */
-const statementStart = /(?<!\*\/\n)^(?=[a-z]|\/\*\*)/m;
 const comment = /\/\*[\s\S]*?\*\//g;
 const declaration = /^(?:export )?(?:declare )?(?:abstract )?(?:class|const|enum|function|interface|let|type) (\w+)/;
 const singleImport = /^(?:import|export)(?: type)? \{ +(?:type )?(\w+)(?: as (\w+))? \} from '([^']+)';/;
@@ -34,7 +33,11 @@ export function reachableDeclarations(entries, read) {
 
 /** Returns each statement with the name that it declares, and the files and names that it uses. */
 function statementsOf(file, { text: whole, imported }) {
-  return whole.split(statementStart).map((text) => {
+  const { program, errors } = parseSync(file, whole);
+  if (errors.length > 0) throw new Error(`cannot parse ${file}: ${errors[0].message}`);
+  return program.body.map(({ end }, at, all) => {
+    // The text includes the comments above the statement.
+    const text = whole.slice(all[at - 1]?.end ?? 0, end);
     const code = text.replace(comment, '').trim();
     const isExport = code.startsWith('export ');
     const [, original, alias = original, specifier] = singleImport.exec(code) ?? [];

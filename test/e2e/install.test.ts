@@ -54,6 +54,7 @@ import { open, type Quorate } from 'quorate';
 import { Client, compare, type GetOptions, type HeldLock } from 'quorate/client';
 import { type RateLimit, RateLimiter } from 'quorate/rate-limiter';
 import { simulate } from 'quorate/testing';
+${['cache', 'fastify-session', 'keyv', 'metrics', 'queue', 'scheduler'].map((name) => `import 'quorate/${name}';`).join('')}
 
 export const simulated = () =>
   simulate({ run: ({ spawn }) => spawn('app', ({ db }) => valueOf(db, 'a')), check: (_, value) => value?.length });
