@@ -22,11 +22,19 @@ import {
   within,
 } from '@quorate/client/internal';
 import { DuplicateJobError } from './queue/errors.ts';
-import type { ActiveJob, WorkOptions } from './queue/job.ts';
+import type { ActiveJob, QueueOptions, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
 import { JobResults } from './queue/job-results.ts';
 import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
-import { checkFunction, checkJobOptions, checkState, isJobId, jobNames, toJobId } from './queue/options.ts';
+import {
+  checkFunction,
+  checkJobOptions,
+  checkState,
+  isJobId,
+  jobNames,
+  parseQueueOptions,
+  toJobId,
+} from './queue/options.ts';
 import { type NewJob, Producer } from './queue/producer.ts';
 import { countKeys, longestWaitMs } from './queue/scans.ts';
 import type { JobError, JobOptions } from './queue/stored-job.ts';
@@ -37,8 +45,14 @@ import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 
-export { DuplicateJobError, JobFailedError, NoResultError, UnrecoverableError } from './queue/errors.ts';
-export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
+export {
+  DuplicateJobError,
+  JobCanceledError,
+  JobFailedError,
+  NoResultError,
+  UnrecoverableError,
+} from './queue/errors.ts';
+export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, QueueOptions, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
 export type { JobState } from './queue/keys.ts';
 export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
@@ -136,16 +150,18 @@ export class Queue<Data = any> {
   readonly attemptCounts: AttemptCounts = { completed: 0, failed: 0 };
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
+  readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
-  constructor(db: ValueSpace, name: string);
-  constructor(db: ValueSpace, name: string, ...extra: unknown[]) {
+  constructor(db: ValueSpace, name: string, options?: QueueOptions);
+  constructor(db: ValueSpace, name: string, options: QueueOptions = {}, ...extra: unknown[]) {
     if (typeof db === 'string') throw new TypeError('a queue takes the store before its name: new Queue(db, name)');
     checkSpace('a queue', db);
-    checkArgumentCount('new Queue(db, name)', extra);
+    checkArgumentCount('new Queue(db, name, options)', extra);
+    this.#options = parseQueueOptions(options);
     this.#db = db;
     this.#keys = new QueueKeys(checkName('a queue', name));
     this.#producer = new Producer(db, this.#keys);
@@ -161,7 +177,7 @@ export class Queue<Data = any> {
   async add(data: Data, given: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
     const signature = typeof data === 'string' ? namelessAdd : 'add(data, options)';
     checkArgumentCount(signature, extra);
-    const options = parseStrictOptions(signature, given, addNames);
+    const options = this.#withDefaults(parseStrictOptions(signature, given, addNames));
     const id = this.#newJobId(options);
     const isAdded = await this.#add(id, data, options, options);
     if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, id);
@@ -183,7 +199,7 @@ export class Queue<Data = any> {
   prepare(data: Data, options?: AddOptions | PrepareOptions): PreparedJob;
   prepare(data: Data, given: PrepareOptions = {}, ...extra: unknown[]): PreparedJob {
     checkArgumentCount('prepare(data, options)', extra);
-    const options = parseStrictOptions('prepare', given, prepareNames);
+    const options = this.#withDefaults(parseStrictOptions('prepare', given, prepareNames));
     const id = this.#newJobId(options);
     const event = this.#traceEvent(id);
     const build = (): NewJob => this.#producer.build(id, data, options, copyTraceContext(event?.traceContext));
@@ -203,7 +219,7 @@ export class Queue<Data = any> {
     ...extra: unknown[]
   ): Promise<void> {
     checkArgumentCount('addAll(jobs, options)', extra);
-    const options = parseStrictOptions('addAll', given, addAllNames);
+    const options = this.#withDefaults(parseStrictOptions('addAll', given, addAllNames));
     const { optionsFor, timeoutMs, signal: callerSignal, ...shared } = options;
     checkFunction('optionsFor', optionsFor);
     const add = (data: Data, limits: Limits, holds: (sizeBytes: number) => void): Promise<boolean> => {
@@ -234,7 +250,8 @@ export class Queue<Data = any> {
   work(handler: (job: ActiveJob<Data>) => unknown, options?: WorkOptions<Data>): Worker<Data>;
   work(handler: (job: ActiveJob<Data>) => unknown, options: WorkOptions<Data> = {}, ...extra: unknown[]): Worker<Data> {
     checkArgumentCount('work(handler, options)', extra);
-    return new Worker({ db: this.#db, keys: this.#keys, attemptCounts: this.attemptCounts }, handler, options);
+    const queue = { db: this.#db, keys: this.#keys, attemptCounts: this.attemptCounts, retention: this.#options };
+    return new Worker(queue, handler, options);
   }
 
   /**
@@ -247,6 +264,19 @@ export class Queue<Data = any> {
   async result(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<unknown> {
     const own = callLimits('result(id, options)', limits, extra);
     return this.#withLimits(own, (call) => new JobResults(this.#db, this.#keys).wait(toJobId(id), call));
+  }
+
+  /**
+   * Yields the progress of a job: the current value, if any, and then the latest one after each
+   * change, across attempts. It ends when the job completes, dies or is deleted. A slow reader skips
+   * values. `timeoutMs` limits each request.
+   */
+  watchProgress<Progress = unknown>(id: string, limits?: Limits): AsyncGenerator<Progress, void, undefined>;
+  watchProgress(id: string, limits: Limits = {}, ...extra: unknown[]): AsyncGenerator<unknown, void, undefined> {
+    return eagerGenerator(() => {
+      const own = callLimits('watchProgress(id, options)', limits, extra);
+      return new JobResults(this.#db, this.#keys).progress(toJobId(id), own);
+    });
   }
 
   /** Returns a waiting, active or dead job. Completed jobs are deleted. */
@@ -282,7 +312,8 @@ export class Queue<Data = any> {
   }
 
   /**
-   * Lists the dead-letter queue. Dead jobs stay until they are retried or removed.
+   * Lists the dead-letter queue. Dead jobs stay until they are retried or removed, or exceed
+   * `keepDeadMs` or `keepDeadCount`.
    *
    * @example
    * ```ts
@@ -318,6 +349,18 @@ export class Queue<Data = any> {
   async remove(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('remove(id, options)', limits, extra);
     return this.#isId('remove', id) && this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
+  }
+
+  /**
+   * Deletes a waiting or active job. The signal of a running handler is aborted with
+   * {@link JobCanceledError}, in any process. Returns false if the job is dead or does not exist.
+   */
+  cancel(id: string, limits?: Limits): Promise<boolean>;
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.cancel, queue)`. */
+  cancel(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
+  async cancel(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
+    const own = callLimits('cancel(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => this.#admin.cancel(toJobId(id), call));
   }
 
   /**
@@ -370,6 +413,11 @@ export class Queue<Data = any> {
   async readMetrics(limits: Limits): Promise<{ name: string; counts: JobCounts; waitMs: number }> {
     const [counts, waitMs] = await Promise.all([this.counts(limits), longestWaitMs(this.#db, this.#keys, limits)]);
     return { name: this.#keys.name, counts, waitMs };
+  }
+
+  #withDefaults<Options extends JobOptions>(options: Options): Options {
+    const { defaultJobOptions } = this.#options;
+    return defaultJobOptions === undefined ? options : { ...defaultJobOptions, ...options };
   }
 
   /** Validates the options of a new job, and returns its id. */

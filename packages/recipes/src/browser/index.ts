@@ -1,7 +1,7 @@
 /** The stored formats of queues and schedules, for the dashboard. They use no Node.js API. */
-export { type PlainTxn, removeDeadTxn, retryDeadTxn } from '../queue/admin-txns.ts';
+export { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '../queue/admin-txns.ts';
 export { activeCount, type JobState, jobStates, QueueKeys, queuesPrefix } from '../queue/keys.ts';
 export { findOldest, type OldestJob } from '../queue/oldest-job.ts';
-export { decodeJob, type JobError, type JobErrorCause, type StoredJob } from '../queue/stored-job.ts';
+export { decodeJob, decodeProgress, type JobError, type JobErrorCause, type StoredJob } from '../queue/stored-job.ts';
 export { decodeOutcome, lastOutcomeKey, type RunOutcome } from '../scheduler/last-outcome.ts';
 export { type LastRun, lastRunKey, scheduleQueuePrefix } from '../scheduler/last-run.ts';

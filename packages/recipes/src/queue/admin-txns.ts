@@ -1,5 +1,5 @@
 /**
- * Builds the transactions that retry and remove jobs, as plain data that any transport can send. It
+ * Builds the transactions that retry, remove and cancel jobs, as plain data that any transport can send. It
  * also runs in browsers, so it uses no Node.js API.
  */
 import type { QueueKeys } from './keys.ts';
@@ -15,7 +15,16 @@ export interface KeyVersion {
 export interface PlainTxn {
   readonly unchanged: readonly KeyVersion[];
   readonly deletes: readonly string[];
-  readonly puts: readonly { readonly key: string; readonly value: string }[];
+  /** `lease` is the id of a lease, in decimal. */
+  readonly puts: readonly { readonly key: string; readonly value: string; readonly lease?: string }[];
+}
+
+/** A key under `worker/` as it was read. */
+export interface WorkerRecord {
+  readonly name: string;
+  readonly value: string;
+  /** The id of its lease, in decimal. */
+  readonly lease: string;
 }
 
 /** A record under `dead/` as it was read. */
@@ -48,5 +57,15 @@ export function removeDeadTxn(keys: QueueKeys, { id, modRevision }: Omit<DeadRec
 
 /** Deletes a job along with `entry`, its key under `ready/`, `delayed/` or `active/`. */
 export function removeJobTxn(keys: QueueKeys, id: string, entry: KeyVersion): PlainTxn {
-  return { unchanged: [entry], deletes: [entry.key, keys.job(id)], puts: [] };
+  const progress = entry.key.startsWith(keys.list('active')) ? [keys.progress(id)] : [];
+  return { unchanged: [entry], deletes: [entry.key, keys.job(id), ...progress], puts: [] };
+}
+
+/** Like {@link removeJobTxn}, and tells the `worker` that runs the job to abort its signal. */
+export function cancelJobTxn(keys: QueueKeys, id: string, entry: KeyVersion, worker?: WorkerRecord): PlainTxn {
+  const txn = removeJobTxn(keys, id, entry);
+  if (worker === undefined) return txn;
+  // A worker before version 0.12.0 has no inbox, but must not report the job as completed.
+  const key = worker.value === '' ? keys.cleared(id) : keys.canceled(worker.name, id);
+  return { ...txn, puts: [{ key, value: '', lease: worker.lease }] };
 }

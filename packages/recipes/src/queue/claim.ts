@@ -15,7 +15,7 @@ export interface Claim<Data> {
   /** The other fields of the record. */
   readonly stored: Omit<StoredJob<Data>, 'data'>;
   readonly isValid: boolean;
-  /** The record as it was claimed. Its `createRevision` tells jobs with the same id apart. */
+  /** The record as it was claimed or updated. `createRevision` tells jobs with one id apart. */
   readonly record: Pick<KeyValue, 'createRevision' | 'modRevision'> & { readonly text: string };
   /** The revision of the claim. */
   readonly token: number;
@@ -23,6 +23,8 @@ export interface Claim<Data> {
   readonly guard: Compare;
   /** The job's key under `active/`, or under `held/` for an untracked claim. */
   readonly key: string;
+  /** True if the job may have a key under `progress/`, which ends with the claim. */
+  readonly hasProgress?: boolean;
 }
 
 /** `unknown`: the record is unchanged, or the history is compacted or cannot be read. */
@@ -42,7 +44,7 @@ export function toClaim<Data>(
   return { id, data: stored.data, stored, isValid, record, token, guard, key };
 }
 
-/** Returns the job with a new copy of the data that it was added with. */
+/** Returns the job with a new copy of its stored data. */
 export function storedJobOf<Data>({ stored, record }: Claim<Data>): StoredJob<Data> {
   return { ...stored, data: decodeJob<Data>(record.text).stored.data };
 }
@@ -51,7 +53,7 @@ export function storedJobOf<Data>({ stored, record }: Claim<Data>): StoredJob<Da
 export async function readClaimEnd(
   db: ValueSpace,
   keys: QueueKeys,
-  { id, token, record }: Claim<unknown>,
+  { id, key, token, record }: Claim<unknown>,
   halted: AbortSignal,
 ): Promise<ClaimEnd> {
   try {
@@ -59,14 +61,15 @@ export async function readClaimEnd(
       const [current] = (await db.kv.get(keys.job(id), { keysOnly: true }, { signal })).kvs;
       if (current?.modRevision === record.modRevision) return { kind: 'unknown' };
       const revision = await firstChangeAfter(db, keys.job(id), Math.max(token, record.modRevision), signal);
-      const success = [keys.job(id), keys.dead(id), keys.cleared(id)].map((key) => op.get(key, { revision }));
+      const markers = [keys.cleared(id), keys.canceled(keys.parseActive(key).worker, id)];
+      const success = [keys.job(id), keys.dead(id), ...markers].map((one) => op.get(one, { revision }));
       const { responses } = await db.kv.txn({ success }, { signal });
-      const [job, dead, cleared] = responses.map(({ responseRange }) =>
+      const [job, dead, cleared, canceled] = responses.map(({ responseRange }) =>
         responseRange!.kvs.find(({ modRevision }) => modRevision === revision),
       );
       const rewritten = job ?? dead;
       if (rewritten !== undefined) return { kind: 'rewritten', record: rewritten.value.toString() };
-      return { kind: cleared === undefined ? 'completed' : 'cleared' };
+      return { kind: (cleared ?? canceled) === undefined ? 'completed' : 'cleared' };
     });
   } catch (error) {
     if (!isCompacted(error) && !isTransient(error)) throw error;

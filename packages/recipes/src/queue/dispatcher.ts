@@ -1,119 +1,286 @@
-/** Watches the waiting jobs, and claims as many as the executor has free slots for. */
-import { unlessAborted } from '@quorate/base';
-import { isNoSpace, pause } from '@quorate/client/internal';
+/**
+ * Claims jobs for the executor's free slots. The first worker in the registry's ranking is the
+ * coordinator: it watches the waiting jobs, and offers them to the others. A worker that finds a
+ * neglected job claims it, and takes over. See docs/internals/queue.md.
+ */
+import { isNoSpace, isTransient } from '@quorate/client/internal';
+import { Coordinator } from './coordinator.ts';
 import type { Executor } from './executor.ts';
-import { IndexWindow, type WaitingJob } from './index-window.ts';
-import { type Selection, selectJobs } from './job-selection.ts';
-import type { WorkerRegistry } from './worker-registry.ts';
+import type { Inbox } from './inbox.ts';
+import type { WaitingJob } from './index-window.ts';
+import type { ClaimResult } from './job-store.ts';
+import type { KeyedEntry } from './keys.ts';
+import { findClaimable } from './scans.ts';
+import { TaskGroup } from './task-group.ts';
+import { WaitingJobs } from './waiting-jobs.ts';
+import type { RankedWorker, WorkerRegistry } from './worker-registry.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
-/** Bounds a wait for a delayed job, in case the system clock is adjusted. */
-const waitMaxMs = 10_000;
+/** What a worker that watches the indexes has. The standby has no coordinator. */
+interface Watching<Data> {
+  readonly tasks: TaskGroup;
+  readonly waiting: WaitingJobs<Data>;
+  coordinating?: { readonly tasks: TaskGroup; readonly coordinator: Coordinator<Data> } | undefined;
+}
+
+/** A job that another worker should claim soon, and since when it has been claimable. */
+interface Suspect {
+  readonly job: KeyedEntry;
+  readonly sinceMs: number;
+  /** Set if the job is from this worker's own window. */
+  readonly watched?: WaitingJob;
+}
+
+const never = Number.POSITIVE_INFINITY;
+const noWorkers: readonly RankedWorker[] = [];
 /** Gives the watches time to show why a claim was blocked. */
 const blockedPauseMs = 100;
+/** How long a job and a free slot must both wait before a takeover, plus a multiple of the latency. */
+const takeoverMs = 250;
+const latencyMaxMs = 250;
+/** An idle worker polls at this interval times its rank, so the total rate is nearly constant. */
+const pollMsPerRank = 1_000;
+const announceRetryMs = 1_000;
 
 export class Dispatcher<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #session: WorkerSession<Data>;
   readonly #registry: WorkerRegistry<Data>;
   readonly #executor: Executor<Data>;
-  readonly #ready: IndexWindow;
-  readonly #delayed: IndexWindow;
-  /** When another worker last won a race for a job, which shows that the others are keeping up. */
-  #lostRaceMs = Number.NEGATIVE_INFINITY;
+  readonly #inbox: Inbox<Data>;
+  readonly #tasks: TaskGroup;
+  #watching: Watching<Data> | undefined;
+  /** Since when this worker has had a free slot and no offered job. */
+  #idleSinceMs = never;
+  #polled: Suspect | undefined;
+  #polledMs = -never;
+  /** True while a poll or the claim of a neglected job is in flight. */
+  #isChecking = false;
+  /** When the next step is due at the latest. */
+  #stepByMs = never;
+  #blockedUntilMs = -never;
+  /** How long the latest claim took. */
+  #latencyMs = 0;
+  /** The difference to the stored registration that was last written, and when. */
+  #announced = { change: '', atMs: -never };
 
   constructor(
     context: WorkerContext<Data>,
     session: WorkerSession<Data>,
     registry: WorkerRegistry<Data>,
     executor: Executor<Data>,
+    inbox: Inbox<Data>,
   ) {
     this.#context = context;
     this.#session = session;
     this.#registry = registry;
     this.#executor = executor;
-    const wake = (): void => executor.wakeup.notify();
-    this.#ready = new IndexWindow(context.db, context.keys, 'ready', wake);
-    this.#delayed = new IndexWindow(context.db, context.keys, 'delayed', wake);
+    this.#inbox = inbox;
+    this.#tasks = new TaskGroup(executor.wakeup);
   }
 
-  /** Starts loops that run until the signal is aborted or a request fails. */
-  start(signal: AbortSignal): Promise<void>[] {
-    return [this.#ready.follow(signal), this.#delayed.follow(signal), this.#dispatch(signal)];
-  }
-
-  async #dispatch(signal: AbortSignal): Promise<void> {
+  /** Runs until the signal is aborted or a request fails. */
+  async run(signal: AbortSignal): Promise<void> {
     const { db, keys } = this.#context;
     const { wakeup } = this.#executor;
-    const paused = await db.text.follow(keys.paused, { exact: true, signal, onChange: () => wakeup.notify() });
-    while (!signal.aborted) {
-      const slots = this.#executor.freeSlots;
-      if (slots <= 0 || paused.size > 0 || !this.#ready.isLoaded || !this.#delayed.isLoaded) await wakeup.wait(signal);
-      else await this.#step(slots, signal);
-    }
-  }
-
-  async #step(slots: number, signal: AbortSignal): Promise<void> {
-    const [ready, delayed] = [this.#ready, this.#delayed];
-    const wallMs = this.#context.db.clock.wallMs();
-    const next = delayed.jobs.find(({ atMicros }) => atMicros > wallMs * 1_000);
-    const due = next === undefined ? delayed.jobs : delayed.jobs.slice(0, delayed.jobs.indexOf(next));
-    if (next === undefined && delayed.isPartial) {
-      // An unread due job may have a higher priority than every known job.
-      if (delayed.canReadMore) return delayed.readMore(signal);
-      if (!this.#session.isFull) return this.#promote([...due], signal);
-    }
-    if (ready.jobs.length === 0 && ready.canReadMore) return ready.readMore(signal);
-    const { jobs, wantsMore, waitMs } = this.#select(due, slots, wallMs);
-    if (wantsMore && ready.canReadMore) return ready.readMore(signal);
-    if (jobs.length > 0) return this.#claim(jobs, signal);
-    const dueInMs = next === undefined ? Number.POSITIVE_INFINITY : Math.min(next.atMicros / 1_000 - wallMs, waitMaxMs);
-    return this.#executor.wakeup.wait(signal, Math.min(waitMs, dueInMs));
-  }
-
-  #select(due: readonly WaitingJob[], slots: number, wallMs: number): Selection {
-    const nowMs = this.#context.db.clock.nowMs();
-    const candidates = due.length === 0 ? this.#ready.jobs : [...due, ...this.#ready.jobs].sort(byPriority);
-    return selectJobs(candidates, slots, this.#registry.position, ({ state, atMicros, seenMs }) =>
-      Math.max(state === 'ready' ? seenMs - nowMs : atMicros / 1_000 - wallMs, this.#lostRaceMs - nowMs),
-    );
-  }
-
-  async #claim(jobs: readonly WaitingJob[], signal: AbortSignal): Promise<void> {
-    const { clock } = this.#context.db;
-    const claims = jobs.map((job) => {
-      this.#windowOf(job).remove(job.key);
-      const claiming = this.#session.claim(job);
-      this.#executor.start(this.#session, claiming);
-      return claiming;
-    });
-    const results = await unlessAborted(Promise.all(claims), signal);
-    if (results.includes('taken')) this.#lostRaceMs = clock.nowMs();
-    const blocked = jobs.filter((_, i) => results[i] === 'blocked');
-    for (const job of blocked) this.#windowOf(job).insert(job.key);
-    if (blocked.length > 0) await pause(clock, blockedPauseMs, signal);
-  }
-
-  async #promote(jobs: readonly WaitingJob[], signal: AbortSignal): Promise<void> {
-    const { keys, store } = this.#context;
+    signal.addEventListener('abort', () => wakeup.notify(), { once: true });
     try {
-      await unlessAborted(Promise.all(jobs.map((job) => store.promote(job))), signal);
-      // The watches may lag, and the next selection must see these jobs.
-      for (const job of jobs) {
-        this.#delayed.remove(job.key);
-        this.#ready.insert(keys.index({ ...job, state: 'ready' }));
+      const paused = await db.text.follow(keys.paused, { exact: true, signal, onChange: this.#tasks.notify });
+      // A step is synchronous, so it misses no notification, and a claim shares its request with
+      // the completion that freed the slot.
+      while (!signal.aborted) {
+        const nowMs = db.clock.nowMs();
+        // After the event loop was blocked, claims may be waiting to be read.
+        if (nowMs > this.#stepByMs) this.#watching?.coordinating?.coordinator.noteLag(nowMs - this.#stepByMs);
+        const waitMs = Math.max(0, this.#step(paused.size > 0, nowMs));
+        this.#stepByMs = nowMs + waitMs;
+        await wakeup.wait(undefined, waitMs);
       }
+    } finally {
+      this.#assumeRank(never);
+      this.#tasks.end();
+    }
+  }
+
+  /** Returns the milliseconds until the next step, unless something changes before. */
+  #step(isPaused: boolean, nowMs: number): number {
+    this.#throwIfFailed();
+    const announceInMs = this.#announce(nowMs);
+    // In a full store, offers cannot be stored, so each worker coordinates itself.
+    const ownRank = this.#session.isFull ? undefined : this.#registry.rank;
+    const rank = this.#executor.slots === 0 ? never : (ownRank ?? 0);
+    this.#assumeRank(rank);
+    if (isPaused || rank === never) {
+      this.#idleSinceMs = never;
+      return announceInMs;
+    }
+    if (nowMs < this.#blockedUntilMs) return this.#blockedUntilMs - nowMs;
+    const workers = ownRank === undefined ? noWorkers : this.#registry.ranking;
+    return Math.min(announceInMs, rank === 0 ? this.#coordinate(workers, nowMs) : this.#follow(rank, nowMs));
+  }
+
+  #throwIfFailed(): void {
+    try {
+      this.#tasks.throwIfFailed();
+      this.#watching?.tasks.throwIfFailed();
+      this.#watching?.coordinating?.tasks.throwIfFailed();
     } catch (error) {
       if (!isNoSpace(error)) throw error;
       this.#session.markFull(error);
+      // Its offers may not have been stored.
+      this.#stopCoordinating();
+      this.#throwIfFailed();
     }
   }
 
-  #windowOf({ state }: WaitingJob): IndexWindow {
-    return state === 'ready' ? this.#ready : this.#delayed;
+  /** Rewrites the registration while it differs from this worker's state. */
+  #announce(nowMs: number): number {
+    const session = this.#session;
+    const stored = this.#registry.own;
+    session.slots = this.#executor.slots;
+    if (session.isFull || stored === undefined || (stored.slots === session.slots && stored.term === session.term)) {
+      this.#announced.change = '';
+      return never;
+    }
+    const change = [stored.slots, stored.term, session.slots, session.term].join();
+    if (change !== this.#announced.change || nowMs >= this.#announced.atMs + announceRetryMs) {
+      this.#announced = { change, atMs: nowMs };
+      this.#tasks.run(session.announce(this.#tasks.signal).catch(ignoreTransient));
+    }
+    return this.#announced.atMs + announceRetryMs - nowMs;
+  }
+
+  /** Rank 0 coordinates, and rank 1 is the standby. Only they watch the indexes. */
+  #assumeRank(rank: number): void {
+    if (rank > 0) this.#stopCoordinating();
+    if (rank > 1) {
+      this.#watching?.tasks.end();
+      this.#watching = undefined;
+      return;
+    }
+    const { wakeup } = this.#executor;
+    if (this.#watching === undefined) {
+      const tasks = new TaskGroup(wakeup);
+      this.#watching = { tasks, waiting: new WaitingJobs(this.#context, tasks) };
+    }
+    if (rank === 0 && this.#watching.coordinating === undefined) {
+      const tasks = new TaskGroup(wakeup);
+      const coordinator = new Coordinator(this.#context, this.#watching.waiting, tasks);
+      this.#watching.coordinating = { tasks, coordinator };
+    }
+  }
+
+  #stopCoordinating(): void {
+    if (this.#watching === undefined) return;
+    this.#watching.coordinating?.tasks.end();
+    this.#watching.coordinating = undefined;
+  }
+
+  #coordinate(workers: readonly RankedWorker[], nowMs: number): number {
+    const { waiting, coordinating } = this.#watching!;
+    const { coordinator } = coordinating!;
+    const { slots, freeSlots } = this.#executor;
+    const wallMs = this.#context.db.clock.wallMs();
+    this.#idleSinceMs = never;
+    this.#inbox.discard();
+    if (!waiting.isLoaded || (freeSlots <= 0 && workers.length <= 1)) return never;
+    if (waiting.isSortingDueJobs(wallMs, !this.#session.isFull)) return never;
+    const own = coordinator.step(waiting.candidates(wallMs), { slots, free: Math.min(freeSlots, slots) }, workers);
+    for (const job of own) this.#claimWatched(job, waiting);
+    waiting.readAhead(coordinator.offeredCount);
+    return Math.min(coordinator.deadlineMs - nowMs, waiting.dueInMs(wallMs));
+  }
+
+  /** Claims offered jobs, and checks on the coordinator while there are none. */
+  #follow(rank: number, nowMs: number): number {
+    const executor = this.#executor;
+    const inbox = this.#inbox;
+    this.#watching?.waiting.readAhead(0);
+    while (executor.freeSlots > 0) {
+      const job = inbox.take();
+      if (job === undefined) break;
+      this.#idleSinceMs = never;
+      this.#claim(job, (result) => result === 'blocked' && inbox.restore(job));
+    }
+    if (executor.freeSlots <= 0) {
+      this.#idleSinceMs = never;
+      return never;
+    }
+    const acknowledging = inbox.acknowledge();
+    if (acknowledging !== undefined) this.#tasks.run(acknowledging);
+    this.#idleSinceMs = Math.min(this.#idleSinceMs, nowMs);
+    return this.#isChecking ? never : this.#checkCoordinator(rank, nowMs);
+  }
+
+  #checkCoordinator(rank: number, nowMs: number): number {
+    const patienceMs = takeoverMs + 4 * Math.min(this.#latencyMs, latencyMaxMs);
+    const waiting = this.#watching?.waiting;
+    const wallMs = this.#context.db.clock.wallMs();
+    if (this.#polled !== undefined && this.#polled.sinceMs < this.#idleSinceMs) this.#polled = undefined;
+    const suspect = waiting === undefined ? this.#polled : firstSuspect(waiting, nowMs, wallMs);
+    if (suspect !== undefined) {
+      const waitMs = Math.max(suspect.sinceMs, this.#idleSinceMs) + patienceMs - nowMs;
+      if (waitMs > 0) return waitMs;
+      this.#claimNeglected(suspect);
+      return never;
+    }
+    if (waiting !== undefined) return waiting.dueInMs(wallMs);
+    const waitMs = Math.max(this.#idleSinceMs + patienceMs, this.#polledMs + rank * pollMsPerRank) - nowMs;
+    if (waitMs > 0) return waitMs;
+    this.#tasks.run(this.#poll());
+    return never;
+  }
+
+  async #poll(): Promise<void> {
+    const { db, keys } = this.#context;
+    this.#isChecking = true;
+    const job = await findClaimable(db, keys, { signal: this.#tasks.signal }).catch(ignoreTransient);
+    this.#isChecking = false;
+    this.#polledMs = db.clock.nowMs();
+    this.#polled = job && { job, sinceMs: this.#polledMs };
+  }
+
+  #claimNeglected({ job, watched }: Suspect): void {
+    const onResult = (result: ClaimResult<Data>): void => {
+      this.#isChecking = false;
+      if (typeof result === 'object') this.#session.term = this.#registry.highestTerm + 1;
+    };
+    this.#isChecking = true;
+    this.#polled = undefined;
+    if (watched === undefined) this.#claim(job, onResult);
+    else this.#claimWatched(watched, this.#watching!.waiting, onResult);
+  }
+
+  #claimWatched(job: WaitingJob, waiting: WaitingJobs<Data>, onResult?: (result: ClaimResult<Data>) => void): void {
+    waiting.remove(job, job.revision);
+    this.#claim(job, (result) => {
+      if (result === 'blocked') waiting.restore(job);
+      onResult?.(result);
+    });
+  }
+
+  #claim(job: KeyedEntry, onResult: (result: ClaimResult<Data>) => unknown): void {
+    const { clock } = this.#context.db;
+    const startedMs = clock.nowMs();
+    const claiming = this.#session.claim(job);
+    const settling = claiming.then((result) => {
+      this.#latencyMs = clock.nowMs() - startedMs;
+      if (result === 'blocked') this.#blockedUntilMs = clock.nowMs() + blockedPauseMs;
+      onResult(result);
+    });
+    this.#executor.start(this.#session, claiming);
+    this.#tasks.run(settling);
   }
 }
 
-function byPriority(a: WaitingJob, b: WaitingJob): number {
-  return b.priority - a.priority || a.atMicros - b.atMicros;
+function firstSuspect<Data>(waiting: WaitingJobs<Data>, nowMs: number, wallMs: number): Suspect | undefined {
+  const [job] = waiting.candidates(wallMs);
+  if (job === undefined) return undefined;
+  const dueMs = job.state === 'delayed' ? nowMs + job.atMicros / 1_000 - wallMs : -never;
+  return { job, sinceMs: Math.max(job.seenMs, dueMs), watched: job };
+}
+
+function ignoreTransient(error: unknown): undefined {
+  if (!isTransient(error)) throw error;
+  return undefined;
 }

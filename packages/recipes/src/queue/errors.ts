@@ -9,6 +9,17 @@ export class UnrecoverableError extends Error {
   }
 }
 
+/** The reason of `job.signal` after `Queue.cancel`. */
+export class JobCanceledError extends Error {
+  readonly id: string;
+
+  constructor(queue: string, id: string) {
+    super(`job ${id} in queue ${queue} was canceled`);
+    this.name = 'JobCanceledError';
+    this.id = id;
+  }
+}
+
 /** Rejects `Queue.add` with `ifExists: 'reject'` when a job with that id exists. */
 export class DuplicateJobError extends Error {
   readonly id: string;

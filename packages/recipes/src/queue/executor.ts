@@ -14,7 +14,8 @@ import {
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, storedJobOf } from './claim.ts';
-import { UnrecoverableError } from './errors.ts';
+import { ClaimUpdates } from './claim-updates.ts';
+import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
@@ -32,6 +33,7 @@ type Outcome =
 /** One call of the handler. */
 interface Attempt<Data> {
   readonly session: WorkerSession<Data>;
+  readonly claim: Claim<Data>;
   readonly controller: AbortController;
   readonly outcome: Deferred<Outcome>;
   /** Set when the attempt times out, and resolved when its handler no longer needs a slot. */
@@ -41,14 +43,20 @@ interface Attempt<Data> {
 }
 
 /** What a handler has asked for through its job. */
-interface Requests {
+interface Requests<Data> {
   snoozeMs?: number;
   /** The argument of the last call of `finishOps`. */
   finish?: { readonly value: unknown };
+  /** Created by the first update. */
+  updates?: ClaimUpdates<Data>;
+  /** Set when the attempt has an outcome. A handler that is still running can update nothing. */
+  isOver?: boolean;
 }
 
 /** A worker stops claiming jobs while this many outcomes are waiting to be recorded. */
 const unrecordedMax = 1_000;
+/** The most slots that a worker announces, because its concurrency may be infinite. */
+const slotsMax = 1_000;
 /** A handler that is still running this long after its timeout is reported, and loses its slot. */
 const overrunGraceMs = 10_000;
 
@@ -58,7 +66,6 @@ export class Executor<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #options: WorkOptions<Data>;
-  readonly #concurrency: number;
   readonly #closing: AbortSignal;
   readonly #attempts = new Set<Attempt<Data>>();
   /** One task per job until its outcome is recorded, and one per handler that has timed out. */
@@ -67,6 +74,8 @@ export class Executor<Data> {
   #usedSlots = 0;
   /** Local retries that are waiting for a slot. They take precedence over new claims. */
   #waitingRetries = 0;
+  #concurrency: number;
+  #isPaused = false;
   #isInterrupted = false;
   /** Handlers that have outlasted their grace period and have not returned. */
   #stuckCount = 0;
@@ -81,13 +90,44 @@ export class Executor<Data> {
     this.#context = context;
     this.#handler = handler;
     this.#options = options;
-    this.#concurrency = Math.floor(options.concurrency ?? 1);
+    this.#concurrency = options.concurrency ?? 1;
     this.#closing = closing;
+  }
+
+  get concurrency(): number {
+    return this.#concurrency;
+  }
+
+  set concurrency(concurrency: number) {
+    this.#concurrency = concurrency;
+    this.wakeup.notify();
+  }
+
+  get isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  set isPaused(isPaused: boolean) {
+    this.#isPaused = isPaused;
+    this.wakeup.notify();
+  }
+
+  /** The number of slots to announce to other workers. */
+  get slots(): number {
+    return Math.min(this.#limit, slotsMax);
+  }
+
+  get isIdle(): boolean {
+    return this.#tasks.size === 0;
+  }
+
+  get #limit(): number {
+    return this.#isPaused ? 0 : Math.floor(this.#concurrency);
   }
 
   get freeSlots(): number {
     if (this.#tasks.size - this.#usedSlots >= unrecordedMax) return 0;
-    return this.#concurrency - this.#usedSlots - this.#waitingRetries;
+    return this.#limit - this.#usedSlots - this.#waitingRetries;
   }
 
   /** Reserves a slot, and runs the job if the claim succeeds. The caller handles a rejection. */
@@ -107,6 +147,12 @@ export class Executor<Data> {
       if (attempt.session === session) attempt.controller.abort(session.done.reason);
   }
 
+  /** Aborts the signals of canceled jobs. Handlers keep their slots until they return. */
+  abortCanceled(): void {
+    for (const { session, claim, controller } of this.#attempts)
+      if (session.isCanceled(claim)) controller.abort(new JobCanceledError(this.#context.keys.name, claim.id));
+  }
+
   /** Stops waiting for handlers, aborts their signals, and requeues their jobs. */
   interrupt(reason: unknown): void {
     this.#isInterrupted = true;
@@ -119,7 +165,7 @@ export class Executor<Data> {
 
   /** Reports a failed attempt that this worker recorded without running the handler. */
   reportRecovered(claim: Claim<Data>, error: Error, isDead: boolean): void {
-    const job = this.#toJob(claim, AbortSignal.abort(error), {});
+    const job = this.#toJob(undefined, claim, AbortSignal.abort(error), { isOver: true });
     this.#reportFailed(job, error, isDead);
   }
 
@@ -149,11 +195,15 @@ export class Executor<Data> {
   }
 
   /** Runs one attempt in a reserved slot. Returns a claim, with a new slot, to run it again. */
-  async #runOnce(session: WorkerSession<Data>, claim: Claim<Data>): Promise<Claim<Data> | undefined> {
-    const requests: Requests = {};
-    const { job, outcome } = await this.#attempt(session, claim, requests);
+  async #runOnce(session: WorkerSession<Data>, claimed: Claim<Data>): Promise<Claim<Data> | undefined> {
+    const requests: Requests<Data> = {};
+    const { job, outcome } = await this.#attempt(session, claimed, requests);
+    requests.isOver = true;
     this.#usedSlots--;
     this.wakeup.notify();
+    const { updates } = requests;
+    const claim = updates === undefined ? claimed : await updates.settled();
+    if (updates !== undefined && requests.finish !== undefined) await updates.deleteProgress();
     const { store } = this.#context;
     const wasCompleted = (): Promise<boolean> => store.wasCompleted(claim, !session.done.aborted);
     if (outcome.kind === 'completed') {
@@ -197,13 +247,14 @@ export class Executor<Data> {
   async #attempt(
     session: WorkerSession<Data>,
     claim: Claim<Data>,
-    requests: Requests,
+    requests: Requests<Data>,
   ): Promise<{ job: Job<Data>; outcome: Outcome }> {
-    const attempt: Attempt<Data> = { session, controller: new AbortController(), outcome: new Deferred() };
+    const attempt: Attempt<Data> = { session, claim, controller: new AbortController(), outcome: new Deferred() };
     const { controller, outcome } = attempt;
-    const job = this.#toJob(claim, controller.signal, requests);
+    const job = this.#toJob(session, claim, controller.signal, requests);
     if (!claim.isValid) return { job, outcome: { kind: 'failed', error: new Error(invalidRecordMessage) } };
-    if (this.#isInterrupted || session.done.aborted) return { job, outcome: { kind: 'released' } };
+    if (this.#isInterrupted || this.#isPaused || session.done.aborted || session.isCanceled(claim))
+      return { job, outcome: { kind: 'released' } };
 
     const timeoutMs = claim.stored.attemptTimeoutMs ?? this.#options.attemptTimeoutMs ?? Number.POSITIVE_INFINITY;
     const timeOut = (): void => {
@@ -271,9 +322,19 @@ export class Executor<Data> {
     });
   }
 
-  #toJob(claim: Claim<Data>, signal: AbortSignal, requests: Requests): ActiveJob<Data> {
+  #toJob(
+    session: WorkerSession<Data> | undefined,
+    claim: Claim<Data>,
+    signal: AbortSignal,
+    requests: Requests<Data>,
+  ): ActiveJob<Data> {
     const { id, data, stored, token, guard } = claim;
-    return {
+    const updates = (): ClaimUpdates<Data> | undefined => {
+      if (session === undefined || requests.isOver) return undefined;
+      requests.updates ??= new ClaimUpdates(this.#context, session, claim);
+      return requests.updates;
+    };
+    const job: ActiveJob<Data> & { data: Data } = {
       id,
       data,
       attempt: stored.failed + 1,
@@ -282,13 +343,20 @@ export class Executor<Data> {
       isOwner: () => ({ ...guard, key: Buffer.from(guard.key) }),
       finishOps: (value) => {
         requests.finish = { value };
-        return this.#context.store.finishOps(claim, requests.finish);
+        return this.#context.store.finishOps(requests.updates?.claim ?? claim, requests.finish);
       },
       snooze: (delayMs) => {
         checkDuration('delayMs', delayMs);
         requests.snoozeMs = delayMs;
       },
+      updateProgress: async (progress) => updates()?.updateProgress(progress) ?? false,
+      updateData: async (next) => {
+        const isStored = (await updates()?.updateData(next)) ?? false;
+        if (isStored) job.data = next;
+        return isStored;
+      },
     };
+    return job;
   }
 
   #reportCompleted(job: Job<Data>, result: unknown): void {
@@ -330,7 +398,7 @@ export class Executor<Data> {
   async #acquireSlot(session: WorkerSession<Data>): Promise<boolean> {
     const isOver = (): boolean => this.#closing.aborted || session.done.aborted;
     this.#waitingRetries++;
-    while (this.#usedSlots >= this.#concurrency && !isOver()) await this.wakeup.wait(this.#closing);
+    while (this.#usedSlots >= this.#limit && !isOver()) await this.wakeup.wait(this.#closing);
     this.#waitingRetries--;
     if (isOver()) return false;
     this.#usedSlots++;
@@ -341,6 +409,7 @@ export class Executor<Data> {
   #reportFailed(job: Job<Data>, error: unknown, isDead: boolean): void {
     const { onFailed } = this.#options;
     this.#context.attemptCounts.failed++;
+    if (isDead) this.#context.deaths.notify();
     if (onFailed) callListener(onFailed, { job, error, isDead });
     else if (isDead)
       warn(`job ${job.id} in queue ${this.#context.keys.name} failed its last attempt: ${storedError(error).message}`);

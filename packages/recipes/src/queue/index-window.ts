@@ -3,31 +3,27 @@
  * reads are slow over deleted keys, so the index is read once, page by page, instead of polled.
  */
 import { binarySearch } from '@quorate/base';
-import {
-  type CallOptions,
-  ClosedError,
-  EventType,
-  type ResponseHeader,
-  type ValueSpace,
-  type WatchEvent,
-} from '@quorate/client';
-import { RangeFollower } from '@quorate/client/internal';
-import { type IndexEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
+import { type CallOptions, EventType, type ResponseHeader, type ValueSpace, type WatchEvent } from '@quorate/client';
+import { followRange } from './follow-range.ts';
+import { type IndexEntry, type KeyedEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
 
 /** A job that is unclaimed as far as this worker knows. */
-export interface WaitingJob extends IndexEntry {
-  readonly key: string;
-  /** Determines the job's preferred worker. */
-  readonly hash: number;
+export interface WaitingJob extends KeyedEntry {
+  /** The revision that wrote its index key. */
+  readonly revision: number;
   /** When this worker first saw the job, on the monotonic clock. */
   readonly seenMs: number;
+}
+
+interface KeyChange {
+  readonly key: string;
+  readonly revision: number;
+  readonly isDelete: boolean;
 }
 
 const pageSize = 1_000;
 /** Jobs beyond this size are dropped from the window, and read again later. */
 const windowSizeMax = 3_000;
-const readTimeoutMs = 30_000;
-const progressIntervalMs = 10_000;
 
 export class IndexWindow {
   readonly #db: ValueSpace;
@@ -38,10 +34,10 @@ export class IndexWindow {
   #jobs: WaitingJob[] = [];
   /** The last key that the window covers: empty before the first page, undefined for all keys. */
   #end: string | undefined = '';
-  /** Keys that were put beyond the window during a page read, which that page may miss. */
-  #lateKeys: string[] | undefined;
+  /** The changes beyond the window during a page read, which that page may miss. */
+  #lateChanges: KeyChange[] | undefined;
 
-  /** `onGrowth` is called when the window gains jobs. */
+  /** `onGrowth` is called when the window gains jobs, or can read more of them. */
   constructor(db: ValueSpace, keys: QueueKeys, state: WaitingState, onGrowth: () => void) {
     this.#db = db;
     this.#keys = keys;
@@ -62,8 +58,12 @@ export class IndexWindow {
     return this.#end !== undefined;
   }
 
+  get isReading(): boolean {
+    return this.#lateChanges !== undefined;
+  }
+
   get canReadMore(): boolean {
-    return this.isLoaded && this.isPartial && this.#jobs.length + pageSize <= windowSizeMax;
+    return this.isLoaded && !this.isReading && this.isPartial && this.#jobs.length + pageSize <= windowSizeMax;
   }
 
   /** Loads the first page and applies changes until the signal is aborted or a request fails. */
@@ -73,18 +73,7 @@ export class IndexWindow {
       this.#end = '';
       return this.#readPage(call);
     };
-    const onProblem = (error: unknown): void => {
-      if (error !== undefined) throw error;
-    };
-    const options = {
-      prefix: Buffer.from(this.#keys.list(this.#state)),
-      signal,
-      onProblem,
-      readTimeoutMs,
-      progressIntervalMs,
-    };
-    await new RangeFollower(this.#db, { load, apply: (events) => this.#apply(events) }, options).follow();
-    if (!signal.aborted) throw new ClosedError();
+    await followRange(this.#db, this.#keys.list(this.#state), { load, apply: (events) => this.#apply(events) }, signal);
   }
 
   async readMore(signal: AbortSignal): Promise<void> {
@@ -92,49 +81,66 @@ export class IndexWindow {
   }
 
   /** Adds an index key if the window covers it. A stale key only costs a failed claim. */
-  insert(key: string): void {
-    if (this.#end !== undefined && key > this.#end) {
-      this.#lateKeys?.push(key);
+  insert(key: string, revision: number): void {
+    if (this.#isBeyond(key)) {
+      this.#lateChanges?.push({ key, revision, isDelete: false });
       return;
     }
     const i = this.#indexOf(key);
-    const entry = this.#jobs[i]?.key === key ? undefined : this.#keys.parseIndex(key);
+    const known = this.#jobs[i]?.key === key ? this.#jobs[i] : undefined;
+    if (known !== undefined && known.revision >= revision) return;
+    const entry = this.#keys.parseIndex(key);
     // A time beyond the cap is never due, and version 0.9.0 stored such keys out of order.
     if (entry === undefined || entry.atMicros === timeMicrosMax) return;
-    this.#jobs.splice(i, 0, { ...entry, key, hash: hashOf(entry.id), seenMs: this.#db.clock.nowMs() });
+    const { state, priority, atMicros, id } = entry;
+    const job = { state, priority, atMicros, id, key, revision, seenMs: this.#db.clock.nowMs() };
+    this.#jobs.splice(i, known === undefined ? 0 : 1, job);
     if (this.#jobs.length <= windowSizeMax) return;
     this.#jobs.length = windowSizeMax - pageSize;
     this.#end = this.#jobs.at(-1)!.key;
   }
 
-  remove(key: string): void {
+  /** Removes an index key unless it was written after `revision`. */
+  remove(key: string, revision: number): void {
+    if (this.#isBeyond(key)) this.#lateChanges?.push({ key, revision, isDelete: true });
     const i = this.#indexOf(key);
-    if (this.#jobs[i]?.key === key) this.#jobs.splice(i, 1);
+    const job = this.#jobs[i];
+    if (job?.key === key && job.revision <= revision) this.#jobs.splice(i, 1);
+  }
+
+  #isBeyond(key: string): boolean {
+    return this.#end !== undefined && key > this.#end;
   }
 
   async #readPage(call: CallOptions): Promise<ResponseHeader> {
     const prefix = this.#keys.list(this.#state);
     const [jobs, end] = [this.#jobs, this.#end];
-    const lateKeys: string[] = [];
-    this.#lateKeys = lateKeys;
+    const lateChanges: KeyChange[] = [];
+    this.#lateChanges = lateChanges;
     const range = { end: `${prefix.slice(0, -1)}0`, limit: pageSize, keysOnly: true };
     const { kvs, more, header } = await this.#db.kv.get(end === '' ? prefix : `${end}\0`, range, call);
-    if (this.#lateKeys === lateKeys) this.#lateKeys = undefined;
+    if (this.#lateChanges === lateChanges) this.#lateChanges = undefined;
     // The page no longer adjoins a window that was reset or truncated during the read.
     if (this.#jobs !== jobs || this.#end !== end) return header;
-    const keys = kvs.map(({ key }) => key.toString());
-    this.#end = more ? keys.at(-1) : undefined;
-    for (const key of [...keys, ...lateKeys]) this.insert(key);
+    this.#end = more ? kvs.at(-1)!.key.toString() : undefined;
+    for (const { key, modRevision } of kvs) this.insert(key.toString(), modRevision);
+    for (const change of lateChanges) if (change.revision > header.revision) this.#change(change);
     this.#onGrowth();
     return header;
   }
 
   #apply(events: readonly WatchEvent[]): void {
-    for (const { type, kv } of events) {
-      if (type === EventType.DELETE) this.remove(kv.key.toString());
-      else this.insert(kv.key.toString());
-    }
-    if (events.some(({ type }) => type !== EventType.DELETE)) this.#onGrowth();
+    const { length } = this.#jobs;
+    for (const { type, kv } of events)
+      this.#change({ key: kv.key.toString(), revision: kv.modRevision, isDelete: type === EventType.DELETE });
+    // A partial window that shrinks may need its next page.
+    if (events.some(({ type }) => type !== EventType.DELETE) || (this.canReadMore && this.#jobs.length < length))
+      this.#onGrowth();
+  }
+
+  #change({ key, revision, isDelete }: KeyChange): void {
+    if (isDelete) this.remove(key, revision);
+    else this.insert(key, revision);
   }
 
   /** Returns the position of a key, or its insertion point. Most new keys belong at the end. */
@@ -145,9 +151,7 @@ export class IndexWindow {
   }
 }
 
-/** Returns the FNV-1a hash of a job id. */
-export function hashOf(id: string): number {
-  let hash = 0x811c9dc5;
-  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);
-  return hash >>> 0;
+/** Compares jobs by processing order. */
+export function byPriority(a: IndexEntry, b: IndexEntry): number {
+  return b.priority - a.priority || a.atMicros - b.atMicros;
 }

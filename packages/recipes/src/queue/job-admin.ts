@@ -1,13 +1,13 @@
-/** Inspects, retries and removes the jobs of a queue. */
+/** Inspects, retries, removes and cancels the jobs of a queue. */
 
 import { type CallOptions, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { isLeaseNotFound, isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import { deletePrefix } from '../shared/delete-prefix.ts';
-import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
+import { cancelJobTxn, type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
-import { decodeJob, type JobError, type StoredJob } from './stored-job.ts';
+import { decodeJob, decodeProgress, type JobError, type StoredJob } from './stored-job.ts';
 
 /** A stored job and its current state. */
 export interface JobInfo<Data> {
@@ -22,6 +22,8 @@ export interface JobInfo<Data> {
   readonly readyAtMs: number | undefined;
   /** The error of the last failed attempt. */
   readonly error: JobError | undefined;
+  /** What the running attempt last passed to `updateProgress`. */
+  readonly progress?: unknown;
 }
 
 /** A job as it was read, with its index key if it is waiting. */
@@ -29,6 +31,9 @@ interface Located<Data> {
   readonly state: JobState;
   readonly stored: StoredJob<Data>;
   readonly entry?: KeyVersion;
+  /** The key under `job/` of an active job. */
+  readonly record?: KeyVersion;
+  readonly progress?: KeyValue | undefined;
 }
 
 /** Records can be large, so they are read in small pages. */
@@ -47,7 +52,7 @@ export class JobAdmin<Data> {
 
   async get(id: string, call: CallOptions): Promise<JobInfo<Data> | undefined> {
     const job = await this.#locate(id, call);
-    return job && this.#describe(id, job.state, job.stored);
+    return job && this.#describe(id, job.state, job.stored, job.progress);
   }
 
   /** `expectedCount` keeps a caller that wants few jobs from reading a whole page of records. */
@@ -67,12 +72,14 @@ export class JobAdmin<Data> {
     for await (const entries of this.#entries(state, call)) {
       for (let start = 0; start < entries.length; start += pageSize) {
         const page = entries.slice(start, start + pageSize);
-        const keys = page.flatMap(({ id, key }) => [this.#keys.job(id), key]);
-        const kvs = await Promise.all(keys.map(async (key) => (await batcher.get(Buffer.from(key), call)).kvs[0]));
-        for (const [i, { id }] of page.entries()) {
-          const [record, entry] = [kvs[2 * i], kvs[2 * i + 1]];
-          if (record !== undefined && entry !== undefined) yield this.#describe(id, state, recordOf(record));
-        }
+        const read = async (key: string): Promise<KeyValue | undefined> =>
+          (await batcher.get(Buffer.from(key), call)).kvs[0];
+        const jobs = page.map(async ({ id, key }) => {
+          const keys = [this.#keys.job(id), key, ...(state === 'active' ? [this.#keys.progress(id)] : [])];
+          const [record, entry, progress] = await Promise.all(keys.map(read));
+          return record && entry && this.#describe(id, state, recordOf(record), progress);
+        });
+        for (const job of await Promise.all(jobs)) if (job !== undefined) yield job;
       }
     }
   }
@@ -98,6 +105,35 @@ export class JobAdmin<Data> {
       if ((await this.#db.kv.txn(toTxn(removeJobTxn(this.#keys, id, job.entry)), call)).succeeded) return true;
     }
     return false;
+  }
+
+  async cancel(id: string, call: CallOptions): Promise<boolean> {
+    const keys = this.#keys;
+    for (let i = 0; i < conflictRetriesMax; i++) {
+      const job = await this.#locate(id, call);
+      if (job === undefined || job.state === 'dead') return false;
+      // A job that was claimed in a full store has only its record.
+      const entry = job.entry ?? (await this.#findClaim(id, call)) ?? job.record!;
+      const name = entry.key.startsWith(keys.list('active')) ? keys.parseActive(entry.key).worker : undefined;
+      const [kv] = name === undefined ? [] : await this.#read([keys.worker(name)], call);
+      const worker = kv && { name: name!, value: kv.value.toString(), lease: `${kv.lease}` };
+      const { succeeded } = await this.#db.kv
+        .txn(toTxn(cancelJobTxn(keys, id, entry, worker)), call)
+        .catch((error: unknown) => {
+          if (!isNoSpace(error) && !isLeaseNotFound(error)) throw error;
+          return this.#db.kv.txn(toTxn(cancelJobTxn(keys, id, entry)), call);
+        });
+      if (succeeded) return true;
+    }
+    throw new Error(`job ${id} in queue ${keys.name} was not canceled, because its state kept changing; try again`);
+  }
+
+  async #findClaim(id: string, call: CallOptions): Promise<JobEntry | undefined> {
+    for await (const entries of scanEntries(this.#db, this.#keys, 'active', call)) {
+      const entry = entries.find((one) => one.id === id);
+      if (entry !== undefined) return entry;
+    }
+    return undefined;
   }
 
   /** Also works in a full store. Returns the number of jobs removed. */
@@ -144,7 +180,8 @@ export class JobAdmin<Data> {
     // The record names its index keys, so a consistent view takes a second read.
     let indexKeys: string[] = [];
     for (let i = 0; ; i++) {
-      const [record, dead, ...entries] = await this.#read([keys.job(id), keys.dead(id), ...indexKeys], call);
+      const own = [keys.job(id), keys.dead(id), keys.progress(id)];
+      const [record, dead, progress, ...entries] = await this.#read([...own, ...indexKeys], call);
       if (record === undefined) return dead && { state: 'dead', stored: recordOf(dead) };
       const stored = recordOf<Data>(record);
       const current = keys.indexKeys(stored.place);
@@ -153,7 +190,8 @@ export class JobAdmin<Data> {
         continue;
       }
       const entry = entries.find((kv) => kv !== undefined);
-      if (entry === undefined) return { state: 'active', stored };
+      if (entry === undefined)
+        return { state: 'active', stored, progress, record: { key: keys.job(id), modRevision: record.modRevision } };
       const key = entry.key.toString();
       return { state: keys.parseIndex(key)!.state, stored, entry: { key, modRevision: entry.modRevision } };
     }
@@ -165,11 +203,12 @@ export class JobAdmin<Data> {
     return responses.map(({ responseRange }) => responseRange!.kvs[0]);
   }
 
-  #describe(id: string, state: JobState, stored: StoredJob<Data>): JobInfo<Data> {
+  #describe(id: string, state: JobState, stored: StoredJob<Data>, progress?: KeyValue): JobInfo<Data> {
     const { data, priority, failed, attempts, error, place } = stored;
     const entry = state === 'ready' || state === 'delayed' ? this.#keys.parseIndex(place) : undefined;
     const readyAtMs = entry && Math.floor(entry.atMicros / 1_000);
-    return { id, state, data, priority, attempts: failed, maxAttempts: attempts, readyAtMs, error };
+    const info = { id, state, data, priority, attempts: failed, maxAttempts: attempts, readyAtMs, error };
+    return progress === undefined ? info : { ...info, progress: decodeProgress(progress.value.toString()) };
   }
 }
 
@@ -180,6 +219,9 @@ function recordOf<Data>({ value }: KeyValue): StoredJob<Data> {
 function toTxn({ unchanged, deletes, puts }: PlainTxn): JobTxn {
   return {
     compare: unchanged.map(({ key, modRevision }) => compare.modRevision(key, '=', modRevision)),
-    success: [...deletes.map((key) => op.delete(key)), ...puts.map(({ key, value }) => op.put(key, value))],
+    success: [
+      ...deletes.map((key) => op.delete(key)),
+      ...puts.map(({ key, value, lease = '0' }) => op.put(key, value, { lease: BigInt(lease) })),
+    ],
   };
 }

@@ -1,15 +1,15 @@
 /**
- * Waits for the result of a job. An id can be reused, so a waiter follows the job that had the id
- * when the wait began, and reads the outcome at the revision at which that job ended.
+ * Waits for the result or the progress of a job. An id can be reused, so a waiter follows the job
+ * that had the id when the wait began, and reads the outcome at the revision at which that job ended.
  */
 import { type CallOptions, ClosedError, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { isCompacted, isTransient, pause, within } from '@quorate/client/internal';
 import { JobFailedError, NoResultError } from './errors.ts';
 import type { QueueKeys } from './keys.ts';
-import { decodeJob, type StoredResult } from './stored-job.ts';
+import { decodeJob, decodeProgress, type StoredResult } from './stored-job.ts';
 
 /** The keys of one id at one revision. */
-interface Snapshot extends Readonly<Record<'job' | 'dead' | 'result', KeyValue | undefined>> {
+interface Snapshot extends Readonly<Record<'job' | 'dead' | 'result' | 'progress', KeyValue | undefined>> {
   readonly revision: number;
 }
 
@@ -48,17 +48,56 @@ export class JobResults {
     throw new NoResultError(name, id, 'the job does not exist, or its result expired or was not stored');
   }
 
-  /** Resolves with the revision of the deletion, or with undefined if the watch is interrupted. */
-  async #waitForDeletion(id: string, afterRevision: number, limit: AbortSignal): Promise<number | undefined> {
+  /** Yields the current progress and then the latest after each change, until the job ends. */
+  async *progress(id: string, call: CallOptions): AsyncGenerator<unknown, void, undefined> {
+    const keys = this.#keys;
+    const changes = [
+      { key: keys.job(id), noPut: true },
+      { key: keys.progress(id), noDelete: true },
+    ];
+    let snapshot = await this.#read(id, call);
+    const createRevision = snapshot.job?.createRevision;
+    if (createRevision === undefined) return;
+    for (let yieldedAt = 0, isLast = false; snapshot.job?.createRevision === createRevision; ) {
+      const { progress, revision } = snapshot;
+      if (progress !== undefined && progress.modRevision > yieldedAt) {
+        yieldedAt = progress.modRevision;
+        yield decodeProgress(progress.value.toString());
+      }
+      if (isLast) return;
+      await this.#waitForChange(changes, revision, call.signal);
+      snapshot = await this.#read(id, call);
+      isLast = snapshot.job?.createRevision !== createRevision;
+      // The final progress is deleted along with the job.
+      const endedAt = isLast ? await this.#waitForDeletion(id, revision, call.signal) : undefined;
+      if (endedAt !== undefined) snapshot = await this.#read(id, call, endedAt - 1);
+    }
+  }
+
+  #waitForDeletion(id: string, afterRevision: number, limit: AbortSignal | undefined): Promise<number | undefined> {
+    return this.#waitForChange([{ key: this.#keys.job(id), noPut: true }], afterRevision, limit);
+  }
+
+  /** Resolves with the revision of one of the changes, or with undefined if a watch is interrupted. */
+  async #waitForChange(
+    changes: readonly { readonly key: string; readonly noPut?: boolean; readonly noDelete?: boolean }[],
+    afterRevision: number,
+    limit: AbortSignal | undefined,
+  ): Promise<number | undefined> {
+    const found = new AbortController();
     try {
-      return await within(this.#db, { timeoutMs: pollMs, signal: limit }, async (signal) => {
-        const options = { startRevision: afterRevision + 1, noPut: true, requireLeader: true, signal };
-        for await (const update of this.#db.watch(this.#keys.job(id), options))
-          if (update.kind === 'events') return update.events[0]?.kv.modRevision;
-        throw new ClosedError();
+      const scope = { clock: this.#db.clock, others: [found.signal] };
+      return await within(scope, { timeoutMs: pollMs, signal: limit }, async (signal) => {
+        const options = { startRevision: afterRevision + 1, requireLeader: true, signal };
+        const watches = changes.map(async ({ key, ...filter }) => {
+          for await (const update of this.#db.watch(key, { ...options, ...filter }))
+            if (update.kind === 'events') return update.events[0]?.kv.modRevision;
+          throw new ClosedError();
+        });
+        return Promise.race(watches).finally(() => found.abort());
       });
     } catch (error) {
-      limit.throwIfAborted();
+      limit?.throwIfAborted();
       if (!isTransient(error) && !isCompacted(error)) throw error;
       await pause(this.#db.clock, watchRetryMs, limit);
       return undefined;
@@ -68,11 +107,13 @@ export class JobResults {
   /** Reads at the latest revision if `revision` is missing or compacted. */
   async #read(id: string, call: CallOptions, revision = 0): Promise<Snapshot> {
     const keys = this.#keys;
-    const success = [keys.job(id), keys.dead(id), keys.result(id)].map((key) => op.get(key, { revision }));
+    const success = [keys.job(id), keys.dead(id), keys.result(id), keys.progress(id)].map((key) =>
+      op.get(key, { revision }),
+    );
     try {
       const { header, responses } = await this.#db.kv.txn({ success }, call);
-      const [job, dead, result] = responses.map(({ responseRange }) => responseRange!.kvs[0]);
-      return { job, dead, result, revision: header.revision };
+      const [job, dead, result, progress] = responses.map(({ responseRange }) => responseRange!.kvs[0]);
+      return { job, dead, result, progress, revision: header.revision };
     } catch (error) {
       if (revision === 0 || !isCompacted(error)) throw error;
       return this.#read(id, call);

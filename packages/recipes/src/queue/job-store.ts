@@ -9,6 +9,7 @@
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
 import {
   type BatchedTxnResult,
+  isLeaseNotFound,
   isNoSpace,
   isTooLarge,
   isTransient,
@@ -18,8 +19,7 @@ import {
 } from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
-import type { WaitingJob } from './index-window.ts';
-import type { IndexEntry, QueueKeys } from './keys.ts';
+import type { KeyedEntry, QueueKeys } from './keys.ts';
 import type { JobError, StoredJob, StoredResult } from './stored-job.ts';
 
 /** A transaction that writes the keys of one job. */
@@ -69,7 +69,7 @@ export class JobStore<Data> {
     this.#batcher = new TxnBatcher(db, { signal, inFlightMax });
   }
 
-  async claim({ id, key }: WaitingJob, worker: string): Promise<ClaimResult<Data>> {
+  async claim({ id, key }: KeyedEntry, worker: string): Promise<ClaimResult<Data>> {
     const keys = this.#keys;
     const activeKey = keys.active(worker, id);
     // Identifies this claim if the response is lost.
@@ -95,7 +95,7 @@ export class JobStore<Data> {
   }
 
   /** Claims a job using only deletes. After a lost response, the job is left to recovery. */
-  async claimUntracked({ id, key }: WaitingJob): Promise<ClaimResult<Data>> {
+  async claimUntracked({ id, key }: KeyedEntry): Promise<ClaimResult<Data>> {
     const result = await this.#write(id, {
       compare: this.#isClaimable(key),
       success: [op.delete(key), op.get(this.#keys.job(id))],
@@ -122,17 +122,58 @@ export class JobStore<Data> {
     await this.#write(id, { compare: [guard], success: [op.put(key, '', { lease })] });
   }
 
-  /** Returns the operations that complete a job, and store its result if the job asks for that. */
-  finishOps(
-    { id, key, stored, record: { createRevision } }: Claim<Data>,
-    result: { readonly value: unknown } | undefined,
-  ): RequestOp[] {
+  /** Replaces a live worker's offer, or revokes it if `jobs` is undefined. Returns the revision. */
+  async offer(
+    { name, lease }: { readonly name: string; readonly lease: bigint },
+    jobs: readonly KeyedEntry[] | undefined,
+  ): Promise<number> {
     const keys = this.#keys;
-    const ops = [op.delete(key), op.delete(keys.job(id))];
+    const key = keys.offer(name);
+    const value = jobs === undefined ? '' : JSON.stringify(jobs.map((job) => job.key.slice(keys.prefix.length)));
+    const txn = { compare: [compare.version(keys.worker(name), '>', 0)], success: [op.put(key, value, { lease })] };
+    try {
+      return (await this.#write(key, txn)).revision;
+    } catch (error) {
+      // The lease has expired, and its keys are about to be deleted.
+      if (isLeaseNotFound(error)) return 0;
+      throw error;
+    }
+  }
+
+  /**
+   * Writes a key while the claim holds and its worker is alive. Returns the revision of the write,
+   * or undefined if they have ended. Copies of this request that arrive later have no effect, given
+   * that the key has not been written since `afterRevision`.
+   */
+  async putIfOwner(
+    claim: Claim<Data>,
+    { key, value, lease = 0n }: { readonly key: string; readonly value: string; readonly lease: bigint | undefined },
+    afterRevision: number,
+  ): Promise<number | undefined> {
+    const keys = this.#keys;
+    const isOwner = [claim.guard, compare.version(keys.worker(keys.parseActive(claim.key).worker), '>', 0)];
+    // Only an earlier copy of this worker's own request can fail the inner comparison.
+    for (let known = afterRevision; ; ) {
+      const put = op.txn({
+        compare: [compare.modRevision(key, '<', known + 1)],
+        success: [op.put(key, value, { lease })],
+      });
+      const { succeeded, responses, revision } = await this.#write(claim.id, { compare: isOwner, success: [put] });
+      if (!succeeded) return undefined;
+      if (responses[0]!.responseTxn!.succeeded) return revision;
+      known = revision;
+    }
+  }
+
+  /** Returns the operations that complete a job, and store its result if the job asks for that. */
+  finishOps(claim: Claim<Data>, result: { readonly value: unknown } | undefined): RequestOp[] {
+    const keys = this.#keys;
+    const { id, stored } = claim;
+    const ops = [...this.#endOps(claim), op.delete(keys.job(id))];
     if (stored.keepResultMs === undefined) return ops;
     // A producer of 0.10.0 does not delete the result of an earlier job with the same id.
     if (result === undefined) return [...ops, op.delete(keys.result(id))];
-    const record: StoredResult = { value: result.value, createRevision };
+    const record: StoredResult = { value: result.value, createRevision: claim.record.createRevision };
     const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);
     return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
   }
@@ -146,7 +187,8 @@ export class JobStore<Data> {
 
   /**
    * Resolves with true if this claim's own {@link finishOps} are known to have committed. While the
-   * worker is alive, only they and `clear` can delete its job. Otherwise, the history decides.
+   * worker is alive, only they, `clear` and `cancel` can delete its job. Otherwise, the history
+   * decides.
    */
   async wasCompleted(claim: Claim<Data>, isSessionOpen: boolean): Promise<boolean> {
     const keys = this.#keys;
@@ -156,8 +198,12 @@ export class JobStore<Data> {
       compare.version(keys.dead(id), '=', 0),
       compare.modRevision(keys.cleared(id), '<', token),
     ];
-    // The session may not have noticed yet that its lease has expired.
-    if (key !== keys.held(id)) conditions.push(compare.version(keys.worker(keys.parseActive(key).worker), '>', 0));
+    if (key !== keys.held(id)) {
+      const { worker } = keys.parseActive(key);
+      // The session may not have noticed yet that its lease has expired.
+      conditions.push(compare.version(keys.worker(worker), '>', 0));
+      conditions.push(compare.modRevision(keys.canceled(worker, id), '<', token));
+    }
     if (isSessionOpen && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
     return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind === 'completed';
   }
@@ -192,19 +238,19 @@ export class JobStore<Data> {
     const atMicros = delayMs === undefined ? formerMicros : nowMicros + delayMs * 1_000;
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
     const record = JSON.stringify({ ...storedJobOf(claim), place });
-    const success = [op.delete(claim.key), op.put(this.#keys.job(id), record), op.put(place, '')];
+    const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, '')];
     await this.#write(id, { compare: [claim.guard, ...conditions], success });
   }
 
   /** Gives up a claim using only deletes. Recovery requeues the job once the store has space. */
-  async abandon({ id, key, guard }: Claim<Data>): Promise<void> {
-    await this.#write(id, { compare: [guard], success: [op.delete(key)] });
+  async abandon(claim: Claim<Data>): Promise<void> {
+    await this.#write(claim.id, { compare: [claim.guard], success: this.#endOps(claim) });
   }
 
   /** Moves a due job to the ready index, which is ordered by priority. */
-  async promote(job: IndexEntry & { readonly key: string }): Promise<void> {
+  promote(job: KeyedEntry): Promise<BatchedTxnResult> {
     const success = [op.delete(job.key), op.put(this.#keys.index({ ...job, state: 'ready' }), '')];
-    await this.#write(job.id, { compare: [compare.version(job.key, '>', 0)], success });
+    return this.#write(job.id, { compare: [compare.version(job.key, '>', 0)], success });
   }
 
   /** Deletes a key under `expiry/`, and the result that was stored along with it. */
@@ -230,6 +276,10 @@ export class JobStore<Data> {
     return toClaim(record, { id, key, token, guard: compare.createRevision(key, '=', token) });
   }
 
+  #endOps({ id, key, hasProgress }: Claim<Data>): RequestOp[] {
+    return hasProgress ? [op.delete(key), op.delete(this.#keys.progress(id))] : [op.delete(key)];
+  }
+
   #isClaimable(indexKey: string): Compare[] {
     return [compare.version(indexKey, '>', 0), compare.version(this.#keys.paused, '=', 0)];
   }
@@ -249,7 +299,7 @@ export class JobStore<Data> {
     const record = JSON.stringify(isDead ? failed : { ...failed, place });
     const recordKey = isDead ? keys.dead(id) : keys.job(id);
     const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
-    const success = [op.delete(claim.key), op.put(recordKey, record), moved];
+    const success = [...this.#endOps(claim), op.put(recordKey, record), moved];
     const failure = [op.get(recordKey)];
     let mayHaveCommitted = false;
     let result: BatchedTxnResult;

@@ -1,10 +1,21 @@
-/** The public types of workers and their handlers. */
+/** The public types of queues, workers and handlers. */
 import type { Compare, RequestOp } from '@quorate/client';
+import type { JobOptions } from './stored-job.ts';
+
+/** Options of a queue. They apply to the jobs and workers of this object, and are not stored. */
+export interface QueueOptions {
+  /** Options for each job that does not set its own. */
+  readonly defaultJobOptions?: JobOptions | undefined;
+  /** Workers delete dead jobs that failed more than this many milliseconds ago. Default: no limit. */
+  readonly keepDeadMs?: number | undefined;
+  /** Workers delete the oldest dead jobs beyond this number. Default: no limit. */
+  readonly keepDeadCount?: number | undefined;
+}
 
 /** One attempt of a job. A test can pass a hand-written one to a handler. */
 export interface Job<Data> {
   readonly id: string;
-  /** Each attempt gets its own copy of the data that was added. Changes are not stored. */
+  /** Each attempt gets its own copy of the job's data. Only `updateData` stores changes. */
   readonly data: Data;
   /** The number of this attempt, starting at 1. */
   readonly attempt: number;
@@ -15,7 +26,8 @@ export interface Job<Data> {
   readonly token: number;
   /**
    * Aborted when the attempt times out, the worker loses its lease, or `Worker.close` reaches its
-   * deadline. Another worker may then run the job. Each attempt has its own signal.
+   * deadline. Another worker may then run the job. `Queue.cancel` also aborts it. Each attempt has
+   * its own signal.
    */
   readonly signal: AbortSignal;
   /**
@@ -41,6 +53,16 @@ export interface ActiveJob<Data> extends Job<Data> {
    * use up an attempt, and has no effect if the handler throws.
    */
   snooze(delayMs: number): void;
+  /**
+   * Publishes a JSON value for `Queue.get` and `Queue.watchProgress`, until this attempt ends.
+   * Resolves with false if the attempt no longer owns the job, or the store is full.
+   */
+  updateProgress(progress: unknown): Promise<boolean>;
+  /**
+   * Replaces `data`, also for later attempts. Resolves with false if this attempt no longer owns
+   * the job.
+   */
+  updateData(data: Data): Promise<boolean>;
 }
 
 /** Processes a job. The attempt fails if it throws or rejects. */

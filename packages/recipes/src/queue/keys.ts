@@ -7,6 +7,9 @@
  * - `active/WORKER/ID`: a worker's claim on a job.
  * - `dead/ID`: the record of a job that has used up its attempts, in place of `job/ID`.
  * - `worker/WORKER`: a live worker, attached to its lease.
+ * - `inbox/WORKER/offer`: the index keys that a worker should claim next.
+ * - `inbox/WORKER/cancel/ID`: tells a worker that its active job was canceled.
+ * - `progress/ID`: the progress that the running attempt of a job has reported.
  * - `held/ID`: marks a job that a live worker claimed while the store was full.
  * - `cleared/ID`: tells a live worker that its active job was deleted and not completed.
  * - `result/ID`: the stored result of a completed job, until the id is used again.
@@ -26,6 +29,11 @@ export interface IndexEntry {
   /** When the job was added or becomes due, in microseconds since the Unix epoch. */
   readonly atMicros: number;
   readonly id: string;
+}
+
+/** An index entry and its key. */
+export interface KeyedEntry extends IndexEntry {
+  readonly key: string;
 }
 
 /** The prefix of all queues. The name of a queue is the next path segment. */
@@ -57,7 +65,7 @@ export class QueueKeys {
   }
 
   /** Returns the prefix of one group of keys. */
-  list(group: JobState | 'job' | 'worker' | 'expiry'): string {
+  list(group: JobState | 'job' | 'worker' | 'inbox' | 'expiry'): string {
     return `${this.prefix}${group}/`;
   }
 
@@ -75,6 +83,23 @@ export class QueueKeys {
 
   active(worker: string, id: string): string {
     return `${this.list('active')}${worker}/${id}`;
+  }
+
+  /** Returns the prefix of the keys that are addressed to a worker. */
+  inbox(worker: string): string {
+    return `${this.list('inbox')}${worker}/`;
+  }
+
+  offer(worker: string): string {
+    return `${this.inbox(worker)}offer`;
+  }
+
+  canceled(worker: string, id: string): string {
+    return `${this.inbox(worker)}cancel/${id}`;
+  }
+
+  progress(id: string): string {
+    return `${this.prefix}progress/${id}`;
   }
 
   held(id: string): string {
@@ -119,6 +144,12 @@ export class QueueKeys {
     const entry = this.parseIndex(place);
     if (entry === undefined) return [];
     return entry.state === 'ready' ? [place] : [place, this.index({ ...entry, state: 'ready' })];
+  }
+
+  /** Splits a key under `inbox/`. An offer has no `canceledId`. */
+  parseInbox(key: string): { readonly worker: string; readonly canceledId: string | undefined } {
+    const [worker = '', kind, ...id] = key.slice(this.list('inbox').length).split('/');
+    return { worker, canceledId: kind === 'cancel' ? id.join('/') : undefined };
   }
 
   /** Splits a key under `active/`. */

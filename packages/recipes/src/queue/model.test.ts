@@ -108,7 +108,7 @@ test('every accepted job has exactly one guarded effect or is reported dead', as
     const dead = await collect(queue.dead());
     const reported = cluster.failures.flatMap(({ job, isDead }) => (isDead ? [job.id] : []));
     expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: dead.length });
-    expect(cluster.queueKeys.filter((key) => !/^(?:dead|worker|expiry)\//.test(key))).toEqual([]);
+    expect(cluster.queueKeys.filter((key) => !/^(?:dead\/|worker\/|expiry\/|inbox\/.*\/offer$)/.test(key))).toEqual([]);
     for (const [id, isAccepted] of accepted) {
       const isDead = dead.some((job) => job.id === id);
       expect(effectCount(id) + Number(isDead), id).toBeOneOf(isAccepted ? [1] : [0, 1]);

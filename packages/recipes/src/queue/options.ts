@@ -1,18 +1,25 @@
 /** Validates the arguments of queues and workers. */
 import { inspect } from 'node:util';
 import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
-import type { WorkOptions } from './job.ts';
+import type { QueueOptions, WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
 
-export const jobNames: OptionTable<JobOptions & { readonly id: string }> = {
-  id: true,
+const defaultNames: OptionTable<JobOptions> = {
   priority: 'number',
   delayMs: 'number',
   attempts: 'number',
   backoffMs: 'number',
   attemptTimeoutMs: 'number',
   keepResultMs: 'number',
+};
+
+export const jobNames: OptionTable<JobOptions & { readonly id: string }> = { id: true, ...defaultNames };
+
+const queueNames: OptionTable<QueueOptions> = {
+  defaultJobOptions: true,
+  keepDeadMs: 'number',
+  keepDeadCount: 'number',
 };
 
 const workNames: OptionTable<WorkOptions<unknown>> = {
@@ -38,6 +45,19 @@ export function checkJobOptions(options: JobOptions): void {
   checkDuration('backoffMs', backoffMs);
   checkDuration('keepResultMs', keepResultMs);
   checkAttemptTimeout(options);
+}
+
+/** Throws TypeError or RangeError for an unknown or invalid option. */
+export function parseQueueOptions(given: QueueOptions): QueueOptions {
+  const options = parseStrictOptions('new Queue(db, name, options)', given, queueNames);
+  const { keepDeadMs = 0, keepDeadCount = 0 } = options;
+  checkDuration('keepDeadMs', keepDeadMs);
+  if (!Number.isInteger(keepDeadCount) || keepDeadCount < 0)
+    throw new RangeError(`keepDeadCount must be an integer of 0 or more, not ${inspect(keepDeadCount)}`);
+  if (options.defaultJobOptions === undefined) return options;
+  const defaultJobOptions = parseStrictOptions('defaultJobOptions', options.defaultJobOptions, defaultNames);
+  checkJobOptions(defaultJobOptions);
+  return { ...options, defaultJobOptions };
 }
 
 /** Throws TypeError or RangeError for an unknown or invalid option. */

@@ -13,7 +13,7 @@ import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { preparedOp } from './prepared-op.ts';
 import { SpaceGuard } from './space-guard.ts';
-import { defaultBackoffMs, type JobOptions, type StoredJob } from './stored-job.ts';
+import { defaultAttempts, defaultBackoffMs, type JobOptions, type StoredJob } from './stored-job.ts';
 
 /** A job that is not stored yet. */
 export interface NewJob {
@@ -72,7 +72,13 @@ export class Producer {
     traceContext?: Record<string, string>,
   ): NewJob {
     const keys = this.#keys;
-    const { priority = 0, delayMs = 0, attempts = 5, backoffMs = defaultBackoffMs, keepResultMs } = options;
+    const {
+      priority = 0,
+      delayMs = 0,
+      attempts = defaultAttempts,
+      backoffMs = defaultBackoffMs,
+      keepResultMs,
+    } = options;
     // JSON has no Infinity.
     const attemptTimeoutMs = options.attemptTimeoutMs && Math.min(options.attemptTimeoutMs, Number.MAX_SAFE_INTEGER);
     const atMicros = this.#nextMicros() + delayMs * 1_000;

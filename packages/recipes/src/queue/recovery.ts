@@ -17,6 +17,8 @@ type Read = (keys: readonly string[]) => Promise<(KeyValue | undefined)[]>;
 const staggerMs = 100;
 const staggerStepsMax = 10;
 const sweepIntervalMs = 60_000;
+/** After its first sweep, a worker leaves the scans of the whole queue to this many others. */
+const sweeperCount = 3;
 /** Time for a live worker to notice free space and protect its untracked claims, or abort them. */
 const untrackedGraceMs = probeTimeoutMs + 5_000;
 /** Jobs that are recovered concurrently, in shared requests. Their records are held in memory. */
@@ -60,18 +62,18 @@ export class Recovery<Data> {
         await this.#departures.wait(signal);
         continue;
       }
-      await pause(this.#context.db.clock, Math.min(this.#registry.position.index, staggerStepsMax) * staggerMs, signal);
+      await pause(this.#context.db.clock, Math.min(this.#registry.index, staggerStepsMax) * staggerMs, signal);
       this.#hasDepartures = false;
       await this.#whenSpaceAllows(() => this.#recoverActive(signal), signal);
     }
   }
 
   async #sweepPeriodically(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      await unlessAborted(this.#deleteExpired(signal), signal);
+    for (let isSweeper = true; !signal.aborted; isSweeper = this.#registry.index < sweeperCount) {
+      if (isSweeper) await unlessAborted(this.#deleteExpired(signal), signal);
       if (await this.#session.waitForSpace(signal, sweepIntervalMs)) {
         await this.#whenSpaceAllows(() => this.#releaseUnnoticed(signal), signal);
-        await this.#whenSpaceAllows(() => this.#recoverUntracked(signal), signal);
+        if (isSweeper) await this.#whenSpaceAllows(() => this.#recoverUntracked(signal), signal);
         await pause(this.#context.db.clock, sweepIntervalMs, signal);
       }
     }
@@ -98,7 +100,9 @@ export class Recovery<Data> {
         const [active, record] = await read([key, keys.job(id)]);
         if (active === undefined) return;
         if (record === undefined) return store.deleteKey(active);
-        await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, [isAbsent(keys.worker(worker))]);
+        // A worker that the registry does not show yet may update the job's data, and then die.
+        const conditions = [isAbsent(keys.worker(worker)), compare.modRevision(record.key, '=', record.modRevision)];
+        await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, conditions);
       });
     }
   }

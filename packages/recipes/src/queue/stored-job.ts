@@ -67,6 +67,7 @@ export interface DecodedJob<Data> {
   readonly isValid: boolean;
 }
 
+export const defaultAttempts = 5;
 export const defaultBackoffMs = 1_000;
 export const invalidRecordMessage = 'the stored value is not a valid job record';
 
@@ -81,6 +82,15 @@ export function decodeJob<Data>(text: string): DecodedJob<Data> {
   const error = { message: invalidRecordMessage, atMs: 0 };
   const stored = { data: text as Data, priority: 0, attempts: 1, backoffMs: 0, failed: 0, error, place: '' };
   return { stored, isValid: false };
+}
+
+/** Decodes the value of `progress/ID`. Text that is not JSON is returned as it is. */
+export function decodeProgress(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
 }
 
 function isJobRecord(value: Partial<StoredJob<unknown>> | null): boolean {

@@ -3,12 +3,12 @@
  * worker may be unable to register. It then makes untracked claims, and probes for space.
  */
 import { setMaxListeners } from 'node:events';
-import { type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
+import { type KeyValue, type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
 import { isNoSpace, pause, system } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
-import type { WaitingJob } from './index-window.ts';
+import type { QueueOptions } from './job.ts';
 import type { ClaimResult, JobStore } from './job-store.ts';
-import type { QueueKeys } from './keys.ts';
+import type { KeyedEntry, QueueKeys } from './keys.ts';
 import type { ProblemReports } from './problem-reports.ts';
 import { Wakeup } from './wakeup.ts';
 
@@ -16,6 +16,18 @@ import { Wakeup } from './wakeup.ts';
 export interface AttemptCounts {
   completed: number;
   failed: number;
+}
+
+/** The JSON value of `worker/WORKER`. */
+export interface Registration {
+  /** How many jobs the worker runs at a time; 0 while it is paused or closing. */
+  readonly slots: number;
+  /** The worker with the highest term coordinates. A takeover increases it. */
+  readonly term: number;
+  /** When the worker started, which ranks workers of one term. */
+  readonly sinceMs: number;
+  /** The id of its lease, in decimal. */
+  readonly lease: string;
 }
 
 /** What all parts of a worker share. */
@@ -26,6 +38,9 @@ export interface WorkerContext<Data> {
   /** A request fails, the store is full, or a handler ignores its timeout. */
   readonly problems: ProblemReports<'request' | 'space' | 'handler'>;
   readonly attemptCounts: AttemptCounts;
+  readonly retention: Pick<QueueOptions, 'keepDeadMs' | 'keepDeadCount'>;
+  /** Notified when this worker has moved a job to the dead-letter queue. */
+  readonly deaths: Wakeup;
 }
 
 const probeIntervalMs = 1_000;
@@ -33,6 +48,10 @@ const probeIntervalMs = 1_000;
 export const probeTimeoutMs = 10_000;
 
 export class WorkerSession<Data> {
+  /** The values for the next write of the {@link Registration}. */
+  slots: number;
+  term = 0;
+  readonly #sinceMs: number;
   readonly #context: WorkerContext<Data>;
   readonly #ttl: number;
   readonly #done = new AbortController();
@@ -41,12 +60,16 @@ export class WorkerSession<Data> {
   readonly #unheld = new Set<Claim<Data>>();
   /** The number of claims per job id that are in flight or being processed. */
   readonly #claimCounts = new Map<string, number>();
+  /** The markers of canceled jobs, by job id. Each is deleted when no claim needs it. */
+  readonly #cancellations = new Map<string, KeyValue>();
   #session: Session | undefined;
   #name: string | undefined;
   #isFull = false;
   #isProbing = false;
 
-  constructor(context: WorkerContext<Data>, ttl: number) {
+  constructor(context: WorkerContext<Data>, ttl: number, slots: number) {
+    this.slots = slots;
+    this.#sinceMs = context.db.clock.wallMs();
     this.#context = context;
     this.#ttl = ttl;
     this.#spaceFreed = new Wakeup(context.db.clock);
@@ -63,6 +86,10 @@ export class WorkerSession<Data> {
     return this.#name;
   }
 
+  get lease(): bigint | undefined {
+    return this.#session?.lease;
+  }
+
   get isFull(): boolean {
     return this.#isFull;
   }
@@ -76,8 +103,13 @@ export class WorkerSession<Data> {
     }
   }
 
+  /** Stores the current `slots` and `term`. */
+  announce(signal: AbortSignal): Promise<void> {
+    return this.#register({ signal });
+  }
+
   /** A successful claim must be passed to {@link forget} later. */
-  async claim(job: WaitingJob): Promise<ClaimResult<Data>> {
+  async claim(job: KeyedEntry): Promise<ClaimResult<Data>> {
     let result: ClaimResult<Data> | undefined;
     this.#countClaims(job.id, 1);
     try {
@@ -90,6 +122,15 @@ export class WorkerSession<Data> {
 
   isWorkingOn(id: string): boolean {
     return this.#claimCounts.has(id);
+  }
+
+  noteCanceled(id: string, marker: KeyValue): void {
+    this.#cancellations.set(id, marker);
+    if (!this.isWorkingOn(id)) this.#deleteMarker(id);
+  }
+
+  isCanceled({ id, token }: Claim<Data>): boolean {
+    return (this.#cancellations.get(id)?.modRevision ?? 0) > token;
   }
 
   /** Stops protecting a claim whose outcome is recorded or that was given up. */
@@ -127,7 +168,7 @@ export class WorkerSession<Data> {
     await this.#session?.close(limits).catch(() => undefined);
   }
 
-  async #claim(job: WaitingJob): Promise<ClaimResult<Data>> {
+  async #claim(job: KeyedEntry): Promise<ClaimResult<Data>> {
     const { store } = this.#context;
     if (!this.#isFull) {
       try {
@@ -147,8 +188,16 @@ export class WorkerSession<Data> {
 
   #countClaims(id: string, change: number): void {
     const count = (this.#claimCounts.get(id) ?? 0) + change;
-    if (count === 0) this.#claimCounts.delete(id);
-    else this.#claimCounts.set(id, count);
+    if (count > 0) this.#claimCounts.set(id, count);
+    else if (this.#claimCounts.delete(id)) this.#deleteMarker(id);
+  }
+
+  /** A marker that cannot be deleted expires with the lease. */
+  #deleteMarker(id: string): void {
+    const marker = this.#cancellations.get(id);
+    if (marker === undefined) return;
+    this.#cancellations.delete(id);
+    this.#context.store.deleteKey(marker).catch(() => undefined);
   }
 
   /** Idempotent. Its write fails while the store is full. */
@@ -163,7 +212,8 @@ export class WorkerSession<Data> {
     }
     const { lease } = this.#session;
     this.#name = `${system().hostname()}-${system().pid}-${lease.toString(16)}`;
-    await db.kv.put(keys.worker(this.#name), '', { lease }, { ...limits, retry: 'always' });
+    const value: Registration = { slots: this.slots, term: this.term, sinceMs: this.#sinceMs, lease: `${lease}` };
+    await db.kv.put(keys.worker(this.#name), JSON.stringify(value), { lease }, { ...limits, retry: 'always' });
   }
 
   async #probe(): Promise<void> {

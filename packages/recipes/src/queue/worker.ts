@@ -11,14 +11,17 @@ import {
   retryDelayMs,
   within,
 } from '@quorate/client/internal';
+import { enforceRetention } from './dead-retention.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
+import { Inbox } from './inbox.ts';
 import type { ActiveJob, WorkOptions } from './job.ts';
 import { JobStore } from './job-store.ts';
 import { QueueKeys } from './keys.ts';
 import { parseWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
+import { Wakeup } from './wakeup.ts';
 import { WorkerRegistry } from './worker-registry.ts';
 import { type WorkerContext, WorkerSession } from './worker-session.ts';
 
@@ -38,7 +41,7 @@ export class Worker<Data> {
 
   /** @internal */
   constructor(
-    queue: Pick<WorkerContext<Data>, 'db' | 'keys' | 'attemptCounts'>,
+    queue: Pick<WorkerContext<Data>, 'db' | 'keys' | 'attemptCounts' | 'retention'>,
     handler: (job: ActiveJob<Data>) => unknown,
     given: WorkOptions<Data>,
   ) {
@@ -50,10 +53,35 @@ export class Worker<Data> {
     for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
     const store = new JobStore<Data>(db, keys, this.#halted.signal);
     const what = `a worker of queue ${keys.name} is impaired`;
-    this.#context = { ...queue, store, problems: new ProblemReports(what, options.onProblem) };
+    const problems: WorkerContext<Data>['problems'] = new ProblemReports(what, options.onProblem);
+    this.#context = { ...queue, store, problems, deaths: new Wakeup(db.clock) };
     this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
+  }
+
+  /** The maximum number of running handlers. Lowering it interrupts no job that is already claimed. */
+  get concurrency(): number {
+    return this.#executor.concurrency;
+  }
+
+  set concurrency(value: number) {
+    this.#executor.concurrency = parseWorkOptions({ concurrency: value }).concurrency ?? 1;
+  }
+
+  /** True between {@link pause} and {@link resume}. */
+  get isPaused(): boolean {
+    return this.#executor.isPaused;
+  }
+
+  /** Stops this worker from starting jobs. Running jobs continue, and other workers are unaffected. */
+  pause(): void {
+    this.#executor.isPaused = true;
+  }
+
+  /** Lets this worker start jobs again after {@link pause}. */
+  resume(): void {
+    this.#executor.isPaused = false;
   }
 
   /**
@@ -102,15 +130,17 @@ export class Worker<Data> {
   /** Resolves when the worker is closing, and rejects when the session is lost. */
   async #runSession(): Promise<void> {
     const closing = this.#closing.signal;
-    const session = new WorkerSession(this.#context, this.#ttl);
+    const session = new WorkerSession(this.#context, this.#ttl, this.#executor.slots);
+    const inbox = new Inbox(this.#context, session, this.#executor);
     session.done.addEventListener('abort', () => this.#executor.abortAttempts(session));
     const halt = (): void => session.abort(this.#halted.signal.reason);
     this.#halted.signal.addEventListener('abort', halt);
     try {
       await session.open(closing);
+      void inbox.follow();
       while (!closing.aborted) {
         try {
-          await this.#serve(session);
+          await this.#serve(session, inbox);
         } catch (error) {
           if (closing.aborted) break;
           session.done.throwIfAborted();
@@ -119,6 +149,9 @@ export class Worker<Data> {
           await this.#backOff(error);
         }
       }
+      // Other workers should not wait for this one while its last jobs run.
+      session.slots = 0;
+      if (!this.#executor.isIdle && !session.isFull) session.announce(session.done).catch(() => undefined);
       await unlessAborted(this.#executor.idle(), session.done);
     } finally {
       this.#halted.signal.removeEventListener('abort', halt);
@@ -127,7 +160,7 @@ export class Worker<Data> {
   }
 
   /** Claims and recovers jobs until the worker closes, the session is lost or a request fails. */
-  async #serve(session: WorkerSession<Data>): Promise<void> {
+  async #serve(session: WorkerSession<Data>, inbox: Inbox<Data>): Promise<void> {
     const context = this.#context;
     const failed = new AbortController();
     const others = [this.#closing.signal, session.done, failed.signal];
@@ -135,11 +168,15 @@ export class Worker<Data> {
       setMaxListeners(0, signal);
       const registry = new WorkerRegistry(context, session);
       const recovery = new Recovery(context, session, registry, this.#executor);
-      const dispatcher = new Dispatcher(context, session, registry, this.#executor);
-      await registry.follow(signal, () => recovery.noteDeparture());
+      const dispatcher = new Dispatcher(context, session, registry, this.#executor, inbox);
+      const wake = (): void => this.#executor.wakeup.notify();
+      await registry.follow(signal, wake, () => recovery.noteDeparture());
       if (!session.isFull) context.problems.clear('space');
       context.problems.clear('request');
-      const loops = [...dispatcher.start(signal), ...recovery.start(signal)];
+      const loops = [dispatcher.run(signal), ...recovery.start(signal)];
+      const { keepDeadMs, keepDeadCount } = context.retention;
+      if ((keepDeadMs ?? keepDeadCount) !== undefined)
+        loops.push(unlessAborted(enforceRetention(context, signal), signal));
       try {
         await Promise.race(loops);
       } finally {

@@ -13,7 +13,7 @@ const shownChangesMax = 3;
 const jobKey = /^queue\/([^/]+)\/(?:(job|dead)\/|(active)\/[^/]+\/)(.*)$/s;
 /** The indexes and other bookkeeping of the queue, the scheduler, the cache and session stores. */
 const internalKey =
-  /^(?:queue\/[^/]+\/(?:job|dead|active|ready|delayed|worker|held|result|expiry)\/|queue\/schedule:[^/]+\/|cache\/[^/]+\/claims\/|session-user\/)/;
+  /^(?:queue\/[^/]+\/(?:job|dead|active|ready|delayed|worker|inbox|progress|held|result|expiry)\/|queue\/schedule:[^/]+\/|cache\/[^/]+\/claims\/|session-user\/)/;
 
 export class Timeline {
   readonly authors: WriteAuthors;

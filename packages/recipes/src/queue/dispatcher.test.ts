@@ -1,0 +1,157 @@
+import { describe, expect, test, vi } from 'vitest';
+import type { ActiveJob, WorkOptions } from './job.ts';
+import { QueueCluster, type WorkerProcess } from './testing/queue-cluster.ts';
+
+interface Start {
+  readonly job: number;
+  readonly worker: number;
+  readonly atMs: number;
+}
+
+const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
+
+/** Starts workers one after another, so that worker 0 coordinates and worker 1 is the standby. */
+async function setUp(
+  count: number,
+  durationMs: (job: number, worker: number) => number,
+  options?: WorkOptions<number>,
+) {
+  const cluster = new QueueCluster<number>();
+  const { clock, queue } = cluster;
+  const starts: Start[] = [];
+  const workers: WorkerProcess<number>[] = [];
+  for (const worker of range(count)) {
+    const handler = ({ data: job }: ActiveJob<number>): Promise<void> => {
+      starts.push({ job, worker, atMs: clock.nowMs() });
+      return cluster.sleep(durationMs(job, worker));
+    };
+    workers.push(cluster.work(handler, options));
+    await clock.run(1);
+  }
+  await clock.run(1_000);
+  const order = (): number[] => starts.map(({ job }) => job);
+  return { cluster, clock, queue, starts, workers, order };
+}
+
+/** Returns the largest number of later jobs that started before one job. */
+function mostOvertaken(order: readonly number[]): number {
+  return Math.max(...order.map((job, i) => order.slice(0, i).filter((other) => other > job).length));
+}
+
+describe('order', () => {
+  test('is exact for slow jobs', async () => {
+    const { clock, queue, starts } = await setUp(4, (job) => 500 + ((job * 137) % 900));
+    await queue.addAll(range(30));
+    await clock.run(20_000);
+    expect(starts.toSorted((a, b) => a.atMs - b.atMs || a.job - b.job).map(({ job }) => job)).toEqual(range(30));
+  });
+
+  test.each([0, 1])('is bounded while worker %i goes from short jobs to a long one', async (slow) => {
+    let count = 0;
+    const { clock, queue, order } = await setUp(2, (_, worker) => (worker === slow && ++count === 5 ? 60_000 : 1));
+    await queue.addAll(range(200));
+    await clock.run(1_000);
+    expect(order().length).toBe(200);
+    expect(mostOvertaken(order())).toBeLessThan(40 * 2);
+  });
+
+  test('puts a higher priority before a backlog, on every worker', async () => {
+    const { clock, queue, order } = await setUp(3, () => 10);
+    await queue.addAll(range(150));
+    await clock.run(100);
+    const before = order().length;
+    await queue.addAll([-1, -2, -3], { priority: 1 });
+    await clock.run(1_000);
+    expect(order().findLastIndex((job) => job < 0) - before).toBeLessThan(7 * 3);
+  });
+});
+
+describe('cost', () => {
+  test.each(['a backlog', 'a light load'])('per job does not grow with the workers under %s', async (load) => {
+    const messagesPerJob = async (count: number): Promise<number> => {
+      const { cluster, clock, queue, order } = await setUp(count, () => 10);
+      const calls = vi.spyOn(cluster, 'beforeCall');
+      const sends = [...cluster.watches.streams].map((stream) => vi.spyOn(stream, 'send'));
+      if (load === 'a backlog') await queue.addAll(range(100));
+      else for (const job of range(100)) await Promise.all([queue.add(job), clock.run(7)]);
+      await clock.run(500);
+      expect(order().length).toBe(100);
+      return [calls, ...sends].reduce((sum, { mock }) => sum + mock.calls.length, 0) / 100;
+    };
+    expect(await messagesPerJob(20)).toBeLessThan(1.3 * (await messagesPerJob(4)));
+  });
+
+  test('of a lone worker is one write per job, and no offer', async () => {
+    const { cluster, clock, queue } = await setUp(1, () => 10);
+    await queue.pause();
+    await queue.addAll(range(20));
+    await queue.resume();
+    const before = cluster.revision;
+    await clock.run(1_000);
+    expect(cluster.revision - before).toBeLessThanOrEqual(21);
+    expect(cluster.queueKeys).toEqual([expect.stringMatching(/^worker\//)]);
+  });
+});
+
+describe('a waiting job', () => {
+  test.each([0, 5_000])('starts immediately in a burst with a delay of %i ms', async (delayMs) => {
+    const { clock, queue, starts } = await setUp(8, () => 60_000);
+    await clock.run(30_000);
+    const dueMs = clock.nowMs() + delayMs;
+    await queue.addAll(range(8), { delayMs });
+    await clock.run(delayMs + 5);
+    expect(starts.map(({ atMs }) => atMs - dueMs <= 2)).toEqual(Array(8).fill(true));
+  });
+
+  test('goes to the least loaded worker', async () => {
+    const { clock, queue, starts } = await setUp(3, () => 60_000, { concurrency: 10 });
+    for (const job of range(6)) await Promise.all([queue.add(job), clock.run(10)]);
+    expect(starts.map(({ worker }) => worker).sort()).toEqual([0, 0, 1, 1, 2, 2]);
+  });
+
+  test.each([
+    ['the coordinator', [0], 600],
+    ['another worker', [2], 200],
+    ['the standby', [1], 200],
+    ['the coordinator and the standby', [0, 1], 2_600],
+  ])('does not wait for the lease of %s to expire', async (_, dead, limitMs) => {
+    const { clock, queue, starts, workers } = await setUp(5, () => 60_000);
+    for (const i of dead) workers[i]!.kill();
+    await queue.addAll(range(5 - dead.length));
+    await clock.run(limitMs);
+    expect(starts.map(({ worker }) => worker).sort()).toEqual(range(5).filter((i) => !dead.includes(i)));
+  });
+
+  test('is offered to a dead worker only once', async () => {
+    const { clock, queue, starts, workers } = await setUp(3, (job) => (job === 0 ? 60_000 : 0));
+    workers[2]!.kill();
+    for (const job of range(2)) await Promise.all([queue.add(job), clock.run(500)]);
+    const addedMs = clock.nowMs();
+    await queue.add(2);
+    await clock.run(10);
+    expect(starts.at(-1)).toEqual({ job: 2, worker: 1, atMs: addedMs });
+  });
+
+  test('is offered again to a worker that has returned from a long job', async () => {
+    const { clock, queue, starts } = await setUp(2, (job, worker) => (worker === 0 ? 60_000 : job === 3 ? 1_000 : 1));
+    await queue.addAll(range(10));
+    await clock.run(1_020);
+    expect(starts.map(({ job }) => job)).toEqual(range(10));
+  });
+
+  test('does not wait for a coordinator that is closing', async () => {
+    const { clock, queue, starts, workers } = await setUp(2, () => 60_000);
+    await Promise.all([queue.add(0), clock.run(10)]);
+    void workers[0]!.worker.close();
+    await Promise.all([queue.add(1), clock.run(10)]);
+    expect(starts).toMatchObject([{ worker: 0 }, { worker: 1 }]);
+  });
+
+  test('is claimed by registered workers after the store has filled up', async () => {
+    const { cluster, clock, queue, order } = await setUp(4, () => 100);
+    await queue.addAll(range(20));
+    cluster.isFull = true;
+    await clock.run(3_000);
+    expect(order().sort((a, b) => a - b)).toEqual(range(20));
+  });
+});

@@ -1,0 +1,216 @@
+/**
+ * Decides which worker gets which waiting job. It does no I/O, and its offers are only hints: a
+ * wrong one costs a failed claim or a short delay. See docs/internals/queue.md.
+ */
+import { byPriority, type WaitingJob } from './index-window.ts';
+
+/** Another worker that accepts offers. */
+export interface Peer {
+  readonly name: string;
+  readonly slots: number;
+  /** True while it has not acknowledged a revocation. */
+  readonly isSuspended: boolean;
+}
+
+/** The coordinator's own worker, which needs no offers. */
+export interface OwnSlots {
+  readonly slots: number;
+  readonly free: number;
+}
+
+export interface Plan {
+  /** The jobs that the coordinator claims itself. */
+  readonly own: readonly WaitingJob[];
+  /** The peers whose offers have grown. */
+  readonly offered: ReadonlySet<string>;
+}
+
+/** What the coordinator knows about the work of one worker. */
+interface Account {
+  /** When each of its current claims was seen, by job id. */
+  readonly running: Map<string, number>;
+  /** The unclaimed jobs of its offer, in processing order. */
+  offer: WaitingJob[];
+  /** How long its latest claim lasted. */
+  durationMs: number;
+  /** When it last made a claim, or its offer was first stored. Infinity until it is stored. */
+  waitingSinceMs: number;
+}
+
+/** An offer is revoked if its worker claims nothing for this long, plus a multiple of the lag. */
+const offerTimeoutMs = 150;
+/** A worker whose latest job was shorter than this, plus a multiple of the lag, gets prefetch. */
+const shortJobMs = 100;
+const prefetchPerSlot = 6;
+/** An offer is revoked when this many jobs per slot of the queue have passed its first job. */
+const revokeAfterPerSlot = 16;
+/** No new job is assigned while this many per slot have passed an unclaimed one. */
+const overtakesPerSlotMax = 32;
+/** Bounds the total length of the keys in an offer. The first key always fits. */
+const offerLengthMax = 16_000;
+
+export class OfferPlanner {
+  readonly #accounts = new Map<string, Account>();
+  /** The jobs in offers by id, and the value of `#assigned` when each was offered. */
+  readonly #offers = new Map<string, { readonly job: WaitingJob; readonly to: Account; readonly at: number }>();
+  /** The value of `#assigned` when a job was first offered. It survives revocations. */
+  readonly #firstOffered = new WeakMap<WaitingJob, number>();
+  /** The number of distinct jobs that were assigned so far. */
+  #assigned = 0;
+
+  get offeredCount(): number {
+    return this.#offers.size;
+  }
+
+  offerOf(worker: string): readonly WaitingJob[] {
+    return this.#accounts.get(worker)?.offer ?? [];
+  }
+
+  /** Starts the timeout of a worker's offer, unless it is running. */
+  noteStored(worker: string, nowMs: number): void {
+    const account = this.#accounts.get(worker);
+    if (account?.offer.length) account.waitingSinceMs = Math.min(account.waitingSinceMs, nowMs);
+  }
+
+  /** Returns the offered job that this claim has taken, from this worker's offer or another. */
+  noteClaim(worker: string, id: string, revision: number, nowMs: number): WaitingJob | undefined {
+    const account = this.#accountOf(worker);
+    account.running.set(id, nowMs);
+    account.waitingSinceMs = nowMs;
+    const offered = this.#offers.get(id);
+    if (offered === undefined || offered.job.revision > revision) return undefined;
+    this.#offers.delete(id);
+    offered.to.offer.splice(offered.to.offer.indexOf(offered.job), 1);
+    return offered.job;
+  }
+
+  noteClaimEnd(worker: string, id: string, nowMs: number): void {
+    const account = this.#accounts.get(worker);
+    const startedMs = account?.running.get(id);
+    if (account === undefined || startedMs === undefined) return;
+    account.running.delete(id);
+    account.durationMs = nowMs - startedMs;
+  }
+
+  /** Forgets all claims, before they are read again. */
+  resetClaims(): void {
+    for (const { running } of this.#accounts.values()) running.clear();
+  }
+
+  /** Drops the offers of all other workers, and forgets those that run nothing. */
+  retain(workers: ReadonlySet<string>): void {
+    for (const [worker, { running }] of this.#accounts) {
+      if (workers.has(worker)) continue;
+      this.revoke(worker);
+      if (running.size === 0) this.#accounts.delete(worker);
+    }
+  }
+
+  /** Makes the jobs of a worker's offer available to others, and returns them. */
+  revoke(worker: string): readonly WaitingJob[] {
+    const jobs = this.#accountOf(worker).offer.splice(0);
+    for (const { id } of jobs) this.#offers.delete(id);
+    return jobs;
+  }
+
+  /** Returns when a worker's offer must be revoked. `queueSlots` counts the slots of all workers. */
+  deadlineMs(worker: string, queueSlots: number, lagMs: number): number {
+    const account = this.#accounts.get(worker);
+    const first = account?.offer[0];
+    if (account === undefined || first === undefined) return Number.POSITIVE_INFINITY;
+    if (this.#assigned - this.#offers.get(first.id)!.at >= revokeAfterPerSlot * queueSlots) return 0;
+    return account.waitingSinceMs + offerTimeoutMs + 4 * lagMs;
+  }
+
+  /**
+   * Assigns `candidates`, which are in processing order: first to free slots, the least loaded
+   * worker first, and then to busy peers as prefetch. Ties go to the coordinator, and then to the
+   * earlier peer. `lagMs` is how long the coordinator currently takes to react.
+   */
+  plan(candidates: Iterable<WaitingJob>, self: OwnSlots, peers: readonly Peer[], lagMs: number): Plan {
+    const own: WaitingJob[] = [];
+    const offered = new Set<string>();
+    const takers = this.#takers(self, peers, lagMs, offered);
+    const overtakesMax = overtakesPerSlotMax * slotsOf(self, peers);
+    let priority: number | undefined;
+    let oldest = Number.POSITIVE_INFINITY;
+    let taker = takers.next();
+    for (const job of candidates) {
+      if (taker.done) break;
+      if (job.priority !== priority) [priority, oldest] = [job.priority, Number.POSITIVE_INFINITY];
+      const firstOffered = this.#firstOffered.get(job);
+      if (firstOffered !== undefined) oldest = Math.min(oldest, firstOffered);
+      if (this.#offers.has(job.id)) continue;
+      if (firstOffered === undefined) {
+        if (this.#assigned - oldest >= overtakesMax) break;
+        this.#assigned++;
+      }
+      if (taker.value === undefined) own.push(job);
+      else {
+        this.#offer(job, this.#accountOf(taker.value));
+        offered.add(taker.value);
+      }
+      taker = takers.next();
+    }
+    for (const worker of offered) this.#accountOf(worker).offer.sort(byPriority);
+    return { own, offered };
+  }
+
+  /** Yields the worker for each next job, or undefined for the coordinator. */
+  *#takers(self: OwnSlots, peers: readonly Peer[], lagMs: number, offered: Set<string>): Generator<string | undefined> {
+    const usable = peers
+      .filter(({ isSuspended }) => !isSuspended)
+      .map(({ name, slots }) => ({ name, slots, account: this.#accountOf(name) }));
+    for (let ownFree = self.free; ; ) {
+      let best: string | undefined;
+      let bestLoad = ownFree > 0 ? self.slots - ownFree : Number.POSITIVE_INFINITY;
+      for (const { name, slots, account } of usable) {
+        const load = loadOf(account);
+        if (load < slots && load < bestLoad && hasCapacity(account)) [best, bestLoad] = [name, load];
+      }
+      if (bestLoad === Number.POSITIVE_INFINITY) break;
+      if (best === undefined) ownFree--;
+      yield best;
+    }
+    // Each change of an offer is a write, so it is refilled only when one job per slot is left.
+    let hungry = usable.filter(
+      ({ name, slots, account }) =>
+        account.durationMs < shortJobMs + 2 * lagMs && (loadOf(account) <= 2 * slots || offered.has(name)),
+    );
+    while (hungry.length > 0) {
+      hungry = hungry.filter(
+        ({ slots, account }) => loadOf(account) < (1 + prefetchPerSlot) * slots && hasCapacity(account),
+      );
+      for (const { name } of hungry) yield name;
+    }
+  }
+
+  #offer(job: WaitingJob, to: Account): void {
+    if (!this.#firstOffered.has(job)) this.#firstOffered.set(job, this.#assigned);
+    if (to.offer.push(job) === 1) to.waitingSinceMs = Number.POSITIVE_INFINITY;
+    this.#offers.set(job.id, { job, to, at: this.#assigned });
+  }
+
+  #accountOf(worker: string): Account {
+    let account = this.#accounts.get(worker);
+    if (account === undefined) {
+      const unknown = Number.POSITIVE_INFINITY;
+      account = { running: new Map(), offer: [], durationMs: unknown, waitingSinceMs: unknown };
+      this.#accounts.set(worker, account);
+    }
+    return account;
+  }
+}
+
+/** Returns the number of slots of all workers. */
+export function slotsOf(self: OwnSlots, peers: readonly Peer[]): number {
+  return peers.reduce((sum, { slots }) => sum + slots, self.slots);
+}
+
+function loadOf({ running, offer }: Account): number {
+  return running.size + offer.length;
+}
+
+function hasCapacity({ offer }: Account): boolean {
+  return offer.reduce((length, { key }) => length + key.length, 0) < offerLengthMax;
+}
