@@ -30,6 +30,7 @@ class InjectedError extends Error {
 
   constructor(code: string) {
     super(code);
+    this.name = 'InjectedError';
     this.code = code;
   }
 }
@@ -38,9 +39,9 @@ export function injectedError(subject: StorageSubject, code: 'ENOSPC' | 'EIO'): 
   return new StorageError(subject, code === 'EIO' ? 'sync' : 'write', code, {}, new InjectedError(code));
 }
 
-/** Whether an injected I/O error caused `error`. */
+/** Whether an injected I/O error caused `error`. One that has crossed a thread keeps only its name. */
 export function isInjected(error: unknown): boolean {
-  return error instanceof InjectedError || (error instanceof Error && isInjected(error.cause));
+  return error instanceof Error && (error.name === 'InjectedError' || isInjected(error.cause));
 }
 
 /** Draws the unit in which a power failure tears writes. Most simulated ones fit in one sector. */

@@ -117,7 +117,8 @@ function drawWorkloads(seed: number, required: string | undefined, localReads: b
   chosen.push(...workloadTypes.filter((type) => type.name === kind && type !== chosen[0]));
   const random = forkRandom(seed, 'workloads');
   const candidates = workloadTypes.filter(
-    ({ name, testsClient = false }) => testsClient === isClientSeed && !(name in seedKinds),
+    ({ name, testsClient = false, excludes = [] }) =>
+      testsClient === isClientSeed && !(name in seedKinds) && !excludes.includes(kind),
   );
   const drawn = candidates.filter(
     (type) =>
@@ -137,7 +138,9 @@ function drawKind(seed: number, required: WorkloadType | undefined): string {
   if (required !== undefined && required.testsClient !== true) return 'core';
   const fits = (kind: string): boolean =>
     required === undefined ||
-    (clientKinds.includes(kind) && workloadTypes.every((type) => type.name !== kind || areCompatible(type, required)));
+    (clientKinds.includes(kind) &&
+      required.excludes?.includes(kind) !== true &&
+      workloadTypes.every((type) => type.name !== kind || areCompatible(type, required)));
   const kinds = Object.entries(seedKinds).filter(([kind]) => fits(kind));
   const total = kinds.reduce((sum, [, percent]) => sum + percent, 0);
   let sum = 0;

@@ -31,6 +31,7 @@ import { snapshotWorkload } from './snapshots.ts';
 import { standbyWorkload } from './standby/standby.ts';
 import { authenticationWorkload } from './topology/authentication.ts';
 import { calmWorkload } from './topology/calm.ts';
+import { memberThreadWorkload } from './topology/member-threads.ts';
 import { embeddedTopology, sharedDirectoryTopology } from './topology/static-topologies.ts';
 import { transactionWorkload } from './transactions.ts';
 import { watchWorkload } from './watches.ts';
@@ -76,4 +77,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   standbyWorkload,
   localReadWorkload,
   lockServiceWorkload,
+  memberThreadWorkload,
 ];

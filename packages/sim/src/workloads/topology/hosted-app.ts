@@ -7,10 +7,11 @@ import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
 import type { Member, OwnerChannel, SharedDirectory } from '@quorate/server';
 import { type ClusterOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
-import { type AppContext, type Direction, SimApp } from '../../apps/sim-app.ts';
+import { type AppContext, type Direction, nodeLikeClock, SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { type Link, SimConnection } from '../../apps/sim-connection.ts';
 import { type SimPlatformOptions, simPlatform, simStorage } from '../../apps/sim-platform.ts';
+import { simThreads } from '../../apps/sim-thread.ts';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -44,6 +45,9 @@ export interface Host {
   started(member: Member, isClosing: () => boolean): void;
 }
 
+/** The share of each cluster's processes that open their member with `thread`. Default: none. */
+export const threadPercents: WeakMap<SimCluster, number> = new WeakMap();
+
 /** The real socket has no keepalive. */
 const socketKeepalive = { intervalMs: 3_600_000, timeoutMs: 3_600_000 };
 
@@ -53,6 +57,7 @@ export class HostedApp extends SimApp {
   /** The end of the latest pause whose duration was known. */
   #resumesMs = 0;
   #isFrozen = false;
+  #usesThread = false;
 
   constructor(host: Host, name: string) {
     super(appsOf(host.cluster), { name, main: (context) => this.#main(context) });
@@ -72,8 +77,15 @@ export class HostedApp extends SimApp {
     return this.#current !== undefined && this.host.directory.holder === this.#current.process;
   }
 
+  /** Whether it runs a member in a thread now. */
+  get hasThread(): boolean {
+    return this.#usesThread && this.holdsLock;
+  }
+
+  /** Whether the application or the thread of its member is paused. */
   get isPaused(): boolean {
-    return this.pausedUntilMs > this.host.cluster.scheduler.nowMs;
+    const { cluster, directory } = this.host;
+    return this.pausedUntilMs > cluster.scheduler.nowMs || (this.holdsLock && directory.isThreadPaused);
   }
 
   override get isTarget(): boolean {
@@ -114,12 +126,14 @@ export class HostedApp extends SimApp {
     const timers = new ProductTimers(ownClock);
     const current = { process: simProcess, closing };
     this.#current = current;
+    const thread = threadPercents.has(cluster) && chance(random, threadPercents.get(cluster)!);
+    this.#usesThread = thread;
     simProcess.onDeath(() => scheduler.after(logUniform(random, 10, 1_000), () => this.start()));
     const onFatal = (error: unknown): void => this.#fail(simProcess, error);
     const platform = this.#platform(simProcess, timers.clock, signal);
     const given = { ...options, name: directory.sim.name, dataDir: 'data', logger: this.#logger(), signal, onFatal };
     try {
-      const db = await openOn(platform, given);
+      const db = await openOn(platform, { ...given, thread });
       // A plain embedded member has the clock of its host.
       const clock = db.clock === timers.clock ? ownClock : db.clock;
       // A fatal error rejects the calls in flight, whose callers still run in the same turn.
@@ -153,10 +167,11 @@ export class HostedApp extends SimApp {
     this.crash();
   }
 
-  #platform(simProcess: SimProcess, clock: Clock, closing: AbortSignal): Platform {
+  /** Describes the part of the process that runs the member, which is all of it without `thread`. */
+  #platformOptions(simProcess: SimProcess, clock: Clock, closing: AbortSignal): SimPlatformOptions {
     const { host } = this;
     const { cluster, random, directory, ports } = host;
-    const options: SimPlatformOptions = {
+    return {
       cluster,
       sim: directory.sim,
       process: simProcess,
@@ -168,8 +183,14 @@ export class HostedApp extends SimApp {
       linkTo: (hostname) => this.link(hostname, simProcess, clock),
       onMember: (member) => host.started(member, () => closing.aborted || !simProcess.alive),
     };
+  }
+
+  #platform(simProcess: SimProcess, clock: Clock, closing: AbortSignal): Platform {
+    const { cluster, random, directory } = this.host;
+    const options = this.#platformOptions(simProcess, clock, closing);
     const contender: Contender = {
       process: simProcess,
+      usesThread: this.#usesThread,
       crash: () => this.crash(),
       pause: (durationMs) => this.pause(durationMs),
       setPaused: (isPaused) => this.#setFrozen(simProcess, isPaused),
@@ -195,14 +216,35 @@ export class HostedApp extends SimApp {
             systemCall(() => {
               // Contenders that see each other can all withdraw.
               if (chance(random, 10) || !directory.tryLock(contender)) return undefined;
-              const listen: Storage['listen'] = (methods) =>
-                systemCall(() => directory.listen(simProcess, clock, methods));
-              return { start: start({ ...simStorage(options), listen }), release };
+              return { start: start(this.#sharedStorage(options)), release };
             }),
           checkOwner: () => Promise.resolve(),
           close: () => {},
         }),
+      prepareThread: () =>
+        simThreads({
+          scheduler: cluster.scheduler,
+          random,
+          application: simProcess,
+          thread: () => this.#thread(closing),
+        }),
     };
+  }
+
+  #thread(closing: AbortSignal): { readonly process: SimProcess; readonly platform: Platform } {
+    const { cluster, directory } = this.host;
+    const { process: thread } = directory.host;
+    const options = this.#platformOptions(thread, nodeLikeClock(cluster.scheduler, thread), closing);
+    const done = (): Promise<void> => Promise.resolve();
+    const storage = { ...this.#sharedStorage(options), release: done, abandon: done };
+    return { process: thread, platform: { ...simPlatform(options), openStorage: () => Promise.resolve(storage) } };
+  }
+
+  #sharedStorage(options: SimPlatformOptions): Storage {
+    const { process: simProcess, clock, random } = options;
+    const listen: Storage['listen'] = (methods) =>
+      simProcess.later(logUniform(random, 1, 30), () => this.host.directory.listen(simProcess, clock, methods));
+    return { ...simStorage(options), listen };
   }
 
   #dial(simProcess: SimProcess, clock: Clock): OwnerChannel | undefined {

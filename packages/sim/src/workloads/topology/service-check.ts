@@ -15,13 +15,14 @@ import type { EmbeddedHandle, HostedApp } from './hosted-app.ts';
 export const serviceMsMax = 30_000;
 const prefix = 'service/';
 const retryMs = 100;
+/** The number of keys written in each cluster, which several checks can share. */
+const keyCounts = new WeakMap<SimCluster, number>();
 
 export class ServiceCheck {
   readonly #cluster: SimCluster;
   /** The revision up to which the watch of each handle has delivered. */
   readonly #watched = new Map<EmbeddedHandle, number>();
   readonly #stop = new AbortController();
-  #keyCount = 0;
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
@@ -51,7 +52,9 @@ export class ServiceCheck {
   /** Writes a new key once, and resolves to the revision. Rejects if it was applied twice. */
   async put({ db, id }: EmbeddedHandle): Promise<number> {
     const { truth } = this.#cluster;
-    const key = `${prefix}${++this.#keyCount}`;
+    const count = (keyCounts.get(this.#cluster) ?? 0) + 1;
+    keyCounts.set(this.#cluster, count);
+    const key = `${prefix}${count}`;
     const { header } = await db.kv.put(key, id);
     if (truth.recordAt(key, truth.lastRevision)?.version !== 1)
       throw new Error(`a write through ${id} was not applied exactly once`);

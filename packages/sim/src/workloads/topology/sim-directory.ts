@@ -15,6 +15,8 @@ import type { Scheduler } from '../../scheduler.ts';
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
   readonly process: SimProcess;
+  /** Whether its member runs in a thread, and so pauses separately. */
+  readonly usesThread: boolean;
   crash(): void;
   pause(durationMs: number): void;
   setPaused(isPaused: boolean): void;
@@ -26,7 +28,7 @@ export class SimDirectory {
   readonly sim: SimMember;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
-  #holder: { readonly contender: Contender; readonly member: MemberProcess } | undefined;
+  #holder: { readonly contender: Contender; readonly member: MemberProcess | MemberThread } | undefined;
   #host: ProgramHost | undefined;
   #socket: ListeningPort | undefined;
 
@@ -40,6 +42,11 @@ export class SimDirectory {
   /** The process that holds the lock. */
   get holder(): SimProcess | undefined {
     return this.#holder?.contender.process;
+  }
+
+  /** Whether the member runs in a thread that is paused. */
+  get isThreadPaused(): boolean {
+    return this.#holder?.member instanceof MemberThread && this.#holder.member.isPaused;
   }
 
   /** The host of the member, for the holder of the lock. */
@@ -56,7 +63,9 @@ export class SimDirectory {
   tryLock(contender: Contender): boolean {
     const { sim } = this;
     if (this.#holder !== undefined || sim.conditions.isDown) return false;
-    const member = new MemberProcess(this.#scheduler, contender, sim);
+    const member = contender.usesThread
+      ? new MemberThread(this.#scheduler, sim)
+      : new MemberProcess(this.#scheduler, contender, sim);
     const holder = { contender, member };
     this.#holder = holder;
     const died = (): void => {
@@ -133,5 +142,31 @@ class MemberProcess extends SimProcess {
 
   override setPaused(isPaused: boolean): void {
     if (this.alive) this.#contender.setPaused(isPaused);
+  }
+}
+
+/** The thread of an application's process that runs the member. The two pause separately. */
+class MemberThread extends SimProcess {
+  readonly #scheduler: Scheduler;
+  #resumesMs = 0;
+  #isFrozen = false;
+
+  constructor(scheduler: Scheduler, sim: SimMember) {
+    super(scheduler, (error) => sim.fail(error, this));
+    this.#scheduler = scheduler;
+  }
+
+  get isPaused(): boolean {
+    return this.#isFrozen || this.#resumesMs > this.#scheduler.nowMs;
+  }
+
+  override pause(durationMs: number): void {
+    super.pause(durationMs);
+    this.#resumesMs = Math.max(this.#resumesMs, this.#scheduler.nowMs + durationMs);
+  }
+
+  override setPaused(isPaused: boolean): void {
+    super.setPaused(isPaused);
+    this.#isFrozen = isPaused;
   }
 }
