@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { symlinkSync } from 'node:fs';
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -149,6 +149,32 @@ test.runIf(process.platform === 'linux')(
     expect((await acquire(base)).path).toBe(owner.path);
   },
 );
+
+test.runIf(process.platform === 'linux')('locks a copy of a locked directory, but not the original', async () => {
+  const [original, copy] = [join(base, 'original'), join(base, 'copy')];
+  await acquire(original);
+  expect(spawnSync('cp', ['-a', original, copy]).status).toBe(0);
+  expect(await readFile(join(copy, lockFileName))).toEqual(await readFile(join(original, lockFileName)));
+  await acquire(copy);
+  expect([await tryLock(original, nodeClock), await tryLock(copy, nodeClock)]).toEqual([undefined, undefined]);
+});
+
+test.runIf(process.platform === 'linux')('does not take a moved directory without its socket for a copy', async () => {
+  const [before, after] = [join(base, 'before'), join(base, 'after')];
+  await acquire(before);
+  await rename(before, after);
+  await mkdir(before);
+  await rm(join(after, 'lock.tmp'), { recursive: true });
+  expect(await tryLock(after, nodeClock)).toBeUndefined();
+});
+
+test.runIf(process.platform === 'linux')('honors a copied record if its owner cannot be inspected', async () => {
+  const [original, copy] = [join(base, 'original'), join(base, 'copy')];
+  await acquire(original);
+  await mkdir(copy);
+  await rename(join(original, lockFileName), join(copy, lockFileName));
+  expect(await tryLock(copy, nodeClock)).toBeUndefined();
+});
 
 test('ignores a malformed lock file', async () => {
   const path = join(base, 'm');

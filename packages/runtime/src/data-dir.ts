@@ -28,15 +28,16 @@ import { refuseEtcd } from './etcd-data.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
 import { claimName, isNameHostWide } from './owner-name.ts';
 import {
-  isListening,
   isOfThisBoot,
   isRunning,
   isSelf,
   type LockMode,
   lockFileName,
   nameOf,
+  ownsAnotherDirectory,
   readOwner,
   seesAllProcesses,
+  socketAddressOf,
   writeOwner,
 } from './owner-record.ts';
 import { type Claim, claim, NoSocketsError } from './owner-sockets.ts';
@@ -177,7 +178,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
   const { claim: claimed, isHostWide } = await claimIn(root, clock, mode);
   if (claimed === undefined) return undefined;
   try {
-    if (await hasUnseenOwner(root, isHostWide)) {
+    if (await hasUnseenOwner(root, claimed, isHostWide)) {
       await claimed.release();
       return undefined;
     }
@@ -274,12 +275,17 @@ async function claimIn(real: string, clock: Clock, { isShared }: LockMode): Prom
 
 /**
  * Returns whether the directory has an owner without a socket file: one whose file was deleted, a
- * 0.1.0 member, or any member on a file system without socket files.
+ * 0.1.0 member, or any member on a file system without socket files. The record in a copy of a live
+ * directory names an owner too, who is ignored only if it provably holds the original.
  */
-async function hasUnseenOwner(real: string, isHostWide: boolean): Promise<boolean> {
+async function hasUnseenOwner(real: string, { name }: Claim, isHostWide: boolean): Promise<boolean> {
   const owner = await readOwner(join(real, lockFileName));
   if (owner === undefined) return false;
-  if (isHostWide && owner.host !== undefined) return isListening(owner);
+  if (isHostWide && owner.host !== undefined) {
+    const address = await socketAddressOf(owner);
+    if (address === undefined) return false;
+    return name === undefined || !(await ownsAnotherDirectory(owner, address, join(socketsName, name)));
+  }
   if (owner.pid !== process.pid && (await isRunning(owner))) return true;
   if (owner.host !== undefined || !(await isOfThisBoot(owner))) return false;
   return (await isStoreInUse(join(real, 'db'))) ?? !(await seesAllProcesses());

@@ -3,8 +3,10 @@
  * which checks whether that process is running. Later versions lock with sockets ({@link claim})
  * and add a host name to the record.
  */
-import { readFile, readlink, rm, writeFile } from 'node:fs/promises';
+import { lstat, readFile, readlink, rm, writeFile } from 'node:fs/promises';
 import { hostname, platform } from 'node:os';
+import { join } from 'node:path';
+import { hasCode } from './file-errors.ts';
 
 /** Name of the lock file in the data directory. */
 export const lockFileName = 'lock';
@@ -53,13 +55,33 @@ export async function isRunning(owner: OwnerRecord): Promise<boolean> {
 }
 
 /**
- * Returns whether the owner is visible and still has its socket, which Linux lists even after the
- * file is deleted. A running process proves nothing: the owner may be a terminated worker thread.
+ * Returns the address of the owner's socket, if the owner is visible and still has it. Linux lists
+ * it even after the file is deleted. A running process proves nothing: the owner may be a terminated
+ * worker thread.
  */
-export async function isListening(owner: OwnerRecord): Promise<boolean> {
-  if (owner.socket === undefined || !(await isRunning(owner))) return false;
+export async function socketAddressOf(owner: OwnerRecord): Promise<string | undefined> {
+  if (owner.socket === undefined || !(await isRunning(owner))) return undefined;
   const sockets = await readFile(`/proc/${owner.pid}/net/unix`, 'latin1').catch(() => '');
-  return sockets.includes(`/${owner.socket}`);
+  const line = sockets.split('\n').find((one) => one.includes(`/${owner.socket}`));
+  return line?.slice(line.indexOf('/'));
+}
+
+/**
+ * Returns whether the owner, listening at `address`, has provably locked another directory, from
+ * which its record was copied. `created` is the relative path of a file with a unique name that the
+ * caller has just created in its own directory. Device and inode numbers would prove nothing,
+ * because overlay, FUSE and network mounts of one directory report different ones.
+ */
+export async function ownsAnotherDirectory(owner: OwnerRecord, address: string, created: string): Promise<boolean> {
+  // The owner bound its socket through the descriptor that it keeps open for its directory.
+  const [, descriptor] = /^\/proc\/self\/fd\/(\d+)\//.exec(address) ?? [];
+  if (descriptor === undefined) return false;
+  const directory = `/proc/${owner.pid}/fd/${descriptor}`;
+  if ((await readOwner(join(directory, lockFileName)))?.socket !== owner.socket) return false;
+  return lstat(join(directory, created)).then(
+    () => false,
+    (error: unknown) => hasCode(error, 'ENOENT'),
+  );
 }
 
 /** Returns whether the record was written since the last boot. */
