@@ -29,7 +29,15 @@ import { CommandSession } from '../support/command-session.ts';
 import { type ExampleStage, exampleStories } from '../support/example-checks.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
-import { copyTemplate, linkPackages, recentNode, runReplicas, templates, testTemplate } from '../support/templates.ts';
+import {
+  copyTemplate,
+  linkPackages,
+  recentNode,
+  runReplicas,
+  templates,
+  terminateWhileOpening,
+  testTemplate,
+} from '../support/templates.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const run = promisify(execFile);
@@ -487,6 +495,11 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
 
   describe('a copied template', needs('Node.js 24', recentNode !== undefined), () => {
     test.each(templates)('%s passes its own tests', (name) => testTemplate(copyTemplate(app, name), env));
+
+    // Without a handler, a process that runs as PID 1 would ignore the signal.
+    test.each(templates.filter((name) => name !== 'pm2'))('%s handles SIGTERM while it opens', async (name) => {
+      expect(await terminateWhileOpening(copyTemplate(app, name), env)).toEqual([0, null]);
+    });
 
     test('its compose file runs three replicas, one of which can lose its volume', needsNetwork, async () => {
       const setting = { value: 'dark', editedBy: 'ada' };

@@ -1,6 +1,9 @@
 /** Runs the projects under examples/templates against the installed package. */
-import { execFile } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -38,6 +41,27 @@ export function linkPackages(app: string, names: readonly string[]): void {
 export async function testTemplate(place: string, env: NodeJS.ProcessEnv): Promise<void> {
   const path = [dirname(recentNode!), join(root, 'node_modules', '.bin'), env['PATH']].join(delimiter);
   await promisify(execFile)('npm', ['test'], { cwd: place, env: { ...env, PATH: path } });
+}
+
+/** Sends SIGTERM to a template while it waits in `open`, and returns its exit code and signal. */
+export async function terminateWhileOpening(place: string, env: NodeJS.ProcessEnv): Promise<unknown[]> {
+  const sockets = join(place, 'data', 'lock.tmp');
+  mkdirSync(sockets, { recursive: true });
+  // An owner of the directory that never serves. Its path must be short enough for an address.
+  const owner = createServer((connection) => connection.destroy());
+  const address = join(mkdtempSync(join(tmpdir(), 'owner-')), 'socket');
+  await once(owner.listen(address), 'listening');
+  symlinkSync(address, join(sockets, 'owner'));
+  const child = spawn(recentNode!, ['src/main.ts'], { cwd: place, env, stdio: 'ignore' });
+  try {
+    const exited = once(child, 'exit');
+    await Promise.race([once(owner, 'connection'), exited]);
+    child.kill('SIGTERM');
+    return await exited;
+  } finally {
+    owner.close();
+    for (const path of [dirname(address), dirname(sockets)]) rmSync(path, { recursive: true });
+  }
 }
 
 /** Runs a template's replicas with compose-hosts.mjs and returns its report. */

@@ -2,6 +2,10 @@ import { buildApp } from './app.ts';
 import { giveUpSeat, openStore } from './store.ts';
 import { countVotes } from './votes.ts';
 
+// The store may wait long for its cluster. As PID 1 in a container, Node.js ignores signals that have no handler.
+let onSignal: () => unknown = () => process.exit();
+process.once('SIGINT', () => onSignal()).once('SIGTERM', () => onSignal());
+
 const db = await openStore();
 const app = await buildApp(db);
 const server = app.listen(Number(process.env.PORT ?? 8080), process.env.HOST ?? 'localhost');
@@ -13,4 +17,4 @@ async function stop(): Promise<void> {
   await Promise.all([giveUpSeat(db), new Promise((resolve) => server.close(resolve))]);
   await db.close();
 }
-process.once('SIGINT', stop).once('SIGTERM', stop);
+onSignal = stop;

@@ -17,6 +17,8 @@ export function openStore(): Promise<Quorate> {
       join: replicas,
       // Further replicas are clients, and take over from voters that go away.
       voters: 3,
+      // With three zones, the voters spread so that any one zone can fail.
+      zone: process.env.ZONE,
       listenPeerUrls: ['http://0.0.0.0:2380'],
       ...(peerHost && { initialAdvertisePeerUrls: [`http://${peerHost}:2380`] }),
       peerSecretFile: 'secret/peers',
