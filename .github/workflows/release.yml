@@ -18,7 +18,7 @@ jobs:
     environment: npm
     permissions:
       contents: read
-      # Signs the provenance statement.
+      # Authenticates to npm as the package's trusted publisher, and signs the provenance statement.
       id-token: write
     steps:
       - uses: actions/checkout@v4
@@ -26,6 +26,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
+          # Trusted publishing needs npm 11.5.1 or newer, which this release line includes.
           node-version: 24
       - name: Check that the tag, package.json and the changelog agree
         run: |
@@ -38,9 +39,4 @@ jobs:
           # npm verifies provenance against this field.
           npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - name: Publish
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-        run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#https:}:_authToken=$NPM_TOKEN"
-          npm publish --provenance --access public --ignore-scripts
+        run: npm publish --provenance --access public --ignore-scripts
