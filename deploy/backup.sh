@@ -22,4 +22,5 @@ save
 rm -rf "$trial"
 kvctl snapshot restore "$backup" --data-dir "$trial"
 kvctl verify --data-dir "$trial"
-find "$directory" -name 'kvd-*.db' -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
+# systemd passes a symbolic link, which find follows only with -H.
+find -H "$directory" -name 'kvd-*.db' -mtime +"${KEEP_DAYS:-30}" -exec rm {} +

@@ -3,9 +3,6 @@
 x-image: &image
   image: quorate
   pull_policy: never
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
 
 # All members use the same settings. They discover each other, and one whose volume was deleted rejoins automatically.
 x-member: &member
@@ -30,9 +27,12 @@ x-member: &member
     KVD_ADVERTISE_CLIENT_URLS: ""
 
 services:
-  # Creates the peer secret on the first run.
+  # Creates the peer secret on the first run. It also builds the image for all, because parallel builds of one tag can fail.
   peer-secret:
     <<: *image
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     user: root
     entrypoint: ["sh", "-ec"]
     command:

@@ -16,7 +16,8 @@ initial-cluster: m1=https://m1.example:2380,m2=https://m2.example:2380,m3=https:
 
 peer-transport-security:
   cert-file: /etc/kvd/peer.pem
-  key-file: /etc/kvd/peer-key.pem
+  # kvd.service copies it from /etc/credstore, where only root can read it.
+  key-file: /run/credentials/kvd.service/kvd.peer-key
   # Use a separate CA for peers: any certificate from it grants full access to the data.
   trusted-ca-file: /etc/kvd/peer-ca.pem
   client-cert-auth: true

@@ -4,13 +4,16 @@
 #   kubectl create secret generic app-peer --from-literal=peers="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/fleet.yaml
 #
-# Any pod can be a voter, so the limits below apply to all of them. See "Deploy a fleet" in docs/fleet.md. The volume
-# can be an emptyDir instead, but the store is then lost if most pods stop at once.
+# Any pod can be a voter, so the limits below apply to all of them. See "Deploy a fleet" in docs/fleet.md.
+#
+# The volumes must be persistent. If a rollout is undone or superseded while a pod is down, Kubernetes deletes a second pod
+# without waiting for the first. Writes may then pause until one is back; with an emptyDir, the store could be lost.
 #
 # Any pod can also save a backup, without a client port:
 #
-#   kubectl exec app-0 -- node_modules/.bin/kvctl --data-dir data snapshot save data/backup.db
-#   kubectl cp app-0:data/backup.db backup.db
+#   backup=app-$(date +%Y%m%d-%H%M%S).db
+#   kubectl exec app-0 -- node_modules/.bin/kvctl --data-dir data snapshot save - >"$backup"
+#   kvctl snapshot status "$backup"
 #
 # A headless service for peer discovery. It must list every pod, or new ones could bootstrap a second cluster.
 apiVersion: v1
@@ -78,6 +81,14 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+      # A preference, so that pods also run without zone labels, and while a zone is down. A volume stays in its zone, so
+      # the storage class needs `volumeBindingMode: WaitForFirstConsumer`.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: app }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -97,6 +108,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # The name at which the other replicas reach this one. In a Deployment, use status.podIP.
             - { name: PEER_HOST, value: $(POD_NAME).app-peers }
+            # For `cluster.zone`. Kubernetes 1.35 and later copy this label from the node. Without it, the value is empty.
+            - name: ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
           ports:
             - { name: http, containerPort: 8080 }
             - { name: peer, containerPort: 2380 }

@@ -48,6 +48,8 @@ metadata:
 spec:
   serviceName: kvd-members
   replicas: 3
+  # No member is ready until a quorum runs. With this policy, undoing or superseding a rollout deletes a second pod even
+  # while another is down, and writes pause until one is back. If you can, wait until all pods are ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: kvd }
@@ -63,6 +65,14 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+      # A preference, so that pods also run without zone labels, and while a zone is down. A volume stays in its zone, so
+      # the storage class needs `volumeBindingMode: WaitForFirstConsumer`.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: kvd }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

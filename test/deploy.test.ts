@@ -77,6 +77,16 @@ test('a locally built image is used without contacting a registry', () => {
   }
 });
 
+test.each(['.', templates[0]])('%s/compose.yaml builds each tag once', (place) => {
+  const { services } = parse(read(`${place}/compose.yaml`), { merge: true });
+  // Without `image`, Compose derives the tag from the name of the service.
+  const all = Object.entries<{ image?: string; build?: unknown }>(services).map(([name, service]) => ({
+    tag: service.image ?? name,
+    isBuilt: service.build !== undefined,
+  }));
+  expect(all.flatMap(({ tag, isBuilt }) => (isBuilt ? tag : []))).toEqual([...new Set(all.map(({ tag }) => tag))]);
+});
+
 test('the compose file creates a valid peer secret once', needs('base64'), () => {
   const { services } = parse(read('compose.yaml'), { merge: true });
   const place = mkdtempSync(join(tmpdir(), 'kvd-compose-'));
@@ -113,7 +123,42 @@ test('Kubernetes does not restart a member that is waiting for a quorum', () => 
   expect(container.env).toContainEqual({ name: 'KVD_LISTEN_METRICS_URLS', value: 'http://0.0.0.0:2381' });
 });
 
+test.each(['statefulset.yaml', 'fleet.yaml'])('%s spreads its pods over zones, on persistent volumes', (file) => {
+  const { selector, template, volumeClaimTemplates } = parseAllDocuments(read(file)).at(-1)!.toJS().spec;
+  expect(template.spec.topologySpreadConstraints).toMatchObject([
+    { maxSkew: 1, topologyKey: 'topology.kubernetes.io/zone', labelSelector: selector },
+  ]);
+  expect(volumeClaimTemplates).toMatchObject([{ metadata: { name: 'data' } }]);
+});
+
+test("fleet.yaml sets the environment variables that the templates read, including the pod's zone", () => {
+  const [{ env }] = parseAllDocuments(read('fleet.yaml')).at(-1)!.toJS().spec.template.spec.containers;
+  const used = [...read(`${templates[0]}/src/store.ts`).matchAll(/process\.env\.(\w+)/g)].map((match) => match[1]);
+  expect(used.sort()).toEqual(['PEER_HOST', 'REPLICAS', 'ZONE']);
+  expect(env.map(({ name }: { name: string }) => name)).toEqual(expect.arrayContaining(used));
+  const fieldPath = "metadata.labels['topology.kubernetes.io/zone']";
+  expect(env).toContainEqual({ name: 'ZONE', valueFrom: { fieldRef: { fieldPath } } });
+});
+
+test('the release workflow publishes with an OIDC token instead of a stored one', () => {
+  const workflow = read('../.github/workflows/release.yml');
+  expect(parse(workflow).jobs.publish).toMatchObject({ environment: 'npm', permissions: { 'id-token': 'write' } });
+  expect(workflow).not.toMatch(/secrets\.|_authToken/);
+});
+
 describe('systemd', () => {
+  test.each(['kvd', 'kvd-backup'])('%s waits for the mount that holds the state of its dynamic user', (name) => {
+    const unit = read(`${name}.service`).split('\n');
+    expect(unit).toEqual(expect.arrayContaining([`StateDirectory=${name}`, `RequiresMountsFor=%S/private/${name}`]));
+  });
+
+  test('loads each credential that a file or the guide refers to', () => {
+    const texts = ['etcd.conf.yml', 'kvd-backup.service', '../docs/deploy.md'].map(read).join('\n');
+    const used = [...texts.matchAll(/\/run\/credentials\/([\w.-]+)\/([\w.-]*\w)/g)];
+    expect(used.length).toBe(3);
+    for (const [, unit, name] of used) expect(read(unit!).split('\n')).toContain(`LoadCredential=${name}`);
+  });
+
   test.each(['kvd.service', 'kvctl-standby.service', 'kvd-backup.service', 'kvd-backup.timer'])(
     'accepts %s without a warning',
     needs('systemd-analyze'),

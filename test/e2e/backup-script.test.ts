@@ -1,5 +1,5 @@
 /** Tests deploy/backup.sh, which a systemd timer or a CronJob runs every night. */
-import { mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -26,7 +26,10 @@ afterEach(() => cluster.close());
 
 function backUp(endpoints: readonly string[]): Promise<CommandResult> {
   const PATH = commandPath(join(cluster.directory, 'bin'));
-  return runCommand('/bin/sh', [script, backups], {
+  // With DynamicUser=yes, the state directory of a systemd unit is a symbolic link.
+  const link = join(cluster.directory, 'state');
+  symlinkSync(backups, link);
+  return runCommand('/bin/sh', [script, link], {
     env: { PATH, KVCTL_ENDPOINTS: endpoints.join() },
     limitMs: 60_000,
   });
