@@ -112,6 +112,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} watches or leases: a client may be leaking them"
           runbook: docs/troubleshooting.md#a-client-overloads-a-member
+      # Only replicas with cluster.zone export these. Both are 0 without a leader.
+      - alert: FleetCannotLoseZone
+        expr: count by (job) (quorate_fleet_can_lose_zone == 0 and quorate_fleet_zones > 0)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the fleet {{ $labels.job }} would lose its quorum if a zone failed"
+          runbook: docs/troubleshooting.md#the-fleet-cannot-lose-a-zone
 
   # These rules use the metrics that an application exports with `quorate/metrics`.
   - name: recipes

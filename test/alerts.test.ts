@@ -71,6 +71,9 @@ const healthy: Readonly<Record<string, string>> = {
   'quorate_event_loop_delay_seconds_bucket{le="+Inf"}': '0+100x60',
   etcd_debugging_mvcc_watcher_total: '500x60',
   quorate_leases: '500x60',
+  // A handover interrupts the tolerance for a few minutes.
+  quorate_fleet_can_lose_zone: '1x44 0x15',
+  quorate_fleet_zones: '3x60',
   // One queue grows without delaying its jobs, and the other works off an old backlog.
   'quorate_queue_jobs{queue="mails",state="ready"}': '0+10x60',
   'quorate_queue_jobs{queue="mails",state="delayed"}': '5x60',
@@ -104,6 +107,7 @@ const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdMemoryNearlyFull: { nodejs_heap_size_used_bytes: '900x60' },
   KvdOverloaded: { 'quorate_event_loop_delay_seconds_bucket{le="0.064"}': '0+90x60' },
   KvdManyWatchesOrLeases: { quorate_leases: '5001x60' },
+  FleetCannotLoseZone: { quorate_fleet_can_lose_zone: '0x60' },
   QueueBacklogGrowing: { 'quorate_queue_oldest_waiting_seconds{queue="mails"}': '0+30x60' },
   ScheduleFailing: { 'quorate_schedule_failed_runs{schedule="report"}': '1x60' },
   StandbyRoleFree: { 'standby_free_roles{group="web"}': '1x60' },
