@@ -24,7 +24,6 @@ interface FleetStatus {
   readonly spares?: number;
   readonly handover?: boolean;
   readonly canLoseVoter?: boolean;
-  readonly zones?: number;
   readonly canLoseZone?: boolean;
   readonly replicas?: readonly Replica[];
 }
@@ -40,7 +39,7 @@ export function FleetSection(): VNode {
 }
 
 function Fleet({ status }: { readonly status: FleetStatus }): VNode {
-  const { seats = 0, voters = 0, spares = 0, zones = 0, handover, canLoseVoter, canLoseZone, replicas = [] } = status;
+  const { seats = 0, voters = 0, spares = 0, handover, canLoseVoter, canLoseZone, replicas = [] } = status;
   const hasZones = replicas.some(({ zone }) => zone);
   const shown = columns.filter(({ title }) => hasZones || title !== 'Zone');
   return (
@@ -51,7 +50,6 @@ function Fleet({ status }: { readonly status: FleetStatus }): VNode {
         <Stat label="Spares" value={count(spares)} />
         <Stat label="Handover" value={handover ? 'in progress' : 'none'} />
         <Stat label="Safe to stop a replica" value={canLoseVoter ? 'yes' : 'no'} />
-        {hasZones && <Stat label="Zones with a voter" value={count(zones)} />}
         {hasZones && <Stat label="Safe to stop a zone" value={canLoseZone ? 'yes' : 'no'} />}
       </dl>
       <Table label="Replicas" columns={shown} rows={replicas} keyOf={(one) => `${one.role} ${one.peerURLs}`} />
