@@ -103,7 +103,7 @@ test('the client port of a spare turns callers away', async () => {
 });
 
 test('the dashboard lists the replicas', needs('chromium', chromiumProgram !== undefined), async () => {
-  const fleet = new Fleet(await freePorts(2), { voters: 1 });
+  const fleet = new Fleet(await freePorts(3), { voters: 1 });
   const voter = await fleet.start(0, { listenClientUrls: anyPort, dashboard: true });
   await fleet.start(1, { name: '<b>spare</b>' });
   const browser = await openBrowser();
@@ -117,6 +117,10 @@ test('the dashboard lists the replicas', needs('chromium', chromiumProgram !== u
     ['r0', 'leader', '✓', 'running', fleet.urls[0]],
     ['<b>spare</b>', 'spare', '✓', 'running', fleet.urls[1]],
   ]);
+
+  await fleet.start(2, { cluster: { zone: '<i>east</i>' } });
+  await rows.filter({ hasText: '<i>east</i>' }).waitFor();
+  expect(await dashboard.page.locator('main').innerText()).toMatch(/Safe to stop a zone\s+no/);
   expect([...dashboard.errors, ...(await dashboard.accessibilityViolations())]).toEqual([]);
 });
 
@@ -156,39 +160,46 @@ test("voters that restart at new addresses and at each other's correct the membe
   }, eventually);
 });
 
-test('a fleet of 0.10.0 is upgraded one replica at a time under writes, and then hands a seat over', async ({
-  skip,
-}) => {
-  const build = releasedBuild('af4bd500') ?? skip('the git history does not contain af4bd500');
-  const released = await build.load<{ open: typeof open }>('quorate');
-  const fleet = await startFleet(4, { open: released.open, shared: true });
-  let acknowledged = 0;
-  let isUpgrading = true;
-  let through = 1;
-  let inFlight: Promise<unknown> = Promise.resolve();
-  const writing = (async () => {
-    for (; isUpgrading; acknowledged++, await sleep(10)) {
-      inFlight = fleet.replicas
-        .get(through)!
-        .json.update<number>('count', (count = 0) => count + 1, { timeoutMs: 60_000 });
+test.for([
+  ['0.10.0', 'af4bd500'],
+  ['0.11.0', 'ab931549'],
+] as const)(
+  'a fleet of %s is upgraded one replica at a time under writes, and then hands a seat over',
+  async ([, commit], { skip }) => {
+    const build = releasedBuild(commit) ?? skip(`the git history does not contain ${commit}`);
+    const released = await build.load<{ open: typeof open }>('quorate');
+    const fleet = await startFleet(4, { open: released.open, shared: true });
+    let acknowledged = 0;
+    let isUpgrading = true;
+    let through = 1;
+    let inFlight: Promise<unknown> = Promise.resolve();
+    const writing = (async () => {
+      for (; isUpgrading; acknowledged++, await sleep(10)) {
+        inFlight = fleet.replicas
+          .get(through)!
+          .json.update<number>('count', (count = 0) => count + 1, { timeoutMs: 60_000 });
+        await inFlight;
+      }
+    })();
+
+    for (const i of [3, 0, 1, 2]) {
+      through = (i + 1) % 4;
       await inFlight;
+      await fleet.stop(i);
+      await fleet.start(i, { shared: true, cluster: { join: fleet.urls, zone: 'aabc'[i] } });
     }
-  })();
+    await fleet.replicas.get(0)!.leave({ timeoutMs: eventually.timeout });
+    isUpgrading = false;
+    await writing;
 
-  for (const i of [3, 0, 1, 2]) {
-    through = (i + 1) % 4;
-    await inFlight;
-    await fleet.stop(i);
-    await fleet.start(i, { shared: true, cluster: { join: fleet.urls } });
-  }
-  await fleet.replicas.get(0)!.leave({ timeoutMs: eventually.timeout });
-  isUpgrading = false;
-  await writing;
-
-  await fleet.settled(3);
-  expect(fleet.voters.sort()).toEqual([1, 2, 3]);
-  expect(await fleet.replicas.get(0)!.json.get('count')).toBe(acknowledged);
-});
+    await fleet.settled(3);
+    expect(fleet.voters.sort()).toEqual([1, 2, 3]);
+    await vi.waitFor(async () => {
+      expect(await fleet.replicas.get(0)!.cluster.fleetStatus()).toMatchObject({ zones: 3, canLoseZone: true });
+    }, eventually);
+    expect(await fleet.replicas.get(0)!.json.get('count')).toBe(acknowledged);
+  },
+);
 
 test('a spare stays with its cluster when another one with the same ID takes over the addresses', async () => {
   const fleet = new Fleet(await freePorts(2), { voters: 1 });
