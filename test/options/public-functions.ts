@@ -18,7 +18,7 @@ import { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
 import { exportMetrics } from '@quorate/recipes/metrics';
 import { Queue } from '@quorate/recipes/queue';
 import { RateLimiter } from '@quorate/recipes/rate-limiter';
-import { schedule } from '@quorate/recipes/scheduler';
+import { removeSchedule, schedule } from '@quorate/recipes/scheduler';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import { StandbyAdmin, StandbyFleet, StandbyGroup, StandbyMember } from '@quorate/standby';
 import { type OpenOptions, Quorate } from 'quorate';
@@ -254,8 +254,10 @@ const recipes: Functions = {
   schedule: call((db, o) => void schedule(db, 's', o, failing), everySecond),
   ...methodsOf('Schedule', ({ db }) => schedule(db, 's', everySecond, nothing), {
     lastOutcome: (running, o) => running.lastOutcome(o),
+    runNow: (running, o) => running.runNow(o),
     close: (running, o) => running.close(o),
   }),
+  removeSchedule: call((db, o) => removeSchedule(db, 's', o)),
   'new RateLimiter': call((db, o) => new RateLimiter(db, 'r', o).consume('k'), { points: 5, duration: 60 }),
   ...methodsOf('RateLimiter', ({ db }) => new RateLimiter(db, 'r', { points: 5, duration: 60 }), {
     consume: (limiter, o) => limiter.consume('k', 1, o),

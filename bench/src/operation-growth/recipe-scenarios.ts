@@ -88,8 +88,9 @@ export const recipeScenarios: readonly Scenario[] = [
     run: ({ client, size, measure }) =>
       measure(size, async () => {
         const all = Array.from({ length: size }, (_, i) => schedule(client, `s${i}`, { cron: '0 0 1 1 *' }, () => {}));
-        // Each schedule has a worker, which has a lease.
-        while ((await client.lease.list()).leases.length < size) await sleep(50);
+        // A schedule has started once it has registered its process and stored its expression.
+        while ((await client.kv.get('queue/schedule:', { prefix: true, countOnly: true })).count < 2 * size)
+          await sleep(50);
         await Promise.all(all.map((each) => each.close()));
       }),
   },

@@ -1,7 +1,8 @@
+import { KvError, RpcError, StatusCode } from '@quorate/client';
 import { describe, expect, test, vi } from 'vitest';
 import { captureWarnings, QueueCluster } from './queue/testing/queue-cluster.ts';
 import { Queue } from './queue.ts';
-import { type ActiveRun, type ScheduleOptions, schedule } from './scheduler.ts';
+import { type ActiveRun, removeSchedule, type ScheduleOptions, schedule } from './scheduler.ts';
 
 const minuteMs = 60_000;
 const everyMinute = '* * * * *';
@@ -20,6 +21,10 @@ function setUp() {
   };
   return { cluster, clock, db, wall, problems, start };
 }
+
+const nightly = { cron: '0 5 * * *' };
+const keysUnder = ({ state }: QueueCluster<unknown>, prefix: string): string[] =>
+  Object.keys(state).filter((key) => key.startsWith(`queue/schedule:${prefix}`));
 
 const overdue = expect.stringContaining('more than five minutes overdue');
 
@@ -133,4 +138,156 @@ test('names a thrown object in its warning', async () => {
   start({ cron: everyMinute, attempts: 1 }, () => Promise.reject({ status: 503 }));
   await clock.run(31_000);
   expect(warnings).toEqual(['a run of schedule report failed its last attempt: { status: 503 }']);
+});
+
+test('starts a worker in other processes only for a run that takes more than a second', async () => {
+  const { cluster, clock, start } = setUp();
+  let runMs = 100;
+  const [first] = [1, 2].map(() => start({ ...nightly, ttl: 2 }, () => cluster.sleep(runMs)).report);
+  const workerCounts = [];
+  for (runMs of [100, 3_000]) {
+    await clock.run(10_000);
+    await cluster.settle(first!.runNow());
+    await clock.run(1_500);
+    workerCounts.push(keysUnder(cluster, 'report/worker/').length);
+  }
+  expect(workerCounts).toEqual([1, 2]);
+});
+
+describe('runNow', () => {
+  test('adds one run, even before the schedule is stored, and keeps the scheduled times', async () => {
+    const { cluster, clock, start } = setUp();
+    const runs: string[] = [];
+    const { report } = start({ cron: everyMinute }, ({ dueAt }) => runs.push(dueAt.toISOString().slice(11, 19)));
+    expect(await cluster.settle(report.runNow())).toBe(true);
+    await clock.run(31_000);
+    expect(runs).toEqual(['02:59:30', '03:00:00']);
+  });
+
+  test('does not overlap with a requested or a scheduled run', async () => {
+    const { cluster, clock, start } = setUp();
+    const startsMs: number[] = [];
+    const run = (): Promise<void> => cluster.sleep(startsMs.push(clock.nowMs()) && 40_000);
+    const schedules = [1, 2].map(() => start({ cron: everyMinute }, run).report);
+    const request = async () => (await cluster.settle(Promise.all(schedules.map((one) => one.runNow())))).sort();
+    expect(await request()).toEqual([false, true]);
+    await clock.run(50_000);
+    expect(await request()).toEqual([false, false]);
+    expect(startsMs.map((ms) => Math.floor(ms / 10_000))).toEqual([0, 4]);
+  });
+
+  test('rejects after close', async () => {
+    const { cluster, start } = setUp();
+    const { report } = start(nightly);
+    await cluster.settle(report.close());
+    await expect(report.runNow()).rejects.toThrow('schedule report is closed');
+  });
+});
+
+describe('removeSchedule', () => {
+  test('leaves no keys once the last process has closed, and forgets missed times', async () => {
+    const { cluster, clock, db, wall, start } = setUp();
+    let runCount = 0;
+    const schedules = [1, 2].map(() => start({ cron: everyMinute }, () => runCount++).report);
+    await clock.run(31_000);
+    const results = [];
+    for (const report of schedules) {
+      await cluster.settle(report.close());
+      results.push(await removeSchedule(db, 'report'));
+    }
+    expect([results, cluster.state, await removeSchedule(db, 'report')]).toEqual([[false, true], {}, true]);
+    wall.offsetMs += 60 * minuteMs;
+    start({ cron: everyMinute }, () => runCount++);
+    await clock.run(5_000);
+    expect(runCount).toBe(1);
+  });
+
+  test('waits for a run in a closing process, and works in a full store', async () => {
+    const { cluster, clock, db, start } = setUp();
+    const { report } = start({ cron: everyMinute }, () => cluster.sleep(10_000));
+    await clock.run(31_000);
+    const closing = report.close();
+    await clock.run(1_000);
+    expect([keysUnder(cluster, 'report/process/'), await removeSchedule(db, 'report')]).toEqual([[], false]);
+    await cluster.settle(closing);
+    cluster.isFull = true;
+    expect([await removeSchedule(db, 'report'), cluster.state]).toEqual([true, {}]);
+  });
+
+  test('is not undone by a delayed creation of the record', async () => {
+    const { cluster, clock, db, start } = setUp();
+    cluster.lateByMs = () => 5_000;
+    const { report } = start(nightly);
+    await clock.run(100);
+    cluster.lateByMs = () => undefined;
+    await cluster.settle(report.close());
+    expect(await removeSchedule(db, 'report')).toBe(true);
+    await clock.run(10_000);
+    expect(cluster.state).toEqual({});
+  });
+});
+
+describe('the schedules of one handle', () => {
+  function declare(count: number) {
+    const context = setUp();
+    const watch = vi.spyOn(context.db, 'watch');
+    const runs: number[] = [];
+    const options = { ...nightly, onProblem: (problem: unknown) => problem && context.problems.push(String(problem)) };
+    const start = () =>
+      Array.from({ length: count }, (_, i) => schedule(context.db, `s${i}`, options, () => runs.push(i)));
+    return { ...context, watch, runs, start };
+  }
+
+  test('share one lease and four watches, and have a worker only around a run', async () => {
+    const { cluster, clock, watch, runs, start } = declare(20);
+    const schedules = start();
+    await clock.run(1_000);
+    expect([cluster.leases.size, watch.mock.calls.length]).toEqual([1, 4]);
+    await new Queue(cluster.connect(), 'schedule:s19').add({ dueMs: 0 });
+    await clock.run(2_000);
+    expect([runs, cluster.leases.size]).toEqual([[19], 2]);
+    await clock.run(20_000);
+    expect(cluster.leases.size).toBe(1);
+    await cluster.settle(schedules[0]!.close());
+    expect([keysUnder(cluster, 's0/process/').length, keysUnder(cluster, 's1/process/').length]).toEqual([0, 1]);
+    await cluster.settle(Promise.all(schedules.map((one) => one.close())));
+    expect(cluster.leases.size).toBe(0);
+  });
+
+  test('watch their own keys if the user may not read all schedules', async () => {
+    const { cluster, clock, db, problems, runs, start } = declare(6);
+    const get = db.kv.get.bind(db.kv);
+    vi.spyOn(db.kv, 'get').mockImplementation((key, ...rest) =>
+      String(key) === 'queue/schedule:' ? Promise.reject(new KvError('permissionDenied')) : get(key, ...rest),
+    );
+    start();
+    await clock.run(1_000);
+    await new Queue(cluster.connect(), 'schedule:s5').add({ dueMs: 0 });
+    await clock.run(2_000);
+    expect([runs, problems]).toEqual([[5], []]);
+  });
+
+  test('register again after their lease has expired', async () => {
+    const { cluster, clock, start } = declare(5);
+    start();
+    await clock.run(1_000);
+    cluster.endLease([...cluster.leases.keys()][0]!);
+    await clock.run(6_000);
+    expect([keysUnder(cluster, '').filter((key) => key.includes('/process/')).length, cluster.leases.size]).toEqual([
+      5, 1,
+    ]);
+  });
+
+  test.each(['put', 'delete'] as const)('move to a new lease if the %s for a closed one is lost', async (method) => {
+    const { cluster, clock, db, start } = declare(2);
+    const lost = new RpcError({ status: StatusCode.UNAVAILABLE, details: 'dropped', endpoint: '', sent: true });
+    vi.spyOn(db.kv, method).mockRejectedValueOnce(lost);
+    const [first] = start();
+    await clock.run(6_000);
+    const [lease] = cluster.leases.keys();
+    await cluster.settle(first!.close());
+    await clock.run(100);
+    const { kvs } = await db.kv.get('queue/schedule:s1/process/', { prefix: true });
+    expect(kvs.map((kv) => kv.lease === lease)).toEqual([false]);
+  });
 });

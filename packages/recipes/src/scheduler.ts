@@ -5,10 +5,11 @@
  */
 
 import { unlessAborted } from '@quorate/base';
-import { ClosedError, type Limits, type ValueSpace } from '@quorate/client';
+import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
 import {
   callListener,
   checkArgumentCount,
+  endOfPrefix,
   limitNames,
   type OptionTable,
   parseOptions,
@@ -20,17 +21,19 @@ import {
 } from '@quorate/client/internal';
 import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
-import { checkFunction } from './queue/options.ts';
+import { checkFunction, parseWorkOptions } from './queue/options.ts';
 import { ProblemReports } from './queue/problem-reports.ts';
 import type { JobOptions } from './queue/stored-job.ts';
-import type { Worker } from './queue/worker.ts';
 import type { AttemptCounts } from './queue/worker-session.ts';
 import { Queue } from './queue.ts';
+import type { DueTime, ScheduleContext } from './scheduler/context.ts';
 import { DueTimes, type Missed } from './scheduler/due-times.ts';
 import type { RunOutcome } from './scheduler/last-outcome.ts';
 import { scheduleQueuePrefix } from './scheduler/last-run.ts';
 import { type AttemptEnd, OutcomeStore } from './scheduler/outcome-store.ts';
-import { type DueTime, RunDispatcher, type ScheduleContext } from './scheduler/run-dispatcher.ts';
+import { Participant } from './scheduler/participant.ts';
+import { inUsePrefixes } from './scheduler/processes.ts';
+import { RunDispatcher } from './scheduler/run-dispatcher.ts';
 import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
@@ -55,7 +58,7 @@ export interface ScheduleOptions
 
 /** One attempt of a scheduled run. A test can pass a hand-written one to a handler. */
 export interface Run extends Pick<Job<unknown>, 'attempt' | 'token' | 'signal' | 'isOwner'> {
-  /** The scheduled time of this run. */
+  /** The scheduled time of this run, or when it was requested with {@link Schedule.runNow}. */
   readonly dueAt: Date;
   /** See {@link ActiveRun}. Schedules always provide it, and a hand-written run may omit it. */
   // biome-ignore lint/suspicious/noExplicitAny: no other type is both optional and callable.
@@ -112,15 +115,44 @@ export function schedule(
   return new Schedule(db, name, options, run);
 }
 
+/**
+ * Deletes everything that is stored for a schedule, including an unfinished run, and resolves with
+ * true, also if nothing was stored. While any process still declares the schedule or executes a
+ * run, it changes nothing and resolves with false. A crashed process counts until its `ttl` expires.
+ *
+ * @example
+ * ```ts
+ * await report.close();
+ * await removeSchedule(db, 'report');
+ * ```
+ */
+export function removeSchedule(db: ValueSpace, name: string, limits?: Limits): Promise<boolean>;
+export async function removeSchedule(
+  db: ValueSpace,
+  name: string,
+  limits: Limits = {},
+  ...extra: unknown[]
+): Promise<boolean> {
+  checkSpace('removeSchedule', db);
+  const own = callLimits('removeSchedule(db, name, options)', limits, extra);
+  const keys = keysOf(name);
+  const isUnused = inUsePrefixes(keys).map((prefix) => ({
+    ...compare.version(prefix, '=', 0),
+    rangeEnd: endOfPrefix(prefix),
+  }));
+  const success = [op.delete(keys.prefix, { prefix: true })];
+  return (await db.kv.txn({ compare: isUnused, success }, { ...own, retry: 'always' })).succeeded;
+}
+
 /** This process's participation in a schedule, as returned by {@link schedule}. */
 export class Schedule {
   readonly #name: string;
   readonly #context: ScheduleContext;
   readonly #onFailed: ScheduleOptions['onFailed'];
   readonly #dispatcher: RunDispatcher;
-  readonly #worker: Worker<DueTime>;
+  readonly #participant: Participant;
   readonly #stop = new AbortController();
-  readonly #ended: Promise<void>;
+  readonly #ended: Promise<unknown>;
   readonly #outcomes: OutcomeStore;
   /** The attempt that ended last in this process. */
   #latestEnd: AttemptEnd | undefined;
@@ -144,21 +176,22 @@ export class Schedule {
     } = options;
     checkFunction('onProblem', onProblem);
     const times = new DueTimes(cron, timeZone, missed);
-    const keys = new QueueKeys(scheduleQueuePrefix + checkName('a schedule', name));
+    const keys = keysOf(name);
     const queue = new Queue<DueTime>(db, keys.name);
     const problems: ScheduleContext['problems'] = new ProblemReports(`schedule ${name}`, onProblem);
     this.#name = name;
     this.#context = { db, keys, queue, times, retries: { attempts, backoffMs }, problems };
     this.#onFailed = onFailed;
     this.#outcomes = new OutcomeStore(db, keys);
-    this.#dispatcher = new RunDispatcher(this.#context);
-    this.#worker = queue.work((job) => run(runOf(job)), {
+    const workerOptions = parseWorkOptions<DueTime>({
       ...workOptions,
       onCompleted: ({ job }) => this.#record(job, 'completed'),
       onFailed: (failure) => this.#reportFailure(failure),
-      onProblem: (problem) => (problem === undefined ? problems.clear('worker') : problems.report('worker', problem)),
     });
-    this.#ended = this.#dispatcher.run(this.#stop.signal);
+    this.#participant = new Participant(this.#context, (job) => run(runOf(job)), workerOptions);
+    this.#dispatcher = new RunDispatcher(this.#context, this.#participant);
+    const { signal } = this.#stop;
+    this.#ended = Promise.all([this.#participant.run(signal), this.#dispatcher.run(signal)]);
     if (this.next === undefined)
       warn(`schedule ${name} will never run: no future time matches the expression '${cron}'`);
   }
@@ -179,6 +212,18 @@ export class Schedule {
   }
 
   /**
+   * Enqueues an additional run for any process, and resolves with true without waiting for it. The
+   * scheduled times do not change. Resolves with false if a run is unfinished, because runs never
+   * overlap. Rejects after {@link close}.
+   */
+  runNow(limits?: Limits): Promise<boolean>;
+  async runNow(limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+    const own = callLimits('runNow(options)', limits, extra);
+    if (this.#stop.signal.aborted) throw new Error(`schedule ${this.#name} is closed`);
+    return within(this.#context.db, own, (signal) => this.#dispatcher.runNow({ timeoutMs: own.timeoutMs, signal }));
+  }
+
+  /**
    * Stops starting runs in this process and waits for the current one. If a limit is reached first,
    * the run's signal is aborted, another process retries the run, and the call rejects.
    */
@@ -186,11 +231,16 @@ export class Schedule {
     const own = parseOptions('close', limits, limitNames);
     this.#stop.abort();
     await this.#ended;
-    await this.#worker.close(own);
-    const waiting = within(this.#context.db, { timeoutMs: recordTimeoutMs }, (signal) =>
-      unlessAborted(this.#recorded, signal),
-    );
-    await waiting.catch(() => undefined);
+    const unregistered = this.#participant.registration.close();
+    try {
+      await this.#participant.closeWorker(own);
+      const waiting = within(this.#context.db, { timeoutMs: recordTimeoutMs }, (signal) =>
+        unlessAborted(this.#recorded, signal),
+      );
+      await waiting.catch(() => undefined);
+    } finally {
+      await unregistered;
+    }
   }
 
   /** As {@link close}, for `await using`. */
@@ -241,6 +291,10 @@ export class Schedule {
       }
     } while (end === this.#latestEnd && !signal.aborted);
   }
+}
+
+function keysOf(name: string): QueueKeys {
+  return new QueueKeys(scheduleQueuePrefix + checkName('a schedule', name));
 }
 
 function runOf({ data, attempt, token, signal, isOwner, finishOps }: Job<DueTime>): ActiveRun {

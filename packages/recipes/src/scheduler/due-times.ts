@@ -12,20 +12,24 @@ export class DueTimes {
   readonly cron: string;
   readonly timeZone: string;
   readonly missed: Missed;
-  readonly #parsed: Cron;
+  /** No scheduled time lies between these two, so an idle schedule need not parse its expression. */
+  #gap: { readonly afterMs: number; readonly nextMs: number | undefined } | undefined;
 
   /** Throws for an invalid expression or an unknown time zone. */
   constructor(cron: string, timeZone: string, missed: Missed) {
     this.cron = cron;
     this.timeZone = timeZone;
     this.missed = missed;
-    this.#parsed = new Cron(cron, { timezone: timeZone });
     this.next(0);
   }
 
   /** Returns the first scheduled time after `ms`, if there is one. */
   next(ms: number): number | undefined {
-    return this.#parsed.nextRun(new Date(ms))?.getTime();
+    const gap = this.#gap;
+    if (gap !== undefined && gap.afterMs <= ms && ms < (gap.nextMs ?? Number.POSITIVE_INFINITY)) return gap.nextMs;
+    const nextMs = this.#parse().nextRun(new Date(ms))?.getTime();
+    this.#gap = { afterMs: ms, nextMs };
+    return nextMs;
   }
 
   /** Returns the scheduled time in (afterMs, nowMs] that should run now, if there is one. */
@@ -33,6 +37,15 @@ export class DueTimes {
     const first = this.next(afterMs);
     if (first === undefined || first > nowMs) return undefined;
     if (this.missed === 'all') return first;
-    return this.#parsed.previousRuns(1, new Date(nowMs + 1))[0]?.getTime() ?? first;
+    return (
+      this.#parse()
+        .previousRuns(1, new Date(nowMs + 1))[0]
+        ?.getTime() ?? first
+    );
+  }
+
+  /** The result takes 80 KB, so it is not kept. */
+  #parse(): Cron {
+    return new Cron(this.cron, { timezone: this.timeZone });
   }
 }

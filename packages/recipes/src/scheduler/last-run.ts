@@ -11,6 +11,8 @@ export interface LastRun {
   readonly dueMs: number;
   /** Job id of the last run. */
   readonly job?: string | undefined;
+  /** Set if that run was requested instead of scheduled. A request leaves `dueMs` unchanged. */
+  readonly requestedMs?: number | undefined;
   readonly cron?: string | undefined;
   readonly timeZone?: string | undefined;
   /** The scheduled time after `dueMs`, for monitoring. */

@@ -5,8 +5,20 @@ import { OutcomeStore } from './outcome-store.ts';
 
 const end = { status: 'completed', dueMs: 0, atMs: 0, attempt: 1, token: 0 } as const;
 
-test('ignores the late report of an earlier attempt', async () => {
+function withSchedule(): MiniCluster {
   const cluster = new MiniCluster();
+  cluster.put('queue/q/last-run', '{}');
+  return cluster;
+}
+
+test('stores nothing for a schedule that was removed', async () => {
+  const cluster = new MiniCluster();
+  await new OutcomeStore(cluster.client(), new QueueKeys('q')).record(end);
+  expect(cluster.state).toEqual({});
+});
+
+test('ignores the late report of an earlier attempt', async () => {
+  const cluster = withSchedule();
   const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
   await store.record({ ...end, token: cluster.revision });
   await store.record({ ...end, status: 'failed' });
@@ -14,7 +26,7 @@ test('ignores the late report of an earlier attempt', async () => {
 });
 
 test.each(['failed', 'retrying'] as const)('ignores the status %s after the final one of a claim', async (status) => {
-  const cluster = new MiniCluster();
+  const cluster = withSchedule();
   const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
   await store.record({ ...end, status: 'failed' });
   await store.record({ ...end, status });
@@ -24,7 +36,7 @@ test.each(['failed', 'retrying'] as const)('ignores the status %s after the fina
 test.each(['not JSON', 'null', JSON.stringify({ ...end, failedRuns: 0, token: 1e9 })])(
   'replaces an invalid record, or one from another cluster: %s',
   async (text) => {
-    const cluster = new MiniCluster();
+    const cluster = withSchedule();
     cluster.put('queue/q/last-outcome', text);
     const store = new OutcomeStore(cluster.client(), new QueueKeys('q'));
     await store.record({ ...end, status: 'failed' });

@@ -1,7 +1,8 @@
 /** Records the outcomes of a schedule's attempts, which may arrive late and from any process. */
-import type { Limits, ValueSpace } from '@quorate/client';
+import { compare, type Limits, op, type ValueSpace } from '@quorate/client';
 import type { QueueKeys } from '../queue/keys.ts';
 import { decodeOutcome, lastOutcomeKey, type RunOutcome } from './last-outcome.ts';
+import { lastRunKey } from './last-run.ts';
 
 /** The part of an outcome that one attempt determines. */
 export type AttemptEnd = Omit<RunOutcome, 'failedRuns' | 'lastSuccessMs'>;
@@ -12,24 +13,31 @@ const conflictRetriesMax = 5;
 export class OutcomeStore {
   readonly #db: ValueSpace;
   readonly #key: string;
+  readonly #lastRunKey: string;
 
   constructor(db: ValueSpace, keys: QueueKeys) {
     this.#db = db;
     this.#key = keys.prefix + lastOutcomeKey;
+    this.#lastRunKey = keys.prefix + lastRunKey;
   }
 
   async read(limits: Limits): Promise<RunOutcome | undefined> {
     return decodeOutcome(await this.#db.text.get(this.#key, limits));
   }
 
-  /** Idempotent, so it can be retried after an unknown outcome. */
+  /** Idempotent, so it can be retried after an unknown outcome. Stores nothing after a removal. */
   async record(end: AttemptEnd): Promise<void> {
     for (let i = 0; i <= conflictRetriesMax; i++) {
       const { value, revision } = await this.#db.text.entry(this.#key);
       const previous = decodeOutcome(value);
       // A token above the record's own revision was copied from another cluster.
       if (previous !== undefined && supersedes(previous, end) && previous.token <= revision) return;
-      if (await this.#db.text.put(this.#key, JSON.stringify(merge(previous, end)), { ifRevision: revision })) return;
+      const { succeeded, responses } = await this.#db.kv.txn({
+        compare: [compare.modRevision(this.#key, '=', revision), compare.version(this.#lastRunKey, '>', 0)],
+        success: [op.put(this.#key, JSON.stringify(merge(previous, end)))],
+        failure: [op.get(this.#lastRunKey, { countOnly: true })],
+      });
+      if (succeeded || responses[0]!.responseRange!.count === 0) return;
     }
   }
 }

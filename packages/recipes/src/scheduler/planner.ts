@@ -30,6 +30,9 @@ export class Planner {
     this.#activeSinceMs = nowMs;
   }
 
+  /** Without a stored record, the plan is always to store the first one. */
+  plan(last: undefined, nowMs: number): Exclude<Plan, { action: 'wait' }>;
+  plan(last: LastRun | undefined, nowMs: number): Plan;
   plan(last: LastRun | undefined, nowMs: number): Plan {
     const doneMs = this.#doneMs(last, nowMs);
     if (last === undefined) return { action: 'record', record: this.#record(nowMs) };

@@ -1,32 +1,15 @@
 /** Enqueues the runs of a schedule when they are due, and notices when they are overdue. */
-import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
+import { type CallOptions, ClosedError, compare, type Limits, op } from '@quorate/client';
 import { pause, retryDelayMs } from '@quorate/client/internal';
 import { longestBackoffMs } from '../queue/backoff.ts';
 import { JobStore } from '../queue/job-store.ts';
-import type { QueueKeys } from '../queue/keys.ts';
-import type { ProblemReports } from '../queue/problem-reports.ts';
 import { scanEntries } from '../queue/scans.ts';
-import { defaultBackoffMs, type JobOptions } from '../queue/stored-job.ts';
-import type { JobInfo, Queue } from '../queue.ts';
-import type { DueTimes } from './due-times.ts';
+import { defaultBackoffMs } from '../queue/stored-job.ts';
+import type { JobInfo } from '../queue.ts';
+import type { DueTime, ScheduleContext } from './context.ts';
 import { type LastRun, lastRunKey } from './last-run.ts';
+import type { Participant } from './participant.ts';
 import { clockSkewMaxMs, Planner } from './planner.ts';
-
-/** The data of a run's job. */
-export interface DueTime {
-  /** Unix time in milliseconds. */
-  readonly dueMs: number;
-}
-
-/** What all parts of a schedule share. */
-export interface ScheduleContext {
-  readonly db: ValueSpace;
-  readonly keys: QueueKeys;
-  readonly queue: Queue<DueTime>;
-  readonly times: DueTimes;
-  readonly retries: Pick<JobOptions, 'attempts' | 'backoffMs'>;
-  readonly problems: ProblemReports<'dispatch' | 'overdue' | 'outcome' | 'worker'>;
-}
 
 /** The stored state of a schedule, as it was read. */
 interface ScheduleState {
@@ -42,6 +25,8 @@ interface ScheduleState {
 const sleepMsMax = 60_000;
 /** Interval of checks whether the previous run has finished. */
 const pollMs = 1_000;
+/** How often a requested run is retried when another process changes the record concurrently. */
+const conflictRetriesMax = 20;
 /** The threshold of the alert `ScheduleFailing`. Runs often overlap the next time by less. */
 const overdueMaxMs = 5 * 60_000;
 const overdueMessage =
@@ -50,11 +35,13 @@ const overdueMessage =
 
 export class RunDispatcher {
   readonly #context: ScheduleContext;
+  readonly #participant: Participant;
   readonly #planner: Planner;
   readonly #key: string;
 
-  constructor(context: ScheduleContext) {
+  constructor(context: ScheduleContext, participant: Participant) {
     this.#context = context;
+    this.#participant = participant;
     this.#planner = new Planner(context.times, context.db.clock.wallMs());
     this.#key = context.keys.prefix + lastRunKey;
   }
@@ -65,6 +52,7 @@ export class RunDispatcher {
     while (!signal.aborted) {
       try {
         const state = await this.#read({ signal });
+        if (state.unfinished !== undefined) this.#participant.noteJob();
         this.#reportIfOverdue(state);
         const waitMs = await this.#dispatch(state, signal);
         if (this.#hasOutdatedBackoff(state)) await this.#endBackoff(signal);
@@ -76,6 +64,22 @@ export class RunDispatcher {
         await pause(db.clock, retryDelayMs(error), signal);
       }
     }
+  }
+
+  /** Enqueues an additional run. Resolves with false if a run is unfinished. */
+  async runNow(call: Limits & { readonly signal: AbortSignal }): Promise<boolean> {
+    for (let i = 0; i <= conflictRetriesMax; i++) {
+      const state = await this.#read(call);
+      const { last, unfinished, nowMs } = state;
+      if (unfinished !== undefined) return false;
+      if (last === undefined) {
+        await this.#create(call.signal);
+        continue;
+      }
+      // It is not resent after a lost response, because a failed comparison would add a second run.
+      if (await this.#enqueue(state, { ...last, requestedMs: nowMs }, nowMs, call)) return true;
+    }
+    throw new Error('the run was not enqueued, because other processes kept changing the schedule');
   }
 
   /** Resolves with how long a run has been waiting to be enqueued or to start, or with 0. */
@@ -103,10 +107,15 @@ export class RunDispatcher {
   }
 
   /** Enqueues the run that is due, if any. Returns the milliseconds until the next check. */
-  async #dispatch({ last, revision, unfinished, nowMs }: ScheduleState, signal: AbortSignal): Promise<number> {
-    const { db, keys, queue, times, retries, problems } = this.#context;
-    const { json, kv } = db;
+  async #dispatch(state: ScheduleState, signal: AbortSignal): Promise<number> {
+    const { db, queue, times, problems } = this.#context;
+    const { json } = db;
+    const { last, revision, unfinished, nowMs } = state;
     const key = this.#key;
+    if (last === undefined) {
+      await this.#create(signal);
+      return 0;
+    }
     const plan = this.#planner.plan(last, nowMs);
     if (plan.action === 'wait') return Math.min((times.next(nowMs) ?? Number.POSITIVE_INFINITY) - nowMs, sleepMsMax);
     if (plan.action === 'record') {
@@ -116,23 +125,43 @@ export class RunDispatcher {
     const { dueMs, replacedMs } = plan.record;
     // A retry that the wrong clock scheduled would block the schedule until that time.
     if (replacedMs !== undefined && unfinished?.state === 'delayed') await queue.remove(unfinished.id, { signal });
-    const { id, ops } = queue.prepare({ dueMs }, retries);
-    const isFinished = last?.job === undefined ? [] : [compare.version(keys.job(last.job), '=', 0)];
     // Safe to retry: once this has taken effect, the revision no longer matches.
-    const { succeeded } = await kv.txn(
-      {
-        compare: [compare.modRevision(key, '=', revision), ...isFinished],
-        success: [op.put(key, JSON.stringify({ ...plan.record, job: id })), ...ops],
-      },
-      { signal, retry: 'always' },
-    );
-    if (!succeeded) {
+    if (!(await this.#enqueue(state, plan.record, dueMs, { signal, retry: 'always' }))) {
       // Another process was faster, or the previous run has not finished.
       this.#planner.blocked(nowMs);
       return pollMs;
     }
     if (replacedMs !== undefined) problems.report('dispatch', clockError(replacedMs));
     return 0;
+  }
+
+  /** Only a registered process creates the record, so a delayed write cannot undo a removal. */
+  async #create(signal: AbortSignal): Promise<void> {
+    const { db } = this.#context;
+    const isRegistered = await this.#participant.registration.write(signal);
+    // This time is later than any removal, so no run from before one is repeated.
+    const plan = this.#planner.plan(undefined, db.clock.wallMs());
+    const success = [op.put(this.#key, JSON.stringify(plan.record))];
+    const conditions = [compare.version(this.#key, '=', 0), isRegistered];
+    if ((await db.kv.txn({ compare: conditions, success }, { signal })).succeeded) this.#planner.registered();
+  }
+
+  /** Adds a run and stores its record, unless the state has changed or a run is unfinished. */
+  async #enqueue(state: ScheduleState, record: LastRun, dueMs: number, call: CallOptions): Promise<boolean> {
+    const { db, keys, queue, retries } = this.#context;
+    const { last, revision } = state;
+    const key = this.#key;
+    const { id, ops } = queue.prepare({ dueMs }, retries);
+    const isFinished = last?.job === undefined ? [] : [compare.version(keys.job(last.job), '=', 0)];
+    const { succeeded } = await db.kv.txn(
+      {
+        compare: [compare.modRevision(key, '=', revision), ...isFinished],
+        success: [op.put(key, JSON.stringify({ ...record, job: id })), ...ops],
+      },
+      call,
+    );
+    if (succeeded) this.#participant.wake();
+    return succeeded;
   }
 
   /** Detects a retry that was scheduled by a clock that was ahead, or with a longer `backoffMs`. */

@@ -1,0 +1,122 @@
+/** Keeps this process registered for a schedule, and runs a worker only while there is a job. */
+import { unlessAborted } from '@quorate/base';
+import { ClosedError, EventType, type Limits, op, type WatchEvent } from '@quorate/client';
+import { pause, retryDelayMs } from '@quorate/client/internal';
+import type { ActiveJob, WorkOptions } from '../queue/job.ts';
+import { Wakeup } from '../queue/wakeup.ts';
+import type { Worker } from '../queue/worker.ts';
+import type { DueTime, ScheduleContext } from './context.ts';
+import { Registration } from './registration.ts';
+import type { GroupMember } from './schedule-group.ts';
+
+type Handler = (job: ActiveJob<DueTime>) => unknown;
+
+const defaultTtl = 10;
+/** Most runs finish within this time in the process that enqueued them, so no other needs a worker. */
+const standbyDelayMs = 1_000;
+
+export class Participant implements GroupMember {
+  readonly prefix: string;
+  readonly registration: Registration;
+  readonly #context: ScheduleContext;
+  readonly #handler: Handler;
+  readonly #options: WorkOptions<DueTime>;
+  /** How long a worker stays after its last activity. */
+  readonly #idleMs: number;
+  readonly #wakeup: Wakeup;
+  #worker: Worker<DueTime> | undefined;
+  /** Includes handlers that have timed out or committed their job. */
+  #runningCount = 0;
+  /** True if the latest read may be outdated. */
+  #isStale = false;
+  /** True if another process may have enqueued a run since that read. */
+  #hasSeenJob = false;
+  /** The time of the last activity, on the monotonic clock. */
+  #activeMs = 0;
+
+  constructor(context: ScheduleContext, handler: Handler, options: WorkOptions<DueTime>) {
+    const { ttl = defaultTtl } = options;
+    this.prefix = context.keys.prefix;
+    this.#context = context;
+    this.#handler = handler;
+    this.#options = options;
+    this.#idleMs = Math.min(Math.max(ttl, 1), defaultTtl) * 1_000;
+    this.#wakeup = new Wakeup(context.db.clock);
+    this.registration = new Registration(context, ttl, this);
+  }
+
+  onChange({ type, kv }: WatchEvent): void {
+    const key = kv.key.toString();
+    if (key.startsWith(this.#context.keys.list('job'))) this.noteJob();
+    else if (type === EventType.DELETE && key === this.registration.key) this.wake();
+  }
+
+  wake(): void {
+    this.#isStale = true;
+    this.#activeMs = this.#context.db.clock.nowMs();
+    this.#wakeup.notify();
+  }
+
+  /** Like {@link wake}, but leaves a new job to the process that enqueued it for a moment. */
+  noteJob(): void {
+    if (this.#worker !== undefined) this.wake();
+    else if (!this.#hasSeenJob) this.#wakeup.notify();
+    this.#hasSeenJob = true;
+  }
+
+  /** Resolves when the signal is aborted or the client is closed. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { db, problems } = this.#context;
+    while (!signal.aborted) {
+      try {
+        await this.#reconcile(signal);
+        problems.clear('participant');
+        if (!this.#isStale && !this.#hasSeenJob) await this.#wakeup.wait(signal, this.#worker && this.#idleMs);
+        if (!this.#isStale && this.#hasSeenJob) await this.#wakeup.wait(signal, standbyDelayMs);
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) return;
+        problems.report('participant', error);
+        await pause(db.clock, retryDelayMs(error), signal);
+      }
+    }
+  }
+
+  /** Call it after {@link run} has resolved. Settles like `Worker.close`. */
+  async closeWorker(limits: Limits): Promise<void> {
+    await this.#worker?.close(limits);
+  }
+
+  async #reconcile(signal: AbortSignal): Promise<void> {
+    const { db, keys, problems } = this.#context;
+    this.#isStale = false;
+    this.#hasSeenJob = false;
+    const success = [op.get(keys.list('job'), { prefix: true, countOnly: true }), op.get(this.registration.key)];
+    const [jobs, own] = (await db.kv.txn({ success }, { signal })).responses.map((one) => one.responseRange!);
+    signal.throwIfAborted();
+    if (jobs!.count > 0) this.#worker ??= this.#startWorker();
+    // Only a running worker can report that its problem is over.
+    if (jobs!.count > 0 || this.#runningCount > 0 || problems.has('worker')) this.#activeMs = db.clock.nowMs();
+    if (this.#worker !== undefined && db.clock.nowMs() - this.#activeMs >= this.#idleMs) {
+      await unlessAborted(this.#worker.close(), signal);
+      this.#worker = undefined;
+      if (this.#runningCount === 0) problems.clear('worker');
+    }
+    if (!this.registration.isCurrent(own!.kvs[0])) await this.registration.write(signal);
+  }
+
+  #startWorker(): Worker<DueTime> {
+    const { queue, problems } = this.#context;
+    const handler: Handler = async (job) => {
+      this.#runningCount++;
+      try {
+        return await this.#handler(job);
+      } finally {
+        this.#runningCount--;
+      }
+    };
+    return queue.work(handler, {
+      ...this.#options,
+      onProblem: (problem) => (problem === undefined ? problems.clear('worker') : problems.report('worker', problem)),
+    });
+  }
+}
