@@ -7,8 +7,9 @@ import { pid } from 'node:process';
 import { Deferred } from '@quorate/base';
 import { needs } from '@quorate/base/testing';
 import { Queue } from '@quorate/recipes/queue';
+import { type Run, schedule } from '@quorate/recipes/scheduler';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { Client } from 'quorate/client';
+import { Client, op } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCa } from '../support/certificates.ts';
 import { chromiumProgram, DashboardPage, openBrowser } from '../support/dashboard-browser.ts';
@@ -209,6 +210,14 @@ test('shows queues and schedules using bounded reads, and renders job data as te
   const nextTime = await page.evaluate<string>(
     `new Date(${nextMs}).toLocaleTimeString(undefined, { timeStyle: 'medium' })`,
   );
+  const findings = (name: string): Promise<string[]> =>
+    page.getByRole('article', { name }).getByRole('listitem').allInnerTexts();
+  await expect
+    .poll(() => findings('5 dead jobs in 2 queues'), pollOptions)
+    .toEqual(['webhooks: 3 dead jobs', 'emails: 2 dead jobs']);
+  expect(await findings('1 failing schedule')).toEqual([
+    expect.stringMatching(/^backup: 1 failed run in a row, .* upload failed: access denied$/),
+  ]);
   await dashboard.visit('Queues and schedules');
   expect(await cells(page, 'emails')).toEqual([
     'emails',
@@ -221,6 +230,7 @@ test('shows queues and schedules using bounded reads, and renders job data as te
     expect.stringMatching(/^\d+ (s|min)/),
   ]);
   expect(await cells(page, 'thumbnails')).toEqual(['thumbnails', 'idle', '0', '0', '0', '0', '1', '–']);
+  expect((await cells(page, 'nightly-report'))[1]).toBe('idle');
   expect((await cells(page, 'nightly-report')).at(-1)).toContain(nextTime);
   expect((await cells(page, 'payments')).slice(1, 4)).toEqual(['! retrying', '0', '25']);
   expect(await cells(page, 'backup')).toEqual(
@@ -268,7 +278,6 @@ test('pauses a queue in a namespace, and retries and removes its dead jobs', nee
   await page.getByLabel('Namespace prefix').fill('tenant/7/');
   await page.getByRole('button', { name: 'Show' }).click();
   await page.getByRole('link', { name: 'größen' }).click();
-  await page.getByRole('button', { name: 'Next' }).click();
   await confirm(job('job-20'), 'Remove');
   await job('job-20').waitFor({ state: 'detached' });
   await confirm(job('job-21'), 'Retry');
@@ -300,6 +309,56 @@ test('pauses a queue in a namespace, and retries and removes its dead jobs', nee
   await expect.poll(() => queue.counts(), pollOptions).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
   expect([processed.length, processed[0]]).toEqual([11, { text: 'grün 11' }]);
   await worker.close();
+  expect(dashboard.errors).toEqual([]);
+  await dashboard.close();
+});
+
+test('lists the latest failures first, also across pages that split a revision', needsChromium, async () => {
+  const ids = (name: string, length: number): string[] => Array.from({ length }, (_, i) => `${name}-${10 + i}`);
+  const batches = [ids('b', 2), ids('a', 21), ids('c', 2)];
+  for (const batch of batches)
+    await client.kv.txn({ success: batch.map((id) => op.put(`sorted/queue/q/dead/${id}`, 'invalid')) });
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const links = dashboard.page.getByRole('article', { name: /^Job / }).getByRole('link');
+  const next = dashboard.page.getByRole('button', { name: 'Next' });
+  await dashboard.go('queues?namespace=sorted/&queue=q');
+  const expected = batches.reverse().flat();
+  for (const start of [0, 10, 20]) {
+    if (start > 0) await next.click();
+    await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(expected.slice(start, start + 10));
+  }
+  expect(await next.isDisabled()).toBe(true);
+  await dashboard.close();
+});
+
+test('runs a schedule now, and removes it once no process declares it', needsChromium, async () => {
+  const space = client.namespace('cron/');
+  const [started, released] = [new Deferred<Run>(), new Deferred<void>()];
+  const options = { cron: '0 0 0 1 1 * 2999', attempts: 7 };
+  const report = schedule(space, 'report', options, (run) => {
+    started.resolve(run);
+    return released.promise;
+  });
+  await expect.poll(() => space.text.get('queue/schedule:report/last-run'), pollOptions).toBeDefined();
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const { page } = dashboard;
+  const main = page.getByRole('main');
+  await dashboard.go('queues?namespace=cron/&queue=schedule:report');
+  const beforeMs = Date.now();
+  await confirm(main, 'Run now');
+  expect((await started.promise).dueAt.getTime()).toBeGreaterThanOrEqual(beforeMs);
+  const { value: job } = await new Queue(space, 'schedule:report').list('active').next();
+  expect([job?.maxAttempts, await report.runNow()]).toEqual([7, false]);
+  await confirm(main, 'Run now');
+  await page.getByRole('dialog').getByText('another run has not finished').waitFor();
+  await page.getByRole('dialog').getByRole('button', { name: 'Cancel' }).click();
+  released.resolve();
+  await report.close();
+
+  await main.getByText('no processes').waitFor();
+  await confirm(main, 'Remove schedule');
+  await page.getByText('There are no schedules in this namespace.').waitFor();
+  expect((await client.kv.get('cron/', { prefix: true })).count).toBe(0);
   expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });

@@ -53,7 +53,8 @@ export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
   return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', queue.range('dead'))).deleted);
 }
 
-async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
+/** Resolves with false if a key has changed. */
+export async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
   const { succeeded = false } = await call<TxnResponse>('kv/txn', {
     compare: unchanged.map(({ key, modRevision }) => ({
       key: queue.encode(key),

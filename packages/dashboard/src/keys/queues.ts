@@ -12,6 +12,7 @@ import {
   lastOutcomeKey,
   lastRunKey,
   type OldestJob,
+  processPrefix,
   QueueKeys,
   queuesPrefix,
   type RunOutcome,
@@ -54,13 +55,18 @@ export class QueueLocation {
   }
 
   range(group: Parameters<QueueKeys['list']>[0]): ReturnType<typeof prefixRange> {
-    return prefixRange(this.absolute(this.keys.list(group)));
+    return this.under(this.keys.list(group));
+  }
+
+  under(prefix: string): ReturnType<typeof prefixRange> {
+    return prefixRange(this.absolute(prefix));
   }
 }
 
 export interface QueueSummary {
   readonly queue: QueueLocation;
   readonly counts: Readonly<Record<JobState, number>>;
+  /** For a schedule, the processes that declare it. They have a worker only around a run. */
   readonly workers: number;
   readonly isPaused: boolean;
   readonly oldest: OldestJob | undefined;
@@ -104,14 +110,24 @@ export async function readQueues(
   from: ByteString | undefined,
   signal: AbortSignal,
 ): Promise<Page<QueueSummary>> {
-  const prefix = namespace + queuesPrefix;
-  const { list, next } = await childrenOf({ prefix, separator: '/', from }, queuePageSize, rangeReader(signal));
+  const { items: queues, next } = await listQueues({ namespace, from, limit: queuePageSize }, signal);
   const items: QueueSummary[] = [];
-  for (const { path, isFolder } of list.slice(0, queuePageSize)) {
+  for (const queue of queues) items.push(await readSummary(queue, signal));
+  return { items, next };
+}
+
+/** Lists queues and schedules by key, skipping over their jobs. */
+export async function listQueues(
+  { namespace, from, limit }: { namespace: ByteString; from: ByteString | undefined; limit: number },
+  signal: AbortSignal,
+): Promise<Page<QueueLocation>> {
+  const prefix = namespace + queuesPrefix;
+  const { list, next } = await childrenOf({ prefix, separator: '/', from }, limit, rangeReader(signal));
+  const items = list.slice(0, limit).flatMap(({ path, isFolder }) => {
     const name = isFolder ? toText(path.slice(prefix.length, -1)) : undefined;
-    if (name) items.push(await readSummary(new QueueLocation(namespace, name), signal));
-  }
-  return { items, next: list[queuePageSize]?.path ?? next };
+    return name ? [new QueueLocation(namespace, name)] : [];
+  });
+  return { items, next: list[limit]?.path ?? next };
 }
 
 /** Reads the state of a queue. All counts are taken at one revision. */
@@ -123,9 +139,10 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
     { key: queue.encode(keys.prefix + lastRunKey) },
     { key: queue.encode(keys.prefix + lastOutcomeKey) },
     { ...queue.range('delayed'), limit: 1 },
+    { ...queue.under(processPrefix(keys)), count_only: true },
   ];
   const countRanges = counted.map((group) => ({ ...queue.range(group), count_only: true }));
-  const [[paused, lastRun, lastOutcome, nextDelayed], groups] = await Promise.all([
+  const [[paused, lastRun, lastOutcome, nextDelayed, processes], groups] = await Promise.all([
     readRanges(ranges, signal),
     readRanges(countRanges, signal),
   ]);
@@ -135,7 +152,7 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
   return {
     queue,
     counts: { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead },
-    workers,
+    workers: Math.max(workers, numberOf(processes?.count)),
     isPaused: numberOf(paused?.count) > 0,
     oldest: ready + delayed > 0 ? await readOldest(queue, signal) : undefined,
     isBackingOff: await isRetry(queue, nextDelayed?.kvs?.[0], signal),
@@ -171,7 +188,11 @@ export async function readJobs(
   return { items, next: more ? `${fromBase64(kvs.at(-1)!.key)}\0` : undefined };
 }
 
-async function readRanges(ranges: readonly object[], signal: AbortSignal): Promise<(RangeResponse | undefined)[]> {
+/** Reads the ranges at one revision. */
+export async function readRanges(
+  ranges: readonly object[],
+  signal?: AbortSignal,
+): Promise<(RangeResponse | undefined)[]> {
   const success = ranges.map((range) => ({ request_range: { ...range, serializable: true } }));
   const { responses = [] } = await call<TxnResponse>('kv/txn', { success }, { signal });
   return responses.map(({ response_range }) => response_range);
@@ -203,9 +224,10 @@ export function recordOf(id: string, { key, value, mod_revision }: KeyValue): Jo
 function parseLastRun(kv: KeyValue | undefined): Partial<LastRun> {
   const text = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
   try {
-    const { dueMs, nextMs, job, cron, timeZone }: LastRun = JSON.parse(toLossyText(fromBase64(kv?.value)));
+    const { dueMs, nextMs, requestedMs, job, cron, timeZone }: LastRun = JSON.parse(toLossyText(fromBase64(kv?.value)));
     const times = { ...(Number.isFinite(dueMs) && { dueMs }), ...(Number.isFinite(nextMs) && { nextMs }) };
-    return { ...times, job: text(job), cron: text(cron), timeZone: text(timeZone) };
+    const request = Number.isFinite(requestedMs) && { requestedMs };
+    return { ...times, ...request, job: text(job), cron: text(cron), timeZone: text(timeZone) };
   } catch {
     return {};
   }

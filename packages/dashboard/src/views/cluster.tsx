@@ -13,6 +13,7 @@ import { clock, count, short, size, span, time } from '../text/format.ts';
 import { FleetSection } from './fleet.tsx';
 import { LargestKeys } from './largest.tsx';
 import { backup, compaction, disarm } from './maintenance-actions.tsx';
+import { QueueFailures } from './queue-failures.tsx';
 
 export function ClusterView(): VNode {
   const { latest, points, leaders } = useLive();
@@ -23,6 +24,7 @@ export function ClusterView(): VNode {
   return (
     <>
       <Findings findings={findingsOf(latest)} snapshot={latest} members={members} />
+      <QueueFailures />
       <dl class="stats">
         <Stat label="Revision" value={count(Number(header.revision ?? 0))} />
         <Stat label="Keys" value={count(latest.metrics.value('etcd_debugging_mvcc_keys_total') ?? 0)} />

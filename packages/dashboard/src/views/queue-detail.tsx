@@ -9,6 +9,7 @@ import { type QueueLocation, type QueueSummary, readJob, readSummary } from '../
 import { clock, count, counted, span } from '../text/format.ts';
 import { pause, resumption } from './queue-actions.tsx';
 import { ErrorMessages, Job, Jobs, StackTrace } from './queue-jobs.tsx';
+import { runNow, scheduleRemoval } from './schedule-actions.tsx';
 
 const outcomeKinds = { completed: 'good', retrying: 'warning', failed: 'error' } as const;
 
@@ -44,6 +45,9 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
             isSmall
           />
         )}
+        {request.value !== undefined && queue.scheduleName !== undefined && (
+          <ScheduleButton summary={request.value} onRun={request.reload} back={back} />
+        )}
       </div>
       <Loaded of={request}>
         {(summary) => (
@@ -63,10 +67,22 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
   );
 }
 
+interface ScheduleButtonProps {
+  readonly summary: QueueSummary;
+  readonly onRun: () => void;
+  readonly back: string;
+}
+
+/** A run needs a live process, and a removal needs that there is none. */
+function ScheduleButton({ summary: { queue, workers }, onRun, back }: ScheduleButtonProps): VNode {
+  if (workers > 0) return <ActionButton key="run" action={runNow(queue)} onDone={onRun} isSmall />;
+  return <ActionButton key="remove" action={scheduleRemoval(queue)} onDone={() => location.assign(back)} isSmall />;
+}
+
 export function QueueState({ summary }: { readonly summary: QueueSummary }): VNode {
-  const { isPaused, workers, counts, isBackingOff, lastOutcome } = summary;
+  const { queue, isPaused, workers, counts, isBackingOff, lastOutcome } = summary;
   if (isPaused) return <Tag kind="warning">paused</Tag>;
-  if (workers === 0) return <Tag kind="warning">no workers</Tag>;
+  if (workers === 0) return <Tag kind="warning">no {queue.scheduleName === undefined ? 'workers' : 'processes'}</Tag>;
   if (lastOutcome !== undefined && lastOutcome.failedRuns > 0) return <Tag kind="error">failing</Tag>;
   if (isBackingOff) return <Tag kind="warning">retrying</Tag>;
   if (counts.active > 0) return <Tag kind="good">running</Tag>;
@@ -77,14 +93,14 @@ export function waitingTime({ readyAtMs, isExact }: OldestJob): string {
   return `${isExact ? '' : '≥ '}${span((Date.now() - readyAtMs) / 1_000)}`;
 }
 
-function Counts({ summary: { counts, workers, oldest } }: { readonly summary: QueueSummary }): VNode {
+function Counts({ summary: { queue, counts, workers, oldest } }: { readonly summary: QueueSummary }): VNode {
   return (
     <dl class="stats">
       <Stat label="Ready" value={count(counts.ready)} />
       <Stat label="Delayed" value={count(counts.delayed)} />
       <Stat label="Active" value={count(counts.active)} />
       <Stat label="Dead" value={count(counts.dead)} />
-      <Stat label="Workers" value={count(workers)} />
+      <Stat label={queue.scheduleName === undefined ? 'Workers' : 'Processes'} value={count(workers)} />
       <Stat label="Longest wait" value={oldest === undefined ? '–' : waitingTime(oldest)} />
     </dl>
   );

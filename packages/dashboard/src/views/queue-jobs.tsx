@@ -7,7 +7,8 @@ import { useRequest } from '../components/hooks.ts';
 import { Loaded, Section } from '../components/layout.tsx';
 import { Pager, usePager } from '../components/pager.tsx';
 import { LongText, Text } from '../components/text.tsx';
-import { type JobRecord, type ListedJob, type QueueSummary, readJobs } from '../keys/queues.ts';
+import { readLatestDeadJobs, sortedDeadJobsMax } from '../keys/dead-jobs.ts';
+import { type JobRecord, type ListedJob, type Page, type QueueSummary, readJobs } from '../keys/queues.ts';
 import { clock, count, counted } from '../text/format.ts';
 import { indented } from '../text/json.ts';
 import { keyUrl } from './key-url.ts';
@@ -28,6 +29,7 @@ interface JobsProps {
 
 export function Jobs({ summary, onChange }: JobsProps): VNode {
   const [state, setState] = useState(() => initialState(summary));
+  const isLatestFirst = state === 'dead' && summary.counts.dead <= sortedDeadJobsMax;
   return (
     <Section title="Jobs">
       <fieldset class="forms">
@@ -38,7 +40,13 @@ export function Jobs({ summary, onChange }: JobsProps): VNode {
           </button>
         ))}
       </fieldset>
-      <JobList key={state} state={state} summary={summary} onChange={onChange} />
+      <JobList
+        key={`${state} ${isLatestFirst}`}
+        state={state}
+        isLatestFirst={isLatestFirst}
+        summary={summary}
+        onChange={onChange}
+      />
     </Section>
   );
 }
@@ -50,10 +58,19 @@ function initialState({ counts, isBackingOff }: QueueSummary): JobState {
   return jobStates.find((state) => counts[state] > 0) ?? 'ready';
 }
 
-function JobList({ state, summary: { queue, counts }, onChange }: JobsProps & { readonly state: JobState }): VNode {
+interface JobListProps extends JobsProps {
+  readonly state: JobState;
+  readonly isLatestFirst: boolean;
+}
+
+function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }: JobListProps): VNode {
   const total = counts[state];
   const pager = usePager();
-  const request = useRequest((signal) => readJobs(queue, { state, from: pager.from }, signal), [pager.from]);
+  const { from } = pager;
+  const request = useRequest<Page<ListedJob>>(
+    (signal) => (isLatestFirst ? readLatestDeadJobs(queue, from, signal) : readJobs(queue, { state, from }, signal)),
+    [from],
+  );
   // Records can be large, so they are read again only when their number changes.
   const [loadedTotal, setLoadedTotal] = useState(total);
   useEffect(() => {
@@ -78,6 +95,9 @@ function JobList({ state, summary: { queue, counts }, onChange }: JobsProps & { 
           </>
         )}
       </div>
+      {state === 'dead' && !isLatestFirst && (
+        <p class="muted">There are more than {count(sortedDeadJobsMax)} dead jobs, so they are sorted by ID.</p>
+      )}
       <Loaded of={request}>
         {({ items, next }) => (
           <>

@@ -7,10 +7,11 @@ import { type Column, Loaded, Section, Table, Tag } from '../components/layout.t
 import { Pager, usePager } from '../components/pager.tsx';
 import { Text } from '../components/text.tsx';
 import { QueueLocation, type QueueSummary, readQueues } from '../keys/queues.ts';
-import { type Query, urlOf } from '../route.ts';
+import type { Query } from '../route.ts';
 import { type ByteString, fromText, toLossyText } from '../text/bytes.ts';
 import { clock, count, span, timeZone } from '../text/format.ts';
 import { OutcomeTag, QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
+import { queuesUrl, queueUrl } from './queue-url.ts';
 
 /** A run that has not started this long after its scheduled time is flagged as overdue. */
 const overdueMs = 10_000;
@@ -25,10 +26,6 @@ export function QueuesView({ query: { namespace = '', queue = '' } }: { readonly
       )}
     </div>
   );
-}
-
-function queuesUrl(namespace: ByteString, queue: ByteString = ''): string {
-  return urlOf('queues', { namespace: namespace || undefined, queue: queue || undefined });
 }
 
 function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
@@ -110,7 +107,7 @@ function QueueSearch({ namespace }: { readonly namespace: ByteString }): VNode {
 const nameColumn: Column<QueueSummary> = {
   title: 'Name',
   cell: ({ queue }) => (
-    <a href={queuesUrl(queue.namespace, fromText(queue.keys.name))}>
+    <a href={queueUrl(queue)}>
       <Text text={queue.scheduleName ?? queue.keys.name} />
     </a>
   ),
@@ -153,8 +150,8 @@ const scheduleColumns: readonly Column<QueueSummary>[] = [
   },
   {
     title: 'Last run',
-    cell: ({ lastRun: { job, dueMs } }) =>
-      job === undefined || dueMs === undefined ? 'never' : clock(new Date(dueMs)),
+    cell: ({ lastRun: { job, dueMs, requestedMs } }) =>
+      job === undefined || dueMs === undefined ? 'never' : clock(new Date(requestedMs ?? dueMs)),
   },
   { title: 'Last outcome', cell: outcomeCell },
   { title: 'Next run', cell: nextRun },

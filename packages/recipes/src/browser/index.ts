@@ -5,3 +5,5 @@ export { findOldest, type OldestJob } from '../queue/oldest-job.ts';
 export { decodeJob, decodeProgress, type JobError, type JobErrorCause, type StoredJob } from '../queue/stored-job.ts';
 export { decodeOutcome, lastOutcomeKey, type RunOutcome } from '../scheduler/last-outcome.ts';
 export { type LastRun, lastRunKey, scheduleQueuePrefix } from '../scheduler/last-run.ts';
+export { inUsePrefixes, processPrefix, type RetryOptions } from '../scheduler/processes.ts';
+export { requestRunTxn } from '../scheduler/requested-run.ts';

@@ -1,0 +1,34 @@
+/** The confirmed actions on a schedule. */
+import type { Action } from '../components/action.tsx';
+import type { QueueLocation } from '../keys/queues.ts';
+import { removeSchedule, requestRun } from '../keys/schedule-changes.ts';
+
+export function runNow(queue: QueueLocation): Action {
+  return {
+    title: 'Run schedule now',
+    verb: 'Run now',
+    effect: () => <p>One of the schedule's processes starts an additional run. The scheduled times do not change.</p>,
+    run: async () => {
+      await requestRun(queue);
+      return 'Enqueued a run.';
+    },
+  };
+}
+
+export function scheduleRemoval(queue: QueueLocation): Action {
+  return {
+    title: 'Remove schedule',
+    verb: 'Remove schedule',
+    isDestructive: true,
+    effect: () => (
+      <p>
+        This deletes the schedule with its last outcome and any unfinished run. If a process declares it again, it does
+        not make up for missed times.
+      </p>
+    ),
+    run: async () => {
+      await removeSchedule(queue);
+      return 'Removed the schedule.';
+    },
+  };
+}
