@@ -2,7 +2,7 @@
 import { invariant } from '@quorate/base';
 import type { Replica } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
-import type { OpenOptions } from './options.ts';
+import { cloneableOptions, type OpenOptions } from './options.ts';
 import type { ExclusiveStorage, Platform, ThreadStartup } from './platform.ts';
 import { startOwner } from './shared.ts';
 import { startReplica } from './start-replica.ts';
@@ -20,9 +20,9 @@ export function replicaStarter(
   if (options.thread !== true) return (context) => startInThisThread(options, context);
   invariant(platform.prepareThread !== undefined, 'this platform has no threads');
   const startThread = platform.prepareThread();
-  const { signal, logger, onFatal, ...cloneable } = options;
+  const given = { options: cloneableOptions(options), hasLogger: options.logger !== undefined };
   return (context) => {
-    const startup = { options: cloneable, hasLogger: logger !== undefined, isLeaving: context.isLeaving === true };
+    const startup = { ...given, isLeaving: context.isLeaving === true };
     return ThreadReplica.start({
       ...context,
       clock: platform.clock,

@@ -344,6 +344,23 @@ const autoCompactionNames: OptionTable<
 
 const levels = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
 
+/**
+ * Returns the options for the member's thread. It leaves out the objects of the application, which
+ * cannot be cloned, including those in unknown options.
+ */
+export function cloneableOptions({ signal, logger, onFatal, ...options }: OpenOptions): OpenOptions {
+  const filter = <Level extends object>(level: keyof typeof levels, given: Level): Level => {
+    const entries = Object.entries(given).filter(([name, value]) => name in levels[level] || Object(value) !== value);
+    return Object.fromEntries(entries) as Level;
+  };
+  const { tuning, cluster } = options;
+  return {
+    ...filter('open', options),
+    ...(tuning && { tuning: filter('tuning', tuning) }),
+    ...(cluster && { cluster: filter('cluster', cluster) }),
+  };
+}
+
 /** Builds the member configuration from parsed options. */
 export function memberConfigOf(options: OpenOptions): MemberConfig {
   const { name = nameDefault, cluster, listenClientUrls = [], advertiseClientUrls = listenClientUrls } = options;

@@ -92,6 +92,12 @@ describe('startup', () => {
     expect(taken).toMatchObject({ name: 'ListenError', cause: { code: 'EADDRINUSE' } });
   });
 
+  test('runs in memory, and only warns of an unknown option that cannot be cloned', async () => {
+    const options = { inMemory: true, thread: true, onError: () => {} } as const;
+    await using db = await openOn(await sourcePlatform(newDirectory()), options);
+    expect((await db.kv.put('key', '')).header.revision).toBe(2);
+  });
+
   test('refuses a directory that was replaced after it was locked', async () => {
     const [dataDir, other] = [join(newDirectory(), 'data'), newDirectory()];
     const shared = await SharedDataDir.open(dataDir, nodeClock);
