@@ -30,6 +30,7 @@ const idFields = new Set([
   'serving',
   'responder',
   'startup_id',
+  'removed_ids',
   'id',
   'proposer',
 ]);

@@ -1,5 +1,5 @@
 /** Starts and stops a member in this process, together with its ports. */
-import { type Clock, type Meter, Problems, silentMeter, unlessAborted } from '@quorate/base';
+import { type Clock, CorruptionError, type Meter, Problems, silentMeter, unlessAborted } from '@quorate/base';
 import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
 import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
@@ -66,7 +66,10 @@ export class EmbeddedMember implements Replica {
     const { platform, storage, logs, stop, broken } = context;
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
-    const { onFatal, onRejected, fleet } = context;
+    const { onRejected, fleet } = context;
+    // A replica of a fleet repairs itself, or gives its own advice.
+    const explain = (error: unknown): unknown => (fleet === undefined ? withRepairAdvice(error, options) : error);
+    const onFatal = (error: unknown): void => context.onFatal(explain(error));
     const host = await storage.createRuntime(options, {
       logs,
       meter: context.meter ?? meter,
@@ -101,7 +104,7 @@ export class EmbeddedMember implements Replica {
         await server?.stop(undefined);
         await runtime.peers.stop();
       } else await started.close();
-      throw error;
+      throw explain(error);
     }
   }
 
@@ -145,12 +148,14 @@ export class EmbeddedMember implements Replica {
     return this.member.compacted();
   }
 
-  /** Transfers leadership and flushes the store. Does nothing after a fatal error. */
+  /** Transfers leadership and flushes the store. Does nothing if the process must exit. */
   async close(): Promise<void> {
     const { member, server, broken } = this.#parts;
     if (broken.aborted) return;
     this.#parts.unwatchLoop?.();
-    await (server === undefined ? member.stop() : server.stop(member));
+    if (member.hasFailed) await server?.stop(undefined, 0);
+    else await (server === undefined ? member.stop() : server.stop(member));
+    if (member.hasFailed && !broken.aborted) await member.release();
     broken.removeEventListener('abort', this.#fail);
     this.channel.stop();
     this.#calls.stop();
@@ -164,6 +169,15 @@ export class EmbeddedMember implements Replica {
     void this.#parts.runtime.peers.stop();
     void this.#parts.server?.stop(undefined, 0);
   };
+}
+
+function withRepairAdvice(error: unknown, { cluster }: OpenOptions): unknown {
+  if (!(error instanceof CorruptionError) || error.subject === 'data-dir') return error;
+  const procedure =
+    cluster === undefined
+      ? 'copy the data directory, and run "npx --no -- kvd --data-dir <dataDir> --rebuild-store=yes" until it is ready, or restore a backup'
+      : 'while a quorum of the other members runs, move the data directory aside and open with cluster.rejoinAfterDataLoss: true';
+  return error.withAdvice(`${procedure}; see "Repair corrupt data" in docs/embedding.md`);
 }
 
 /** Resolves when the member is published and can serve calls. Warns while that takes long. */

@@ -37,8 +37,9 @@ async function startFleetReplica(
       startMember: (fleet) => {
         memberMeter?.close();
         memberMeter = scopedMeter(meter);
-        const { stop, onRejected } = fleet;
-        return EmbeddedMember.start({ ...options, meter }, { ...context, fleet, stop, onRejected, meter: memberMeter });
+        const { stop, onRejected, onFatal } = fleet;
+        const own = { fleet, stop, onRejected, onFatal, meter: memberMeter };
+        return EmbeddedMember.start({ ...options, meter }, { ...context, ...own });
       },
       onFatal,
     },

@@ -5,7 +5,7 @@
 
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
-import { Deferred, type MemberId, Problems } from '@quorate/base';
+import { CorruptionError, Deferred, type MemberId, Problems } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
 import {
   AlarmType,
@@ -21,6 +21,7 @@ import type { ByteBudget, ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
 import { type Access, accessOf, memberCredentials } from './auth/access.ts';
+import { isStoreCorruption, writeCorruptionMarker } from './common/corruption-marker.ts';
 import type { MemberMemory } from './common/member-memory.ts';
 import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
@@ -131,6 +132,8 @@ export class Member implements MemberServices {
   readonly #gate: SpaceGate;
   readonly #legacyHistory: LegacyHistoryWarning;
   #promotion: SelfPromotion | undefined;
+  #failure: { readonly error: unknown } | undefined;
+  #closing: Promise<void> | undefined;
 
   /**
    * Opens or creates the data directory, connects to the peers and starts Raft. Resolves when the
@@ -149,9 +152,21 @@ export class Member implements MemberServices {
     const absences = new AbsenceTracker(layers);
     const executor = new MembershipExecutor({ ...layers, changes: member.#changes }, member.cluster);
     const automation = { ...layers, absences, executor };
-    await member.#run(booted, new JoinServer(automation));
+    try {
+      await member.#run(booted, new JoinServer(automation));
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      // The state machine closes the store only if it has opened.
+      if (!layers.live.isServing) await booted.backend.close();
+      await member.release();
+      throw error;
+    }
     const locator = new PeerLocator(
-      { ...layers, checkNeighbors: (own, running) => checkRunningMember(own, running, layers) },
+      {
+        ...layers,
+        admission: member.#admission,
+        checkNeighbors: (own, running) => checkRunningMember(own, running, layers),
+      },
       booted.identity,
       absences,
     );
@@ -166,7 +181,8 @@ export class Member implements MemberServices {
       throw error;
     }
     const settings = config.discovery?.fleet;
-    if (settings !== undefined) fleet?.started(new SeatKeeper(automation, locator, booted.identity, settings));
+    if (settings !== undefined)
+      fleet?.started(new SeatKeeper(automation, locator, booted.identity, settings), booted.seat);
     return member;
   }
 
@@ -310,6 +326,11 @@ export class Member implements MemberServices {
     this.#layers.runtime.onFatal(error);
   }
 
+  /** Whether a fatal error has halted the member. */
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
   /** The memory for calls. Undefined without a memory limit. */
   get budget(): ByteBudget | undefined {
     return this.memory?.budget;
@@ -413,14 +434,37 @@ export class Member implements MemberServices {
    * and closes all files. The data directory can be reopened as soon as this resolves.
    */
   async stop(): Promise<void> {
-    const { runtime, consensus, live } = this.#layers;
+    const { consensus, live } = this.#layers;
+    this.#stopBackgroundWork();
+    if (live.stopping) return;
+    await consensus.leadershipTransfer.toBestCandidate();
+    this.#closing ??= this.#close();
+    await this.#closing;
+  }
+
+  /**
+   * Closes the files of a member whose data has failed, so that the process can go on without it.
+   * After any other fatal error, the process must exit instead.
+   */
+  async release(): Promise<void> {
+    const error = this.#failure?.error;
+    this.#stopBackgroundWork();
+    // Closing flushes the store, possibly in the middle of an entry.
+    if (isStoreCorruption(error)) await writeCorruptionMarker(this.#layers.runtime.disk, error.message);
+    this.#closing ??= this.#close();
+    await this.#closing;
+  }
+
+  #stopBackgroundWork(): void {
     this.#scrubber.stop();
     this.#corruptionMonitor.stop();
     this.endStreams();
     this.#stopAutoCompaction();
     this.#gate.stop();
-    if (live.stopping) return;
-    await consensus.leadershipTransfer.toBestCandidate();
+  }
+
+  async #close(): Promise<void> {
+    const { runtime, consensus, live } = this.#layers;
     live.markStopping();
     consensus.rejectRequests(new KvError('stopped'));
     this.#leaseKeeper.stop();
@@ -457,6 +501,7 @@ export class Member implements MemberServices {
   #fail(error: unknown, host: Runtime): void {
     const { consensus, live } = this.#layers;
     if (live.stopping) return;
+    this.#failure = { error };
     live.markStopping();
     consensus.node.halt();
     host.onFatal(error);

@@ -1,4 +1,5 @@
 export { crc, crc32c } from './crc.ts';
+export { readWalMetadata } from './log-reader.ts';
 export {
   segmentSizeDefault,
   type WalLocation,

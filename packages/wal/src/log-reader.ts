@@ -100,11 +100,34 @@ export async function readLog(location: WalLocation, bounds: WalRecoveryBounds):
   return { metadata, replayed, segments, last, lastBytes: read!.bytes, unsettledSeal: mayLackSeal, tornBytes };
 }
 
+/** Returns the IDs in the first intact segment header, even if the rest of the log is corrupt. */
+export async function readWalMetadata(
+  location: Pick<WalLocation, 'disk' | 'directory'>,
+): Promise<WalMetadata | undefined> {
+  for await (const { head } of segmentHeads(location)) {
+    const header = decodeSegmentHeader(head);
+    if (typeof header === 'string') continue;
+    const { clusterId, memberId, incarnation } = header;
+    return { clusterId, memberId, incarnation };
+  }
+  return undefined;
+}
+
 /**
  * Checks the format version of all segments first, because a newer format could otherwise be
  * misreported as corruption.
  */
-async function mustBeOfKnownFormat({ disk, directory }: WalLocation): Promise<void> {
+async function mustBeOfKnownFormat(location: WalLocation): Promise<void> {
+  for await (const { path, head } of segmentHeads(location)) {
+    const version = segmentFormat(head) ?? 0;
+    if (version > formatVersion) throw laterVersion(`a log of format ${version}`, path);
+  }
+}
+
+async function* segmentHeads({
+  disk,
+  directory,
+}: Pick<WalLocation, 'disk' | 'directory'>): AsyncGenerator<{ path: string; head: Buffer }> {
   for (const name of await onDisk('list', directory, () => disk.list(directory))) {
     if (!isSegment(name)) continue;
     const path = joinPath(directory, name);
@@ -112,8 +135,7 @@ async function mustBeOfKnownFormat({ disk, directory }: WalLocation): Promise<vo
       const file = await disk.open(path, { write: false });
       return withFile(file, () => file.read(0, segmentHeaderBytes));
     });
-    const version = segmentFormat(head) ?? 0;
-    if (version > formatVersion) throw laterVersion(`a log of format ${version}`, path);
+    yield { path, head };
   }
 }
 

@@ -79,8 +79,8 @@ export const bugs: readonly PlantedBug[] = [
     fault:
       'A cluster recognizes a replica only if one of its known members remains, so a spare that missed the replacement of all voters is rejected as foreign forever.',
     file: 'packages/server/src/discovery/lineage.ts',
-    from: '  return known.some(remains) || known.every(({ id }) => wasRemoved(id));',
-    to: '  return known.length === 0 || known.some(remains);',
+    from: '  const removed = known.members.filter(({ id }) => wasRemoved(id));',
+    to: '  const removed = known.members.filter(({ id }) => wasRemoved(id) && remaining.length > 0);',
   },
   {
     id: 'fleet-streams-stay-on-dropped-voter',

@@ -8,11 +8,19 @@
 import { isAtLeast, release } from '@quorate/apply';
 import type { Clock } from '@quorate/base';
 import { type Backoff, backoffDelayMs, formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
-import { BootstrapPeer, type BootstrapProposal, BootstrapState, type PeerJoinResponse, Status } from '@quorate/proto';
+import {
+  BootstrapPeer,
+  type BootstrapProposal,
+  BootstrapState,
+  type PeerJoinResponse,
+  type PeerMember,
+  Status,
+} from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { DiscoverySettings, InitialMember, MemberConfig } from '../config.ts';
+import { unknownEpoch } from '../membership/epoch.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
 import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
@@ -22,7 +30,14 @@ import { type DiscoveryRecord, markNewReplica, readDiscoveryFile, writeDiscovery
 import type { FleetHost } from './fleet-host.ts';
 import { InitialVoters } from './initial-voters.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
-import { describeMember, foreignMemberMessage, isForeign } from './lineage.ts';
+import {
+  currentMembers,
+  describeMember,
+  foreignMemberMessage,
+  isForeign,
+  isSameCluster,
+  type KnownCluster,
+} from './lineage.ts';
 import { type FoundReplica, PeerSearch, type SearchResult } from './peer-search.ts';
 import { sharesAddress } from './seat-rules.ts';
 import { WaitingLog } from './waiting-log.ts';
@@ -33,6 +48,9 @@ export interface NewMember {
   /** Initial members of the new cluster. Undefined if the member joins with an empty log. */
   readonly founders: readonly InitialMember[] | undefined;
 }
+
+/** `renewed` means that discovery must start over, because the directory has a new incarnation. */
+type Outcome = NewMember | 'renewed';
 
 /** Delay between discovery rounds. It grows while the reason for waiting stays the same. */
 const roundBackoff: Backoff = { initialMs: 250, maxMs: 2_000, factor: 1.2 };
@@ -51,7 +69,8 @@ export async function discover(config: MemberConfig, runtime: Runtime, fleet?: F
   const note = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
   // The incarnation must be durable before peers see it.
   await writeDiscoveryFile(disk, note);
-  return new Discovery(config, config.discovery, runtime, peers.discovery, note, fleet).run();
+  const outcome = await new Discovery(config, config.discovery, runtime, peers.discovery, note, fleet).run();
+  return outcome === 'renewed' ? discover(config, runtime, fleet) : outcome;
 }
 
 /**
@@ -125,7 +144,7 @@ class Discovery {
     this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock, note.met);
   }
 
-  async run(): Promise<NewMember> {
+  async run(): Promise<Outcome> {
     const { clock, startSignal } = this.#runtime;
     this.#peers.listen({
       state: () => this.#state(),
@@ -134,11 +153,10 @@ class Discovery {
     });
     for (;;) {
       startSignal?.throwIfAborted();
-      const sighting = await this.#search.look([
-        ...(this.#record.promised?.founding.founders ?? []),
-        ...(this.#initialVoters?.recentlySeen ?? []),
-        { peerUrls: [...(this.#fleet?.voterUrls() ?? [])] },
-      ]);
+      const sighting = await this.#search.look(
+        [...(this.#record.promised?.founding.founders ?? []), { peerUrls: [...(this.#fleet?.voterUrls() ?? [])] }],
+        this.#initialVoters?.recentlySeen,
+      );
       startSignal?.throwIfAborted();
       const { running } = sighting;
       const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(sighting);
@@ -176,6 +194,25 @@ class Discovery {
     return this.#record.clusterId ?? this.#fleet?.confirmedCluster()?.clusterId ?? 0n;
   }
 
+  /** What this replica of a fleet last knew about its cluster. */
+  get #cluster(): KnownCluster {
+    return this.#fleet?.confirmedCluster() ?? this.#recordedCluster;
+  }
+
+  get #recordedCluster(): KnownCluster {
+    const { clusterId = 0n, epoch = unknownEpoch, knownMembers: members = [] } = this.#record;
+    return { clusterId, epoch, members };
+  }
+
+  /** Names the last known voters, whose disks have the data. */
+  #describeVoters(): string[] {
+    const voters = this.#cluster.members.filter(({ isLearner, peerUrls }) => !isLearner && peerUrls.length > 0);
+    const names = voters.map(({ name, peerUrls }) => `${name} (${peerUrls.join()})`);
+    return names.length === 0
+      ? []
+      : [`the last known voters, whose directories have the data, are ${names.join(', ')}`];
+  }
+
   /** The addresses in `join` may all belong to replicas without a seat, which then show the way. */
   #knownUrls(): string[] {
     const fleet = this.#fleet;
@@ -199,7 +236,9 @@ class Discovery {
     const client = [own, ...others].find(({ clusterId }) => clusterId !== 0n);
     if (client !== undefined) {
       const cluster = `${client.own!.name} belongs to cluster ${formatId(client.clusterId)}`;
-      this.#waitFor([`${cluster}, but none of its voters is reachable`, ...blockers].join('; '));
+      this.#waitFor(
+        [`${cluster}, but none of its voters is reachable`, ...this.#describeVoters(), ...blockers].join('; '),
+      );
       return undefined;
     }
     if (this.#settings.expected === 0) {
@@ -240,7 +279,7 @@ class Discovery {
   }
 
   /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
-  async #join(found: readonly FoundReplica[]): Promise<NewMember | undefined> {
+  async #join(found: readonly FoundReplica[]): Promise<Outcome | undefined> {
     const own = found.filter(({ clusterId }) => this.#clusterId === 0n || clusterId === this.#clusterId);
     if (own.length === 0) {
       this.#waitFor(
@@ -250,7 +289,15 @@ class Discovery {
       return undefined;
     }
     this.#warnOfForeign(found.find((info) => !own.includes(info)));
-    const running = own.filter((info) => !this.#usesAbandonedList(info));
+    const current = this.#fleet === undefined ? own : currentMembers(own, this.#cluster.epoch);
+    if (current.length === 0) {
+      const reason =
+        `the member at ${own[0]!.url} is not followed, because a forced recovery has superseded it, or because it may be ` +
+        `a forced copy and is not in ${this.#names.join}`;
+      this.#waitFor([reason, ...this.#describeVoters()].join('; '));
+      return undefined;
+    }
+    const running = current.filter((info) => !this.#usesAbandonedList(info));
     if (running.length === 0) {
       this.#log.waits(
         'a member is running on a data directory that was missing when the others agreed to bootstrap without it: start it ' +
@@ -268,6 +315,7 @@ class Discovery {
       return undefined;
     }
     this.#assertNewEnough(newest);
+    if (running.some(({ members }) => this.#isRolledBack(members))) return this.#renew();
     const known = running.find((info) => this.#voterIdIn(info) !== undefined);
     if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
     if (this.#fleet !== undefined) return this.#waitForSeat(this.#fleet, newest, running);
@@ -291,28 +339,61 @@ class Discovery {
     fleet: FleetHost,
     cluster: RemoteInfo,
     running: readonly FoundReplica[],
-  ): Promise<NewMember | undefined> {
+  ): Promise<Outcome | undefined> {
     const { startSignal } = this.#runtime;
     fleet.found(
       [...running].sort((a, b) => a.appliedIndex - b.appliedIndex),
       this.#own,
-      { clusterId: cluster.clusterId, members: this.#record.knownMembers ?? [] },
+      { ...this.#recordedCluster, clusterId: cluster.clusterId },
     );
     for (;;) {
       const seat = await (startSignal === undefined ? fleet.nextSeat() : unlessAborted(fleet.nextSeat(), startSignal));
       if (typeof seat === 'string') {
-        this.#waitFor(seat);
+        this.#waitFor([seat, ...this.#describeVoters()].join('; '));
         return undefined;
       }
-      if (this.#record.knownMembers === undefined) {
-        const { clusterId, members: knownMembers } = fleet.confirmedCluster()!;
-        await this.#write({ ...this.#record, clusterId, knownMembers });
-      }
+      if (this.#isRolledBack(this.#cluster.members)) return this.#renew();
+      await this.#recordCluster(this.#cluster);
       fleet.recorded();
       if (seat !== noMember) return this.#begin(cluster, seat);
       this.#reason = '';
       this.#log.resolved();
     }
+  }
+
+  async #recordCluster(cluster: KnownCluster): Promise<void> {
+    const recorded = this.#recordedCluster;
+    if (isSameCluster(cluster, recorded)) return;
+    const { clusterId, epoch, members: knownMembers } = cluster;
+    const record = { ...this.#record, clusterId, epoch, knownMembers };
+    await this.#write(record).catch((error: unknown) => {
+      // A spare with a full disk can still serve, unless it would forget its cluster or its epoch.
+      if (recorded.members.length === 0 || epoch > recorded.epoch) throw error;
+      this.#runtime.logger.warn('cannot record the members of the cluster', { reason: String(error) });
+      this.#record = record;
+    });
+  }
+
+  /**
+   * Whether this directory of a spare has since been a voter. A learner is promoted only once it has
+   * a log, so the directory was restored from an older copy.
+   */
+  #isRolledBack(members: readonly PeerMember[]): boolean {
+    const { clusterId, promised, knownMembers = [] } = this.#record;
+    if (this.#fleet === undefined || clusterId === undefined || promised !== undefined) return false;
+    // An initial member that joined late is recorded as a voter before it creates its log.
+    return this.#voterIdIn({ members }) !== undefined && this.#voterIdIn({ members: knownMembers }) === undefined;
+  }
+
+  /** Continues as a new replica, so that the voter's ID is never used without its log and vote. */
+  async #renew(): Promise<Outcome> {
+    const { disk, random, logger, startNotices = logger } = this.#runtime;
+    startNotices.warn(
+      'the data directory was restored from before this replica had a seat; continuing as a new replica',
+    );
+    await markNewReplica(disk);
+    await this.#write({ ...this.#record, incarnation: randomId(random) });
+    return 'renewed';
   }
 
   /**
@@ -337,7 +418,7 @@ class Discovery {
    * Returns the voter ID that is bound to this data directory, if any. A learner must still contact
    * the leader, which may have been interrupted before it removed the replaced member.
    */
-  #voterIdIn({ members }: RemoteInfo): bigint | undefined {
+  #voterIdIn({ members }: Pick<RemoteInfo, 'members'>): bigint | undefined {
     const voter = members.find(({ incarnation, isLearner }) => incarnation === this.#own.incarnation && !isLearner);
     // A copy of this directory may have become that voter, at another address.
     return voter !== undefined && (this.#settings.fleet === undefined || sharesAddress(voter, this.#own))

@@ -4,8 +4,7 @@
  * it outlived a lost WAL, the member could resume under the same incarnation without its votes.
  */
 import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
-import { BootstrapPeer, BootstrapProposal } from '@quorate/proto';
-import type { KnownMember } from '../peers/peer-transport.ts';
+import { BootstrapPeer, BootstrapProposal, PeerMember } from '@quorate/proto';
 import type { Promised } from './agreement.ts';
 
 export interface DiscoveryRecord {
@@ -17,8 +16,9 @@ export interface DiscoveryRecord {
   readonly wasVoter?: boolean;
   /** The cluster that this replica of a fleet belongs to. It never bootstraps or joins another. */
   readonly clusterId?: bigint | undefined;
-  /** Members that this cluster has had, which tell it from another one with the same ID. */
-  readonly knownMembers?: readonly KnownMember[] | undefined;
+  /** The last known members of this cluster, which tell it from another one with the same ID. */
+  readonly knownMembers?: readonly PeerMember[] | undefined;
+  readonly epoch?: number | undefined;
   /** The replicas met during a fleet's first startup, which may have bootstrapped since. */
   readonly met?: readonly MetReplica[] | undefined;
   /** What remains to be done with the data of the removed member that used this directory. */
@@ -27,30 +27,29 @@ export interface DiscoveryRecord {
 
 export type MetReplica = Pick<BootstrapPeer, 'name' | 'peerUrls'>;
 
-export type RetiredData = 'delete' | 'keep';
+/** `superseded` data is kept separately, because it may have writes that the cluster lacks. */
+export type RetiredData = 'delete' | 'keep' | 'superseded';
+
+/** A member in a JSON file. Version 0.11.0 wrote only the IDs. */
+export interface StoredMember extends Partial<Pick<PeerMember, 'name' | 'peerUrls' | 'isLearner'>> {
+  readonly id: string;
+  readonly incarnation: string;
+}
 
 const fileName = 'forming';
-const nextName = 'forming.next';
 /** Marker file for a learner that must promote itself. */
 const promotionName = 'to-be-promoted';
 /** Marker file for a replica of a fleet that started without data and has not opened yet. */
 const newReplicaName = 'never-opened';
 
 export async function readDiscoveryFile(disk: Disk): Promise<DiscoveryRecord | undefined> {
-  if (!(await disk.exists(fileName))) return undefined;
-  const file = await disk.open(fileName, { write: false });
-  try {
-    return parse((await file.read(0, await file.size())).toString('utf8'));
-  } finally {
-    await file.close();
-  }
+  const text = await readText(disk, fileName);
+  return text === undefined ? undefined : parse(text);
 }
 
 /** Atomically replaces the discovery file. Resolves once it is durable. */
-export async function writeDiscoveryFile(disk: Disk, note: DiscoveryRecord): Promise<void> {
-  await writeFile(disk, nextName, format(note));
-  await disk.rename(nextName, fileName);
-  await disk.syncDirectory('.');
+export function writeDiscoveryFile(disk: Disk, note: DiscoveryRecord): Promise<void> {
+  return replaceFile(disk, fileName, format(note));
 }
 
 /**
@@ -93,15 +92,48 @@ export async function unmarkNewReplica(disk: Disk): Promise<void> {
   await disk.syncDirectory('.');
 }
 
+/** Returns the content of a file, or undefined if it does not exist. */
+export async function readText(disk: Disk, name: string): Promise<string | undefined> {
+  if (!(await disk.exists(name))) return undefined;
+  const file = await disk.open(name, { write: false });
+  try {
+    return (await file.read(0, await file.size())).toString('utf8');
+  } finally {
+    await file.close();
+  }
+}
+
+/** Atomically and durably replaces a file. */
+export async function replaceFile(disk: Disk, name: string, text: string): Promise<void> {
+  await writeFile(disk, `${name}.next`, text);
+  await disk.rename(`${name}.next`, name);
+  await disk.syncDirectory('.');
+}
+
+export function formatMembers(members: readonly PeerMember[]): StoredMember[] {
+  return members.map(({ id, incarnation, name, peerUrls, isLearner }) => ({
+    id: formatId(id),
+    incarnation: formatId(incarnation),
+    name,
+    peerUrls,
+    isLearner,
+  }));
+}
+
+export function parseMembers(members: readonly StoredMember[]): PeerMember[] {
+  return members.map((one) =>
+    PeerMember.create({ ...one, id: parseIdOrThrow(one.id), incarnation: parseIdOrThrow(one.incarnation) }),
+  );
+}
+
 async function writeFile(disk: Disk, name: string, text: string): Promise<void> {
   await disk.remove(name);
   const file = await disk.create(name);
-  await file.writeAndSync(0, [Buffer.from(text, 'utf8')]);
-  await file.close();
+  await file.writeAndSync(0, [Buffer.from(text, 'utf8')]).finally(() => file.close());
 }
 
 function format(record: DiscoveryRecord): string {
-  const { incarnation, peerUrls, promised, wasVoter = false, clusterId, met, retiredData } = record;
+  const { incarnation, peerUrls, promised, wasVoter = false, clusterId, epoch, met, retiredData } = record;
   const initialMembers = promised?.founding.founders.map((initialMember) => ({
     ...initialMember,
     incarnation: formatId(initialMember.incarnation),
@@ -111,12 +143,11 @@ function format(record: DiscoveryRecord): string {
     founders: initialMembers,
     givenUp: promised.givenUp.map(formatId),
   };
-  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), peerUrls, met, retiredData };
-  const knownMembers = record.knownMembers?.map((one) => ({
-    id: formatId(one.id),
-    incarnation: formatId(one.incarnation),
-  }));
-  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, knownMembers }, undefined, 2)}\n`;
+  const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), epoch, peerUrls, met };
+  // Earlier versions would delete the data if they did not know the value.
+  const retirement = retiredData === 'superseded' ? { retiredData: 'keep', isSuperseded: true } : { retiredData };
+  const knownMembers = record.knownMembers && formatMembers(record.knownMembers);
+  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, ...retirement, knownMembers }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
@@ -129,21 +160,22 @@ interface StoredRecord {
   };
   readonly wasVoter: boolean;
   readonly clusterId?: string;
-  readonly knownMembers?: readonly { readonly id: string; readonly incarnation: string }[];
+  readonly knownMembers?: readonly StoredMember[];
+  readonly epoch?: number;
   readonly peerUrls?: readonly string[];
   readonly met?: readonly MetReplica[];
   readonly retiredData?: RetiredData;
+  readonly isSuperseded?: boolean;
 }
 
 function parse(text: string): DiscoveryRecord {
   try {
     const stored = JSON.parse(text) as StoredRecord;
-    const { incarnation, promise, wasVoter, clusterId, peerUrls, met, retiredData } = stored;
-    const knownMembers = stored.knownMembers?.map((one) => ({
-      id: parseIdOrThrow(one.id),
-      incarnation: parseIdOrThrow(one.incarnation),
-    }));
-    const progress = clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), retiredData };
+    const { incarnation, promise, wasVoter, clusterId, epoch, peerUrls, met } = stored;
+    const retiredData = stored.isSuperseded === true ? 'superseded' : stored.retiredData;
+    const knownMembers = stored.knownMembers && parseMembers(stored.knownMembers);
+    const progress =
+      clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), epoch, retiredData };
     const fleet = { ...(peerUrls && { peerUrls }), ...(knownMembers && { knownMembers }), ...progress };
     if (promise === undefined) return { incarnation: parseIdOrThrow(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>
@@ -160,7 +192,7 @@ function parse(text: string): DiscoveryRecord {
   }
 }
 
-function parseIdOrThrow(text: string): bigint {
+export function parseIdOrThrow(text: string): bigint {
   const id = parseId(text);
   if (id === undefined) throw new Error(`invalid ID: ${text}`);
   return id;

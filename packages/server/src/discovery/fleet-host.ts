@@ -10,7 +10,9 @@ export interface SeatedMember {
   /** Whether the member has applied its promotion, and not yet its removal. */
   readonly isVoter: boolean;
   readonly isConnectedToQuorum: boolean;
-  /** Returns the leader and the members from local state. */
+  /** Whether the member has applied the removal of `id`. */
+  hasRemoved(id: bigint): boolean;
+  /** Returns the leader, the members and the epoch from local state. */
   view(): PeerSeatResponse;
   /** Handles a replica's report. Only the leader confirms its response. */
   report(request: PeerSeatRequest): Promise<PeerSeatResponse>;
@@ -36,7 +38,8 @@ export interface FleetHost {
   nextSeat(): Promise<bigint | string>;
   /** Called once the directory of a replica without data durably names its cluster. */
   recorded(): void;
-  started(member: SeatedMember): void;
+  /** Called once the member runs. `seat` is what its directory says about its cluster. */
+  started(member: SeatedMember, seat: KnownCluster | undefined): void;
   /** Fetches the status of the fleet from its leader. Rejects with KvError or StatusError. */
   status(): Promise<FleetStatusResponse>;
 }

@@ -1,27 +1,49 @@
 /**
- * Tells whether two members belong to the same cluster. The cluster ID alone does not: it is
- * derived from the settings, so all stores that started as a standalone member have the same one.
+ * Tells whether two members belong to the same cluster, and to the same history of it. The cluster
+ * ID alone does not: a forced recovery keeps it, and all stores that started as a standalone member
+ * have the same one. docs/internals/fleet.md explains the rules.
  */
 import { formatId, noMember } from '@quorate/base';
-import type { PeerMember } from '@quorate/proto';
-import type { KnownMember, PeerIdentity } from '../peers/peer-transport.ts';
+import { PeerMember } from '@quorate/proto';
+import { memberDefaults } from '../config.ts';
+import { firstEpoch, isEarlierEpoch, unknownEpoch } from '../membership/epoch.ts';
+import { computeMemberId } from '../membership/member-ids.ts';
+import type { PeerIdentity, PeerInfo } from '../peers/peer-transport.ts';
 
 /** A member, and the member list as it knows it. */
-export interface Lineage extends PeerIdentity {
+export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds'> {
   readonly members: readonly Pick<PeerMember, 'id' | 'peerUrls' | 'isLearner' | 'incarnation'>[];
 }
 
 /** What a replica of a fleet knows about its cluster. */
 export interface KnownCluster {
   readonly clusterId: bigint;
-  /** Members that the cluster has had, which tell it from another one with the same ID. */
-  readonly members: readonly KnownMember[];
+  readonly epoch: number;
+  /** The last known members, which tell the cluster from another one with the same ID. */
+  readonly members: readonly PeerMember[];
 }
+
+/** What another member is to this one. */
+export type Standing =
+  /** It has the same history, as far as is known. */
+  | 'peer'
+  /** It belongs to another cluster, or to a fork of which neither side is known to be newer. */
+  | 'foreign'
+  /** It was removed, or its cluster was superseded by this one. */
+  | 'outdated'
+  /** It belongs to a later forced recovery. */
+  | 'successor'
+  /** It has applied the removal of this member. */
+  | 'remover'
+  /** It has a voter that this sole voter would have had to promote. */
+  | 'descendant';
 
 /**
  * The peer URL of a member without a cluster. It is kvd's default, which gives both the same ID.
  */
 export const standalonePeerUrl = 'http://localhost:2380';
+
+const standaloneMemberId = computeMemberId([standalonePeerUrl], memberDefaults.initialClusterToken);
 
 export const foreignMemberMessage = 'found a member of another cluster at a peer address';
 
@@ -30,22 +52,78 @@ export function isForeign(own: Lineage, other: Lineage): boolean {
   if (other.clusterId !== own.clusterId) return true;
   const [ours, theirs] = [incarnationsOf(own), incarnationsOf(other)];
   if ([...ours].some(([id, incarnation]) => (theirs.get(id) ?? incarnation) !== incarnation)) return true;
-  return isUnknownTo(own, other) || isUnknownTo(other, own);
+  if (isUnknownTo(own, other) || isUnknownTo(other, own)) return true;
+  return (hasRemoved(own, other.memberId) || hasRemoved(other, own.memberId)) && !areRelated(own, other);
 }
 
-export function knownMembersOf(members: readonly KnownMember[]): KnownMember[] {
-  return members.flatMap(({ id, incarnation }) => (incarnation === 0n ? [] : { id, incarnation }));
+export function standingOf(own: Lineage, other: Lineage): Standing {
+  if (isForeign(own, other)) return 'foreign';
+  if (!areRelated(own, other)) return 'peer';
+  const { epoch: ours = unknownEpoch } = own;
+  const { epoch: theirs = unknownEpoch } = other;
+  if (isEarlierEpoch(theirs, ours)) return 'outdated';
+  if (isEarlierEpoch(ours, theirs)) return 'successor';
+  const isBehind = other.members.some(({ id }) => hasRemoved(own, id));
+  if (hasRemoved(other, own.memberId)) return isBehind ? 'foreign' : 'remover';
+  if (hasRemoved(own, other.memberId)) return 'outdated';
+  // A member that reports no epoch may belong to the cluster that this one was forced out of.
+  const isComparable = !isBehind && (theirs !== unknownEpoch || ours === firstEpoch);
+  const hasOtherVoter = other.members.some(({ id, isLearner }) => !isLearner && id !== own.memberId);
+  return isComparable && isSoleVoter(own) && hasOtherVoter ? 'descendant' : 'peer';
 }
 
-/** Whether a cluster is the one that once had the `known` members, even if all were replaced. */
+/**
+ * Selects the members that a replica without usable data may follow, given that its cluster has
+ * reached `epoch`. A member at an address that is not listed may be a forced copy, so it can neither
+ * raise the epoch nor disqualify another member.
+ */
+export function currentMembers<Found extends Lineage & { readonly isListed: boolean }>(
+  found: readonly Found[],
+  epoch: number,
+): Found[] {
+  const listed = found.filter(({ isListed }) => isListed);
+  return found.filter((member) => {
+    const { epoch: theirs = unknownEpoch } = member;
+    if (isEarlierEpoch(theirs, epoch) || listed.some((one) => standingOf(one, member) === 'outdated')) return false;
+    // A member that is still catching up does not know its epoch.
+    const listsItself = member.members.some(({ id }) => id === member.memberId);
+    return member.isListed || (listsItself && theirs <= Math.max(epoch, firstEpoch));
+  });
+}
+
+/** Returns the members that are bound to an incarnation, which identifies them in all clusters. */
+export function knownMembersOf(members: readonly PeerMember[]): PeerMember[] {
+  return members
+    .filter(({ incarnation }) => incarnation !== 0n)
+    .map(({ id, incarnation, name, peerUrls, isLearner }) =>
+      PeerMember.create({ id, incarnation, name, peerUrls, isLearner }),
+    );
+}
+
+/** Whether two records of a cluster say the same. */
+export function isSameCluster(one: KnownCluster, other: KnownCluster): boolean {
+  const textOf = ({ clusterId, epoch, members }: KnownCluster): string =>
+    [clusterId, epoch, ...members.flatMap(({ id, name, peerUrls, isLearner }) => [id, name, peerUrls, isLearner])].join(
+      ' ',
+    );
+  return textOf(one) === textOf(other);
+}
+
+/** Whether `cluster` continues the `known` one, even if all of its members were replaced. */
 export function descendsFrom(
-  known: readonly KnownMember[],
-  members: readonly KnownMember[],
+  known: Omit<KnownCluster, 'clusterId'>,
+  cluster: Pick<Lineage, 'members'> & { readonly epoch: number },
   wasRemoved: (id: bigint) => boolean,
 ): boolean {
-  const remains = ({ id, incarnation }: KnownMember): boolean =>
-    members.some((member) => member.id === id && member.incarnation === incarnation);
-  return known.some(remains) || known.every(({ id }) => wasRemoved(id));
+  const remaining = known.members.filter(({ id, incarnation }) =>
+    cluster.members.some((member) => member.id === id && member.incarnation === incarnation),
+  );
+  const removed = known.members.filter(({ id }) => wasRemoved(id));
+  if (known.epoch > cluster.epoch) return false;
+  if (remaining.length + removed.length === known.members.length) return true;
+  if (known.epoch === cluster.epoch) return false;
+  // The survivor of a forced recovery may never have heard of the newest members.
+  return remaining.length > 0 || (known.epoch !== unknownEpoch && removed.some(({ id }) => id !== standaloneMemberId));
 }
 
 /** Whether the member is the only voter, and so needs no other member to serve. */
@@ -71,6 +149,24 @@ export function describeMember({ url, clusterId }: Lineage & { readonly url: str
 /** A standalone member has never had a peer, so its own cluster could not have removed it. */
 function isUnknownTo(one: Lineage, { members }: Lineage): boolean {
   return isStandalone(one) && members.length > 0 && !members.some(({ id }) => id === one.memberId);
+}
+
+function hasRemoved({ removedIds }: Lineage, id: bigint): boolean {
+  return removedIds?.includes(id) === true;
+}
+
+/** Whether both have had the same member. The ID of a standalone member alone shows nothing. */
+function areRelated(one: Lineage, other: Lineage): boolean {
+  const idsOf = ({ memberId, members, removedIds = [] }: Lineage): bigint[] => [
+    memberId,
+    ...members.map(({ id }) => id),
+    ...removedIds,
+  ];
+  const [ids, incarnations] = [new Set(idsOf(one)), incarnationsOf(one)];
+  return (
+    idsOf(other).some((id) => id !== standaloneMemberId && ids.has(id)) ||
+    [...incarnationsOf(other)].some(([id, incarnation]) => incarnations.get(id) === incarnation)
+  );
 }
 
 function incarnationsOf({ memberId, incarnation, members }: Lineage): Map<bigint, bigint> {

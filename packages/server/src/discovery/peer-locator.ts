@@ -4,15 +4,17 @@
  */
 import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
+import { isEarlierEpoch, unknownEpoch } from '../membership/epoch.ts';
 import { twoClustersAdvice } from '../peers/peer-server.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
 import { ownUrlsOf } from './discover.ts';
-import { describeMember, foreignMemberMessage, isForeign, type Lineage } from './lineage.ts';
+import { describeMember, foreignMemberMessage, type Lineage, type Standing, standingOf } from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
 import { isUnexpectedlyAlone } from './start-settings.ts';
 
 export interface PeerLocatorOptions extends AbsenceTrackerOptions {
+  readonly admission: { readonly epoch: number };
   /** Stops the member if it must not serve next to the `running` members. */
   readonly checkNeighbors: (own: Lineage, running: readonly FoundReplica[]) => void;
 }
@@ -23,6 +25,10 @@ const searchBackoff: Backoff = { initialMs: 500, maxMs: 5_000 };
 const intervalMs = 10_000;
 /** Interval while a second cluster could appear, which limits how long both serve. */
 const aloneIntervalMs = 1_000;
+
+const supersededAdvice =
+  'a replica of a fleet stops serving that cluster once it finds this one in its cluster.join. Stop any other such member, ' +
+  'and keep its data directory. If this is a copy, remove the addresses of the original from its settings';
 
 export class PeerLocator {
   readonly #options: PeerLocatorOptions;
@@ -41,6 +47,11 @@ export class PeerLocator {
     this.#problems = problems;
     this.#searchedAtMs = clock.nowMs();
     options.consensus.onTick(() => this.#tick());
+  }
+
+  /** The epoch of this member's cluster, or 0 if it does not know it yet. */
+  get epoch(): number {
+    return this.#options.admission.epoch;
   }
 
   /** Polls the addresses once, and resolves with the members of this cluster that responded. */
@@ -79,15 +90,29 @@ export class PeerLocator {
     const lineage = this.#lineage();
     this.#options.checkNeighbors(lineage, running);
     if (live.stopping) return [];
-    const foreign = running.filter((member) => isForeign(lineage, member));
-    this.#reportForeign(foreign);
-    const found = running.filter((member) => !foreign.includes(member) && member.memberId !== memberId);
+    const standings = running.map((member) => standingOf(lineage, member));
+    const those = (...wanted: Standing[]): FoundReplica[] => running.filter((_, i) => wanted.includes(standings[i]!));
+    this.#reportForeign(those('foreign', 'successor'));
+    this.#reportSuperseded(those('outdated').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(epoch, this.epoch)));
+    const found = those('peer', 'remover').filter((member) => member.memberId !== memberId);
     for (const member of found) peers.found?.(member.memberId, member.url);
     return found;
   }
 
   #lineage(): Lineage {
-    return { ...this.#identity, members: this.#options.live.state.members.records() };
+    const { members } = this.#options.live.state;
+    return { ...this.#identity, members: members.records(), removedIds: members.removedIds(), epoch: this.epoch };
+  }
+
+  #reportSuperseded([member]: readonly FoundReplica[]): void {
+    this.#problems.report(
+      'superseded cluster',
+      member && {
+        level: 'error',
+        message: 'found a member of the cluster that a forced recovery of this one has superseded',
+        facts: { member: describeMember(member), advice: supersededAdvice },
+      },
+    );
   }
 
   #reportForeign(foreign: readonly FoundReplica[]): void {

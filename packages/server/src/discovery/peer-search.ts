@@ -16,7 +16,14 @@ export interface FoundMember extends Lineage {
 }
 
 /** A running member, and the URL at which it responded. */
-export type FoundReplica = RemoteInfo & { readonly url: string };
+export interface FoundReplica extends RemoteInfo {
+  readonly url: string;
+  /**
+   * Whether the settings or the cluster name that URL, directly or through a client of the cluster.
+   * Otherwise it is known only because some process has called.
+   */
+  readonly isListed: boolean;
+}
 
 /** Result of one polling round. */
 export interface SearchResult {
@@ -33,6 +40,10 @@ export interface PeerSearchOptions {
   readonly own: BootstrapPeer;
   readonly peers: Pick<DiscoveryPeers, 'probe'>;
   readonly findPeers: Runtime['findPeers'];
+}
+
+interface Addressed {
+  readonly peerUrls: readonly string[];
 }
 
 /** Time to wait for the response from one address. */
@@ -56,11 +67,12 @@ export class PeerSearch {
     for (const url of urls) if (this.#callers.size < callersMax && URL.canParse(url)) this.#callers.add(url);
   }
 
-  /** Polls every known address once, including those of the members in `known`. */
-  async look(known: readonly { readonly peerUrls: readonly string[] }[]): Promise<SearchResult> {
+  /** Polls every address once, including those of the `known` members and of those it has `met`. */
+  async look(known: readonly Addressed[], met: readonly Addressed[] = []): Promise<SearchResult> {
     const blockers: string[] = [];
     const listed = await this.#listed(blockers);
-    const first = [...new Set([...listed, ...this.#callers, ...known.flatMap(({ peerUrls }) => peerUrls)])];
+    const named = [...listed, ...known.flatMap(({ peerUrls }) => peerUrls)];
+    const first = [...new Set([...listed, ...this.#callers, ...met.flatMap(({ peerUrls }) => peerUrls), ...named])];
     const failures = new Map<string, string>();
     const responses = await this.#probeAll(first, failures);
     const given = [...responses.values()].flatMap((response) =>
@@ -73,7 +85,8 @@ export class PeerSearch {
     for (const url of listed) {
       if (!responses.has(url) && !this.#own.has(url)) blockers.push(`cannot reach ${url}: ${failures.get(url)}`);
     }
-    return { ...this.#sort(responses, blockers), blockers };
+    const vouched = new Set([...named, ...named.flatMap((url) => votersNamedBy(responses.get(url)))]);
+    return { ...this.#sort(responses, vouched, blockers), blockers };
   }
 
   async #listed(blockers: string[]): Promise<readonly string[]> {
@@ -102,12 +115,16 @@ export class PeerSearch {
     return new Map(responses.flat());
   }
 
-  #sort(responses: ReadonlyMap<string, DiscoveryResponse>, blockers: string[]): Omit<SearchResult, 'blockers'> {
+  #sort(
+    responses: ReadonlyMap<string, DiscoveryResponse>,
+    listed: ReadonlySet<string>,
+    blockers: string[],
+  ): Omit<SearchResult, 'blockers'> {
     const running: FoundReplica[] = [];
     const starting: SearchResult['starting'][number][] = [];
     const others = new Map<bigint, BootstrapState>();
     for (const [url, response] of responses) {
-      if (response.at === 'running') running.push({ ...response.info, url });
+      if (response.at === 'running') running.push({ ...response.info, url, isListed: listed.has(url) });
       else if (response.at === 'starting') {
         starting.push({ ...response.member, url, leader: noMember });
         blockers.push(`the member at ${url} is starting`);
@@ -123,6 +140,10 @@ export class PeerSearch {
     }
     return { running, starting, others: [...others.values()] };
   }
+}
+
+function votersNamedBy(response: DiscoveryResponse | undefined): readonly string[] {
+  return response?.at === 'forming' && response.state.clusterId !== 0n ? response.state.knownUrls : [];
 }
 
 function messageOf(error: unknown): string {

@@ -82,7 +82,11 @@ export class SeatKeeper implements SeatedMember {
   view(): PeerSeatResponse {
     const { leadership, live } = this.#options;
     const members = live.isServing ? live.state.members.records().map((member) => PeerMember.create(member)) : [];
-    return PeerSeatResponse.create({ leader: leadership.leader, members });
+    return PeerSeatResponse.create({ leader: leadership.leader, members, epoch: this.#locator.epoch });
+  }
+
+  hasRemoved(id: bigint): boolean {
+    return this.#options.live.current?.members.wasRemoved(id) === true;
   }
 
   search(): Promise<readonly FoundReplica[]> {
@@ -96,7 +100,7 @@ export class SeatKeeper implements SeatedMember {
     if (!leadership.isLeader) return this.view();
     if (!this.#isOwn(request)) {
       await caughtUp(reads);
-      if (!this.#isOwn(request)) return PeerSeatResponse.create({ isForeign: true });
+      if (!this.#isOwn(request)) return PeerSeatResponse.create({ isForeign: true, epoch: this.#locator.epoch });
     }
     this.#record(request);
     // Of two voters that begin to leave together, only the second must wait for the other.
@@ -117,9 +121,10 @@ export class SeatKeeper implements SeatedMember {
     return { ...this.view(), ...status, confirmed: true, serving: serving.map(({ id }) => id) };
   }
 
-  #isOwn({ knownMembers }: PeerSeatRequest): boolean {
+  #isOwn({ knownMembers, epoch }: PeerSeatRequest): boolean {
     const { members } = this.#options.live.state;
-    return descendsFrom(knownMembers, members.records(), (id) => members.wasRemoved(id));
+    const cluster = { members: members.records(), epoch: this.#locator.epoch };
+    return descendsFrom({ members: knownMembers, epoch }, cluster, (id) => members.wasRemoved(id));
   }
 
   #statusFor({ listsReplicas }: PeerSeatRequest): Pick<PeerSeatResponse, 'status' | 'replicaCount' | 'hasAllReports'> {

@@ -44,7 +44,7 @@ test('leave() waits for the removal of a learner whose member is still starting'
   const opening = openReplica(clock, members, async ({ prepare, host, stop }) => {
     const found = { clusterId: 7n, memberId: voter.id, url: voter.peerUrls[0], leader: voter.id, members };
     await prepare({ disk: new MemoryDisk() } as unknown as Runtime);
-    host.found([found as unknown as FoundReplica], own, { clusterId: 7n, members: [] });
+    host.found([found as unknown as FoundReplica], own, { clusterId: 7n, epoch: 0, members: [] });
     host.recorded();
     return unlessAborted(new Promise<never>(() => {}), stop);
   });

@@ -5,41 +5,54 @@
  * Calls go to the replica's own member while that is a voter, and otherwise to another voter's peer
  * port.
  */
-import { backoffDelayMs, Deferred, type Logger, type Meter, noMember, type Random, unlessAborted } from '@quorate/base';
+import {
+  backoffDelayMs,
+  Deferred,
+  type Logger,
+  type Meter,
+  noMember,
+  type Random,
+  type Timer,
+  unlessAborted,
+} from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   type FleetStatusResponse,
   KvError,
   kvService,
-  PeerMember,
   PeerSeatRequest,
   type PeerSeatResponse,
   RangeRequest,
   Status,
 } from '@quorate/proto';
 import { type ServiceMethod, StatusError } from '@quorate/rpc';
+import { type DataFault, dataFaultOf } from '../common/data-faults.ts';
 import { type FleetSettings, type MemberConfig, requestTimeoutMs } from '../config.ts';
 import { ownPeerOf, ownUrlsOf } from '../discovery/discover.ts';
 import type { FleetHost } from '../discovery/fleet-host.ts';
-import { knownMembersOf } from '../discovery/lineage.ts';
 import { reportIntervalMs } from '../discovery/seat-keeper.ts';
-import type { KnownMember } from '../peers/peer-transport.ts';
+import { isEarlierEpoch } from '../membership/epoch.ts';
 import { failingChannel, MovableChannel } from '../replica/movable-channel.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from '../replica/replica.ts';
 import type { Runtime } from '../runtime.ts';
 import { walDirectory } from '../start/bootstrap.ts';
-import { retire } from '../start/retirement.ts';
+import { keptSuffixes, retire } from '../start/retirement.ts';
+import { recoverSeat } from '../start/seat-file.ts';
 import { Departure } from './departure.ts';
 import { FleetMonitor } from './fleet-monitor.ts';
-import { foreignReason, LeaderFinder, unmanagedReason } from './leader-finder.ts';
+import { foreignReason, LeaderFinder, supersededReason, unmanagedReason } from './leader-finder.ts';
 import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
+import { healingAdvice, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
 import {
   holdsNoSeat,
   identityIn,
   initialState,
+  isCurrent,
+  knownCluster,
+  mayUseData,
   memberIn,
   next,
   type Phase,
@@ -48,6 +61,7 @@ import {
   seatIn,
   voterIn,
 } from './replica-state.ts';
+import { SeatRecorder } from './seat-recorder.ts';
 import { unavailable, VoterChannel } from './voter-channel.ts';
 
 /** What a member needs from the replica that starts it. */
@@ -59,6 +73,8 @@ export interface FleetMemberContext {
   readonly host: FleetHost;
   /** Replaces Runtime.onRejected. */
   readonly onRejected: () => void;
+  /** Replaces Runtime.onFatal. */
+  readonly onFatal: (error: unknown) => void;
   /** Additional methods for the peer port. */
   readonly peerMethods: readonly ServiceMethod[];
   readonly health: ReplicaHealth;
@@ -92,6 +108,8 @@ export interface FleetReplicaOptions extends OpeningGateOptions {
 const reportBackoff = { initialMs: 100, maxMs: reportIntervalMs };
 /** Failed reports after which a member also searches the addresses in `join`. */
 const failuresBeforeSearch = 4;
+/** Limits the description of another replica's fault, which gets logged. */
+const faultLengthMax = 300;
 
 const noVoterHere = failingChannel(() => unavailable('this replica is not a voter', '', false));
 
@@ -106,10 +124,13 @@ export class FleetReplica implements Replica {
   readonly #monitor: FleetMonitor;
   readonly #departure: Departure;
   readonly #startedMs: number;
+  readonly #seat: SeatRecorder;
   readonly #closed = new AbortController();
   #state: ReplicaState = initialState;
   /** Stops the current member, or its startup. */
   #stopMember = new AbortController();
+  /** Limits the phases `halting` and `quarantined`. */
+  #healingTimer: Timer | undefined;
   /** The runtime of the latest member. Set before the first event. */
   #runtime!: Runtime;
   #running: Promise<void> = Promise.resolve();
@@ -141,6 +162,7 @@ export class FleetReplica implements Replica {
     this.#remote = new VoterChannel(openChannel, random);
     this.#finder = new LeaderFinder(openChannel);
     this.#opening = new Opening(options, this.#closed.signal);
+    this.#seat = new SeatRecorder(options.logger);
     this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
     this.#departure = new Departure(clock);
     this.#startedMs = clock.nowMs();
@@ -173,6 +195,7 @@ export class FleetReplica implements Replica {
   async close(): Promise<void> {
     this.#closed.abort(closedError());
     this.#stopMember.abort(closedError());
+    this.#healingTimer?.cancel();
     this.#wakeup.resolve();
     this.#departure.abort(closedError());
     this.#remote.close();
@@ -192,17 +215,34 @@ export class FleetReplica implements Replica {
 
   /** The only place where the state changes. */
   #dispatch(event: ReplicaEvent): void {
+    const before = this.#state.phase;
     this.#state = next(this.#state, event);
+    const { phase } = this.#state;
     this.#route();
-    if (this.#state.phase.at === 'retiring') this.#stopMember.abort(new Error('the member was removed'));
+    if (this.#closed.signal.aborted) return;
+    if (phase.at !== before.at) this.#enter(phase);
+    const identity = memberIn(phase)?.identity;
+    if (identity !== undefined) this.#seat.update(this.#runtime.disk, { ...identity, ...knownCluster(this.#state) });
+  }
+
+  #enter(phase: Phase): void {
+    this.#healingTimer?.cancel();
+    if (phase.at === 'halting' || phase.at === 'retiring') this.#stopMember.abort(new Error('the member must stop'));
+    if (phase.at !== 'halting' && phase.at !== 'quarantined') return;
+    if (phase.fault.kind === 'superseded') this.#remote.update(this.#clusterId, []);
+    this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(phase.fault)));
   }
 
   async #runMembers(): Promise<void> {
-    const context = this.#memberContext();
     while (!this.#closed.signal.aborted) {
       this.#stopMember = new AbortController();
-      await this.#runMember({ ...context, stop: this.#stopMember.signal });
+      try {
+        await this.#runMember(this.#memberContext(this.#stopMember.signal));
+      } finally {
+        await this.#seat.settled();
+      }
       const { phase } = this.#state;
+      if (phase.at === 'halting') await this.#seat.mark(this.#runtime.disk, phase.fault);
       if (phase.at === 'retiring') await this.#retire(phase);
     }
   }
@@ -215,7 +255,10 @@ export class FleetReplica implements Replica {
     try {
       published = await this.#options.startMember(context);
     } catch (error) {
-      if (error !== stop.reason) throw error;
+      if (error === stop.reason) return;
+      const fault = dataFaultOf(error);
+      if (fault === undefined || !(stop.aborted || mayUseData(this.#state.phase))) throw error;
+      this.#dispatch({ type: 'faulted', fault });
       return;
     }
     this.#dispatch({ type: 'published', published });
@@ -225,25 +268,59 @@ export class FleetReplica implements Replica {
     await published.close();
   }
 
-  async #retire({ data }: Extract<Phase, { at: 'retiring' }>): Promise<void> {
-    const { config, logger } = this.#options;
-    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
-    await retire(this.#runtime, walDirectory, { clusterId: this.#clusterId, retiredData: data, peerUrls });
-    logger.info('gave up the seat; continuing as a client', {
-      data: data === 'delete' ? 'deleted' : 'kept in db.replaced and wal.replaced',
+  /** Takes the place of a member's startup. Rejects with the reason of `stop` when it is over. */
+  async #quarantine(fault: DataFault, stop: AbortSignal): Promise<never> {
+    const { notices, onWait } = this.#options;
+    const seat = await recoverSeat(this.#runtime.disk, walDirectory);
+    if (seat === undefined) throw unhealedError(fault);
+    const reason = fault.error.message;
+    notices.warn('the data of this replica must not serve; it is set aside once a quorum can do without it', {
+      reason,
     });
+    onWait?.(`${reason}; ${healingAdvice}`);
+    this.#dispatch({ type: 'halted', seat });
+    return searchUntilStopped(this.#runtime, this.#state.cluster, stop, (members) => {
+      this.#finder.sighted(members);
+      this.#wakeup.resolve();
+    });
+  }
+
+  async #retire({ data }: Extract<Phase, { at: 'retiring' }>): Promise<void> {
+    const { config, logger, notices } = this.#options;
+    const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
+    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
+    await retire(this.#runtime, walDirectory, { clusterId, epoch, knownMembers, retiredData: data, peerUrls });
+    const suffix = keptSuffixes[data];
+    const facts = { data: suffix === undefined ? 'deleted' : `kept in db${suffix} and wal${suffix}` };
+    if (data !== 'superseded') logger.info('gave up the seat; continuing as a client', facts);
+    else
+      notices.warn(
+        'left a superseded cluster for the current one, which lacks any writes that only this data has',
+        facts,
+      );
     this.#dispatch({ type: 'retired' });
     this.#departure.hasNoSeat();
   }
 
-  #memberContext(): Omit<FleetMemberContext, 'stop'> {
+  #memberContext(stop: AbortSignal): FleetMemberContext {
     return {
+      stop,
       prepare: async (runtime) => {
         this.#runtime = runtime;
+        const { phase } = this.#state;
+        if (phase.at === 'halting') await this.#quarantine(phase.fault, stop);
       },
       host: this.#host(),
-      // A peer's rejection only prompts a report: the leader has the last word.
-      onRejected: () => this.#wakeup.resolve(),
+      // A peer's rejection only prompts a search and a report, because the peer may be a forced copy.
+      onRejected: () => {
+        memberIn(this.#state.phase)?.search().catch(this.#options.onFatal);
+        this.#wakeup.resolve();
+      },
+      onFatal: (error) => {
+        const fault = dataFaultOf(error);
+        if (fault === undefined) this.#options.onFatal(error);
+        else this.#dispatch({ type: 'faulted', fault });
+      },
       peerMethods: peerMethodsOf({
         channel: this.#local,
         clusterId: () => this.#clusterId,
@@ -275,7 +352,8 @@ export class FleetReplica implements Replica {
         const { phase } = this.#state;
         if (phase.at === 'seatless' && !phase.isRecorded) report({ type: 'recorded' });
       },
-      started: (member) => report({ type: 'started', own: ownPeerOf(config, member.identity.incarnation), member }),
+      started: (member, seat) =>
+        report({ type: 'started', own: ownPeerOf(config, member.identity.incarnation), member, seat }),
       status: () => this.#fetchStatus(),
     };
   }
@@ -283,7 +361,18 @@ export class FleetReplica implements Replica {
   #respondTo(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined {
     const member = memberIn(this.#state.phase);
     const responder = member?.identity.memberId ?? noMember;
-    return member?.report(request).then((response) => ({ ...response, responder, leaving: this.#departure.hasBegun }));
+    return member?.report(request).then((response) => {
+      if (response.confirmed) this.#warnOfFault(request, response);
+      return { ...response, responder, leaving: this.#departure.hasBegun };
+    });
+  }
+
+  /** Reports on the leader that another replica is about to set its data aside. */
+  #warnOfFault({ fault, replica, memberId, epoch }: PeerSeatRequest, response: PeerSeatResponse): void {
+    const isSuperseded = memberId !== noMember && isEarlierEpoch(epoch, response.epoch);
+    const text = isSuperseded ? `${replica?.name}: superseded` : fault;
+    if (text === '') return;
+    this.#options.notices.warn('a replica is setting its data aside', { replica: text.slice(0, faultLengthMax) });
   }
 
   async #read(): Promise<void> {
@@ -299,7 +388,7 @@ export class FleetReplica implements Replica {
     const member = memberIn(this.#state.phase);
     // A finder of its own keeps a failure here from interrupting the replica's reports.
     const finder = new LeaderFinder(this.#options.openChannel);
-    const request = PeerSeatRequest.create({ listsReplicas: true });
+    const request = PeerSeatRequest.create({ listsReplicas: true, epoch: knownCluster(this.#state).epoch });
     const response = await finder.report(request, this.#clusterId, member, this.#closed.signal);
     finder.close();
     if (typeof response === 'string' && response !== unmanagedReason) throw new KvError('noLeader');
@@ -314,7 +403,7 @@ export class FleetReplica implements Replica {
     const { clock } = this.#options;
     for (let failures = 0; !this.#closed.signal.aborted; ) {
       this.#wakeup = new Deferred();
-      const isConfirmed = this.#clusterId !== 0n && (await this.#report());
+      const isConfirmed = this.#clusterId !== 0n && this.#state.phase.at !== 'halting' && (await this.#report());
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) {
@@ -341,15 +430,18 @@ export class FleetReplica implements Replica {
   async #report(): Promise<boolean> {
     const { phase } = this.#state;
     const { voters } = this.#options.settings;
+    const { epoch, members } = knownCluster(this.#state);
     const request = PeerSeatRequest.create({
       ...identityIn(phase),
       voters,
       leaving: this.#departure.hasBegun,
       uptimeMs: Math.floor(this.#options.clock.nowMs() - this.#startedMs),
-      knownMembers: this.#knownMembers().map((known) => PeerMember.create(known)),
+      knownMembers: [...members],
+      epoch,
+      fault: phase.at === 'quarantined' ? `${this.#options.config.name}: ${phase.fault.kind}` : '',
     });
     const response = await this.#finder.report(request, this.#clusterId, memberIn(phase), this.#closed.signal);
-    if (this.#closed.signal.aborted) return false;
+    if (this.#closed.signal.aborted || !isCurrent(this.#state.phase, phase)) return false;
     this.#monitor.update(typeof response === 'string' ? undefined : response);
     if (typeof response === 'string') this.#unconfirmed(response);
     else this.#confirmed(response, request, phase);
@@ -357,14 +449,10 @@ export class FleetReplica implements Replica {
     return typeof response !== 'string';
   }
 
-  #knownMembers(): readonly KnownMember[] {
-    const { phase, isConfirmed, cluster } = this.#state;
-    return isConfirmed || phase.at !== 'member' ? cluster.members : knownMembersOf(phase.member.view().members);
-  }
-
   #unconfirmed(reason: string): void {
-    if (reason === foreignReason) this.#remote.update(this.#clusterId, []);
+    if (reason === foreignReason || reason === supersededReason) this.#remote.update(this.#clusterId, []);
     this.#dispatch({ type: 'unconfirmed' });
+    if (this.#state.phase.at === 'quarantined') return;
     this.#opening.gate.lostLeader();
     this.#announceSeat(reason);
     if (reason !== unmanagedReason || this.#state.phase.at !== 'member') return;
@@ -377,6 +465,7 @@ export class FleetReplica implements Replica {
     this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
     this.#dispatch({ type: 'confirmed', sentIn, response, nowMs: this.#options.clock.nowMs() });
     const { phase } = this.#state;
+    if (sentIn.at === 'quarantined') this.#options.onWait?.(undefined);
     if (request.replica === undefined || request.replica.incarnation !== identityIn(phase).replica?.incarnation) return;
     const seat = seatIn(sentIn, members);
     if (sentIn.at === 'seatless') this.#announceSeat(this.#departure.hasBegun ? noMember : (seat?.id ?? noMember));

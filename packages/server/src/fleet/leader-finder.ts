@@ -5,6 +5,7 @@ import type { Channel } from '@quorate/client/internal';
 import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
 import type { SeatedMember } from '../discovery/fleet-host.ts';
 import type { FoundReplica } from '../discovery/peer-search.ts';
+import { isEarlierEpoch } from '../membership/epoch.ts';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 
 /** Time to wait for one member before asking the next. */
@@ -15,6 +16,9 @@ export const unmanagedReason: string =
 
 export const foreignReason: string =
   'the replica belongs to another cluster than the one that it found. To join that one, start it with an empty data directory';
+
+export const supersededReason: string =
+  'the only leader that responded was removed, or belongs to a cluster that a forced recovery has superseded';
 
 export class LeaderFinder {
   readonly #open: OpenPeerChannel;
@@ -66,6 +70,11 @@ export class LeaderFinder {
       try {
         const isLocal = target.id === local?.identity.memberId;
         const response = await (isLocal ? local.report(request) : this.#send(target, request, clusterId, signal));
+        const isRemoved = response.confirmed && local?.hasRemoved(response.leader) === true;
+        if (isRemoved || isEarlierEpoch(response.epoch, request.epoch)) {
+          if (target.id === response.leader || response.isForeign) reason = supersededReason;
+          continue;
+        }
         if (response.isForeign) reason = foreignReason;
         if (response.confirmed) {
           this.#members.clear();

@@ -4,11 +4,14 @@
  */
 import { invariant, type MemberId, noMember, unreachable } from '@quorate/base';
 import type { BootstrapPeer, PeerMember, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
+import type { DataFault } from '../common/data-faults.ts';
 import type { RetiredData } from '../discovery/discovery-file.ts';
 import type { SeatedMember } from '../discovery/fleet-host.ts';
 import { type KnownCluster, knownMembersOf } from '../discovery/lineage.ts';
 import { sharesAddress } from '../discovery/seat-rules.ts';
+import { isEarlierEpoch, unknownEpoch } from '../membership/epoch.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { SeatRecord } from '../start/seat-file.ts';
 
 export type Phase =
   /** It recovers its directory, or searches for its cluster. */
@@ -32,6 +35,10 @@ export type Phase =
       /** When the leader last confirmed that the member has its seat. */
       readonly seatedAtMs: number;
     }
+  /** Its data must not serve, and its member is being stopped. */
+  | { readonly at: 'halting'; readonly fault: DataFault }
+  /** It runs no member, and asks whether its cluster has a quorum without it. */
+  | { readonly at: 'quarantined'; readonly fault: DataFault }
   /** A quorum has confirmed that the cluster does not need its data, which is being cleared. */
   | { readonly at: 'retiring'; readonly data: RetiredData };
 
@@ -48,10 +55,19 @@ export interface ReplicaState {
 export type ReplicaEvent =
   | { readonly type: 'found'; readonly own: BootstrapPeer; readonly cluster: KnownCluster }
   | { readonly type: 'recorded' }
-  | { readonly type: 'started'; readonly own: BootstrapPeer; readonly member: SeatedMember }
+  /** `seat` is what the member's directory says about its cluster. */
+  | {
+      readonly type: 'started';
+      readonly own: BootstrapPeer;
+      readonly member: SeatedMember;
+      readonly seat: KnownCluster | undefined;
+    }
   | { readonly type: 'published'; readonly published: Replica }
   | ConfirmedReport
   | { readonly type: 'unconfirmed' }
+  | { readonly type: 'faulted'; readonly fault: DataFault }
+  /** The member has stopped, and `seat` is what its directory says about its cluster. */
+  | { readonly type: 'halted'; readonly seat: SeatRecord }
   | { readonly type: 'retired' };
 
 /** A report that the leader has confirmed with a quorum. */
@@ -65,7 +81,7 @@ export interface ConfirmedReport {
 
 export const initialState: ReplicaState = {
   phase: { at: 'starting' },
-  cluster: { clusterId: 0n, members: [] },
+  cluster: { clusterId: 0n, epoch: unknownEpoch, members: [] },
   isConfirmed: false,
   leader: noMember,
 };
@@ -81,31 +97,72 @@ export function next(state: ReplicaState, event: ReplicaEvent): ReplicaState {
       invariant(phase.at === 'starting' || phase.at === 'seatless', 'a replica with data ran discovery', {});
       const seatless = { at: 'seatless', own: event.own, isRecorded: false, isListed: false } as const;
       const cluster = state.isConfirmed ? state.cluster : event.cluster;
-      return { ...state, cluster, phase: phase.at === 'seatless' ? phase : seatless };
+      return { ...state, cluster, phase: phase.at === 'seatless' && phase.own === event.own ? phase : seatless };
     }
     case 'recorded':
       return phase.at === 'seatless' ? { ...state, phase: { ...phase, isRecorded: true } } : state;
     case 'started': {
-      const { own, member } = event;
-      const cluster = { ...state.cluster, clusterId: member.identity.clusterId };
+      if (phase.at === 'halting') return state;
+      const { own, member, seat } = event;
+      const { epoch, members } = state.isConfirmed ? state.cluster : (seat ?? state.cluster);
+      const cluster = { clusterId: member.identity.clusterId, epoch, members };
       const seatedAtMs = Number.NEGATIVE_INFINITY;
       return { ...state, cluster, phase: { at: 'member', own, member, published: undefined, seatedAtMs } };
     }
     case 'published':
       return phase.at === 'member' ? { ...state, phase: { ...phase, published: event.published } } : state;
     case 'confirmed': {
-      const { leader, members } = event.response;
-      const cluster = { ...state.cluster, members: knownMembersOf(members) };
+      if (!isCurrent(phase, event.sentIn)) return state;
+      const { leader, members, epoch } = event.response;
+      const cluster = {
+        ...state.cluster,
+        epoch: Math.max(epoch, state.cluster.epoch),
+        members: knownMembersOf(members),
+      };
       return { phase: afterConfirmation(state, event), cluster, isConfirmed: true, leader };
     }
     case 'unconfirmed':
       return { ...state, leader: noMember };
+    case 'faulted':
+      return mayUseData(phase) ? { ...state, phase: { at: 'halting', fault: event.fault }, leader: noMember } : state;
+    case 'halted': {
+      invariant(phase.at === 'halting', 'a member halted without a fault', {});
+      const { clusterId, epoch, members, fault: recorded } = event.seat;
+      const fault = { ...phase.fault, kind: recorded?.kind ?? phase.fault.kind };
+      const quarantined = { ...state, phase: { at: 'quarantined', fault } } as const;
+      if (state.isConfirmed && fault.kind !== 'superseded') return quarantined;
+      return { ...quarantined, cluster: { clusterId, epoch, members }, isConfirmed: false };
+    }
     case 'retired':
       invariant(phase.at === 'retiring', 'a replica cleared its data without a confirmation', {});
       return { ...state, phase: { at: 'starting' } };
     default:
       return unreachable(event);
   }
+}
+
+/** Whether a response to a report that was sent in the phase `sentIn` still counts in `phase`. */
+export function isCurrent(phase: Phase, sentIn: Phase): boolean {
+  // An earlier response may have counted this replica's vote, or come from a superseded cluster.
+  return phase.at === 'quarantined' ? sentIn === phase : mayUseData(phase) && mayUseData(sentIn);
+}
+
+/** Whether the replica may still use its data in `phase`. */
+export function mayUseData({ at }: Phase): boolean {
+  return at === 'starting' || at === 'seatless' || at === 'member';
+}
+
+/** Returns the cluster that a leader must continue in order to confirm the replica's reports. */
+export function knownCluster({ phase, cluster, isConfirmed }: ReplicaState): KnownCluster {
+  if (phase.at !== 'member') return cluster;
+  const { members, epoch } = phase.member.view();
+  // The list of a learner that is still catching up is older than the one that it was seated with.
+  const isOwnListBest = !isConfirmed && (epoch !== unknownEpoch || cluster.members.length === 0);
+  return {
+    ...cluster,
+    epoch: Math.max(epoch, cluster.epoch),
+    members: isOwnListBest ? knownMembersOf(members) : cluster.members,
+  };
 }
 
 /** Returns the member that runs in `phase`, if any. */
@@ -141,12 +198,18 @@ export function holdsNoSeat(phase: Phase): boolean {
   return phase.at === 'starting' || (phase.at === 'seatless' && !phase.isListed);
 }
 
-function afterConfirmation({ phase }: ReplicaState, { sentIn, response, nowMs }: ConfirmedReport): Phase {
+function afterConfirmation(state: ReplicaState, { sentIn, response, nowMs }: ConfirmedReport): Phase {
+  const { phase } = state;
+  const isRecovered = isEarlierEpoch(knownCluster(state).epoch, response.epoch);
+  if (phase.at === 'quarantined') {
+    return { at: 'retiring', data: isRecovered || phase.fault.kind === 'superseded' ? 'superseded' : 'keep' };
+  }
   const seat = seatIn(phase, response.members);
   if (phase.at === 'seatless' && sentIn.at === 'seatless' && sentIn.own === phase.own) {
     return { ...phase, isListed: seat !== undefined };
   }
   if (phase.at !== 'member' || memberIn(sentIn) !== phase.member) return phase;
   if (seat?.id === phase.member.identity.memberId) return { ...phase, seatedAtMs: nowMs };
+  if (isRecovered) return { at: 'retiring', data: 'superseded' };
   return { at: 'retiring', data: nowMs - phase.seatedAtMs < handoverMs ? 'delete' : 'keep' };
 }

@@ -14,6 +14,7 @@ import { type Clock, formatId, type Logger, type MemberId, type Timer } from '@q
 import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import { PeerRejection, type PeerSender } from '../peers/peer-transport.ts';
+import { epochOf, isEarlierEpoch, unknownEpoch } from './epoch.ts';
 
 export interface PeerAdmissionOptions {
   readonly memberId: MemberId;
@@ -49,16 +50,23 @@ export class PeerAdmission {
   /** Runs from this member's own removal until it exits. */
   #confirmationTimer: Timer | undefined;
   #isRejected = false;
+  #epoch = unknownEpoch;
 
   constructor(options: PeerAdmissionOptions) {
     this.#options = options;
   }
 
+  /** The epoch of the cluster. It is known once this member has applied its own addition. */
+  get epoch(): number {
+    return this.#epoch;
+  }
+
   /** Returns the reason to reject a peer, or undefined to accept it. */
-  rejectionOf({ from, incarnation, program = '' }: PeerSender): PeerRejection | undefined {
+  rejectionOf({ from, incarnation, program = '', epoch = unknownEpoch }: PeerSender): PeerRejection | undefined {
     const members = this.#options.members();
     if (members === undefined) return undefined;
-    if (this.#durablyRemoved.has(from)) return PeerRejection.removed;
+    // A superseded cluster may have added members that this one has never heard of.
+    if (this.#durablyRemoved.has(from) || isEarlierEpoch(epoch, this.#epoch)) return PeerRejection.removed;
     const known = members.incarnationOf(from);
     if (known !== 0n && known !== incarnation) return PeerRejection.otherIncarnation;
     return isAtLeast(program, members.neededVersion) ? undefined : `needs kvd ${members.neededVersion} or later`;
@@ -91,6 +99,8 @@ export class PeerAdmission {
    */
   membersChanged(): void {
     const { memberId, incarnation, clock, logger } = this.#options;
+    const members = this.#options.members();
+    if (members?.has(memberId) === true) this.#epoch = epochOf(members.removedIds());
     const rejection = this.rejectionOf({ from: memberId, incarnation });
     if (rejection === PeerRejection.otherIncarnation) {
       logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });

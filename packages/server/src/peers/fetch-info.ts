@@ -29,13 +29,16 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
     const { program, formingUrls = [], timeoutMs } = options;
     const request = InfoRequest.create({ hello: Hello.create({ program }), formingUrls: [...formingUrls] });
     const response = InfoResponse.decode(await connection.unary(path, InfoRequest.encode(request), timeoutMs));
-    const { hello, members, leader, appliedIndex, neededProgram, forming, starting } = response;
+    const { hello, members, leader, appliedIndex, neededProgram, forming, starting, removedIds } = response;
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
     if (starting !== undefined) return { at: 'starting', member: starting };
     if (hello === undefined) throw new Error(`${url} did not report a cluster`);
     const neededVersion = neededProgram || firstVersion;
     const ids = { clusterId: hello.clusterId, memberId: hello.from, incarnation: hello.incarnation };
-    return { at: 'running', info: { ...ids, members, leader, appliedIndex, neededVersion } };
+    return {
+      at: 'running',
+      info: { ...ids, members, leader, appliedIndex, neededVersion, epoch: hello.epoch, removedIds },
+    };
   } finally {
     connection.close();
   }

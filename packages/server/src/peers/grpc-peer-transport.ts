@@ -314,7 +314,17 @@ export class GrpcPeerTransport implements PeerTransport {
     const { clusterId, memberId, incarnation } = this.#identity!;
     const peerUrls = [...new Set([...this.#ownUrls(), ...this.#listedUrls()])];
     const { version } = this.#options;
-    return Hello.create({ clusterId, from: memberId, to, incarnation, version, peerUrls, program: this.#program });
+    const epoch = this.#handler?.epoch?.() ?? 0;
+    return Hello.create({
+      clusterId,
+      from: memberId,
+      to,
+      incarnation,
+      version,
+      peerUrls,
+      program: this.#program,
+      epoch,
+    });
   }
 
   get #program(): string {

@@ -28,9 +28,6 @@ export interface PeerIdentity {
   readonly incarnation: bigint;
 }
 
-/** Identifies a member in all clusters, because its incarnation is random. */
-export type KnownMember = Pick<PeerMember, 'id' | 'incarnation'>;
-
 /** A peer and its URLs. */
 export interface PeerAddress {
   readonly id: MemberId;
@@ -48,6 +45,10 @@ export interface PeerInfo {
   readonly neededVersion: string;
   /** Bytes in use in the member's store, if known. */
   readonly storeInUseBytes?: number;
+  /** Rises with each forced recovery of the cluster. Absent or 0 if it is unknown. */
+  readonly epoch?: number;
+  /** The members that the cluster has removed, if known. */
+  readonly removedIds?: readonly MemberId[];
 }
 
 /** A peer's view of its cluster, with its identity. */
@@ -105,6 +106,8 @@ export interface PeerHandler {
   promote(id: MemberId): Promise<PeerPromoteResponse>;
   /** Assigns an ID to a member without data if this member is the leader. */
   join(request: JoinRequest): Promise<PeerJoinResponse>;
+  /** Returns the epoch of this member's cluster, or 0 if it does not know it yet. */
+  epoch?(): number;
   /** Returns this member's registered peer URLs. */
   peerUrls(): readonly string[];
   /**
@@ -227,4 +230,6 @@ export interface PeerSender {
   readonly incarnation: bigint;
   /** The sender's kvd version. A member that reports none runs 0.1.0. */
   readonly program?: string;
+  /** The epoch of the sender's cluster. Absent or 0 if it is unknown. */
+  readonly epoch?: number | undefined;
 }

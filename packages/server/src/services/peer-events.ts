@@ -11,6 +11,8 @@ import {
   type PeerLeaseResponse,
   type PeerPromoteResponse,
 } from '@quorate/proto';
+import { RolledBackError } from '../common/data-faults.ts';
+import { settingNamesOf } from '../common/setting-names.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { JoinServer } from '../discovery/join-server.ts';
@@ -33,7 +35,7 @@ import type { LiveState } from '../state/live-state.ts';
 
 export interface PeerEventsOptions {
   readonly config: MemberConfig;
-  readonly runtime: Pick<Runtime, 'onFatal'>;
+  readonly runtime: Pick<Runtime, 'onFatal' | 'settingNames'>;
   readonly memberId: MemberId;
   readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership'>;
   readonly live: LiveState;
@@ -57,7 +59,7 @@ export class PeerEvents implements PeerHandler {
   receive(messages: readonly Message[]): void {
     const { consensus, admission } = this.#options;
     const from = messages[0]?.from;
-    if (from === undefined || admission.isRemoved(from)) return;
+    if (from === undefined || admission.isRemoved(from) || this.#failsIfRolledBack(messages)) return;
     if (admission.isMember(from)) consensus.node.receive(messages);
     else consensus.node.receive(messages.filter(({ type }) => type !== MessageType.MSG_PROP));
   }
@@ -104,8 +106,14 @@ export class PeerEvents implements PeerHandler {
       leader: consensus.leadership.leader,
       appliedIndex: live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,
+      epoch: this.epoch(),
+      removedIds: known?.removedIds() ?? [],
       storeInUseBytes: live.isServing ? live.state.backend.sizeInUseBytes() : 0,
     };
+  }
+
+  epoch(): number {
+    return this.#options.admission.epoch;
   }
 
   async state(): Promise<SnapshotStream> {
@@ -139,6 +147,21 @@ export class PeerEvents implements PeerHandler {
 
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     this.#options.admission.rejectedBy(peer, rejection);
+  }
+
+  /** A heartbeat's commit index never exceeds what its receiver has acknowledged. */
+  #failsIfRolledBack(messages: readonly Message[]): boolean {
+    const { consensus, runtime } = this.#options;
+    for (const { type, term, commit } of messages) {
+      if (type !== MessageType.MSG_HEARTBEAT) continue;
+      const last = consensus.rawNode.lastIndex;
+      if (commit <= last || term < consensus.rawNode.term) continue;
+      const { dataDir, rejoinAfterDataLoss } = settingNamesOf(runtime);
+      const advice = `put back the current directory, or start this member on an empty ${dataDir} with ${rejoinAfterDataLoss}`;
+      runtime.onFatal(new RolledBackError({ acknowledged: commit, last, advice }));
+      return true;
+    }
+    return false;
   }
 }
 

@@ -28,22 +28,30 @@ import {
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
 import { corruptionMarkerName, hasCorruptionMarker, rebuildAdvice } from '../common/corruption-marker.ts';
+import { StaleDataError } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
 import { discover, type NewMember } from '../discovery/discover.ts';
 import { readDiscoveryFile, removeDiscoveryFile } from '../discovery/discovery-file.ts';
 import type { FleetHost } from '../discovery/fleet-host.ts';
+import { nextEpoch, unknownEpoch } from '../membership/epoch.ts';
 import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { type FoundIndex, fits, removeIndexFile, takeIndexFile } from '../state/index-file.ts';
-import { checkDirectoryWithoutData, checkMemberDirectory } from './directory-check.ts';
-import { forceNewCluster } from './force-new-cluster.ts';
+import {
+  checkDirectoryWithoutData,
+  checkMemberDirectory,
+  latestLineage,
+  type StoredMember,
+} from './directory-check.ts';
+import { type ForceNewClusterOptions, forceNewCluster } from './force-new-cluster.ts';
 import { checkPeersBeforeBootstrap, findCluster, ownMemberOrThrow } from './join.ts';
 import { rebuildStore } from './rebuild.ts';
 import { finishRetirement, retire } from './retirement.ts';
+import { readSeatFile, removeSeatFile, type SeatRecord, writeSeatFile } from './seat-file.ts';
 
 export const walDirectory = 'wal';
 
@@ -57,6 +65,8 @@ export interface Booted extends RecoveredLog {
   knownIndex?: IndexRestore | SavedIndex | undefined;
   /** Whether this startup created the data. */
   readonly created: boolean;
+  /** What the member of a fleet's replica last knew about its cluster. */
+  seat?: SeatRecord | undefined;
 }
 
 /**
@@ -74,6 +84,7 @@ export async function boot(
   const restarted = (await Wal.exists(walOptions)) ? await bootFromData(config, runtime, walOptions) : undefined;
   const booted = restarted ?? (await createMember(config, runtime, walOptions, fleet));
   await removeDiscoveryFile(runtime.disk);
+  if (fleet !== undefined) booted.seat = await readSeatFile(runtime.disk, booted.identity);
   return booted;
 }
 
@@ -119,9 +130,11 @@ async function createMember(
 ): Promise<Booted> {
   await checkDirectoryWithoutData(config, runtime);
   await refuseOrphanStore(runtime);
+  await removeSeatFile(runtime.disk);
   const { identity, founders: initialMembers } =
     config.discovery === undefined ? await firstStart(config, runtime) : await discover(config, runtime, fleet);
   const { memberId, clusterId } = identity;
+  if (fleet !== undefined) await carryOverCluster(runtime, identity);
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
   // A joining member starts empty and receives the log or a snapshot from the leader.
@@ -148,6 +161,12 @@ async function createMember(
     appliedIndex: 0,
     created: true,
   };
+}
+
+/** Keeps what a spare knew about its cluster, because its log will not say that until it has caught up. */
+async function carryOverCluster({ disk }: Runtime, identity: PeerIdentity): Promise<void> {
+  const { epoch = unknownEpoch, knownMembers: members = [] } = (await readDiscoveryFile(disk)) ?? {};
+  await writeSeatFile(disk, { ...identity, epoch, members });
 }
 
 /**
@@ -198,12 +217,17 @@ async function bootstrapIds(
 async function refuseOrphanStore(runtime: Runtime): Promise<void> {
   if (!(await runtime.backends.exists(storeName))) return;
   const backend = await runtime.backends.open(storeName);
-  const { index } = readConsistentIndex(backend);
-  await backend.close();
+  let index: number;
+  try {
+    index = readConsistentIndex(backend).index;
+  } finally {
+    await backend.close();
+  }
   if (index > 0) {
-    throw new StartError(
+    throw new StaleDataError(
       `the data directory has a store (at index ${index}) but no write-ahead log; if the log is in another directory, set ` +
         '--wal-dir as before. If it is lost, replace this member, or restore a backup if it is the only one',
+      'incomplete',
     );
   }
 }
@@ -327,12 +351,20 @@ async function restartOn(
   const received = await snapshotter.receivedIndex();
   // A partial snapshot may have filled the disk, and opening the log needs free space.
   if (received === undefined) await snapshotter.discardReceived();
+  const { version } = runtime.release ?? release;
+  const membership = store && MembershipStore.open(store, version);
   const { wal, recovery } = await Wal.open(walOptions, { committedAtLeast: stored });
   const { metadata, snapshot } = recovery;
   const clusterId: ClusterId = metadata.clusterId;
-  const { version } = runtime.release ?? release;
-  const members = store === undefined ? [] : MembershipStore.open(store, version).records();
-  const data = { identity: metadata, members, appliedIndex: stored, entries: recovery.entries };
+  const logStart = { index: snapshot?.index ?? 0, term: snapshot?.term ?? 0 };
+  const data = {
+    identity: metadata,
+    members: membership?.records() ?? [],
+    removedIds: membership?.removedIds() ?? [],
+    appliedIndex: stored,
+    logStart: logStart.index,
+    entries: recovery.entries,
+  };
   const verdict = await checkMemberDirectory(data, config, runtime).catch(async (error: unknown) => {
     await wal.close();
     throw error;
@@ -343,8 +375,16 @@ async function restartOn(
     await retire(runtime, walDirectory, { clusterId, retiredData: 'keep' });
     return undefined;
   }
-  const logStart = { index: snapshot?.index ?? 0, term: snapshot?.term ?? 0 };
   const isReplaced = received === logStart.index && stored < logStart.index;
+  const misfit = misfitOf({
+    appliedIndex: isReplaced ? received : stored,
+    lastIndex: recovery.entries.at(-1)?.index ?? logStart.index,
+    logStart: logStart.index,
+  });
+  if (misfit !== undefined) {
+    await wal.close();
+    throw misfit;
+  }
   if (isReplaced) {
     runtime.logger.info('finishing the installation of a received snapshot', { index: received });
     await store?.close();
@@ -355,10 +395,9 @@ async function restartOn(
   const proposal = await resumeBootstrap(config, wal, recovery, clusterId);
   const before = { ...(proposal ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
-    ? await forceNewCluster({ ...before, memberId: metadata.memberId, wal, logger: runtime.logger })
+    ? await forceNewEpoch({ ...before, wal }, data, runtime)
     : before;
   const lastIndex = entries.at(-1)?.index ?? logStart.index;
-  checkFit({ appliedIndex, lastIndex, logStart: logStart.index });
   runtime.logger.info('restarting a member', {
     member: formatId(metadata.memberId),
     cluster: formatId(clusterId),
@@ -381,6 +420,20 @@ async function restartOn(
   };
 }
 
+/** Forces a new cluster, whose epoch is above any that the directory has heard of. */
+async function forceNewEpoch(
+  log: Omit<ForceNewClusterOptions, 'memberId' | 'epoch' | 'logger'>,
+  stored: StoredMember,
+  { clock, disk, logger }: Runtime,
+): ReturnType<typeof forceNewCluster> {
+  const { identity } = stored;
+  const seat = await readSeatFile(disk, identity);
+  const epoch = nextEpoch(Math.max(latestLineage(stored).epoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
+  const forced = await forceNewCluster({ ...log, memberId: identity.memberId, epoch, logger });
+  if (seat !== undefined) await writeSeatFile(disk, { ...identity, epoch, members: [] });
+  return forced;
+}
+
 /**
  * Resumes a first startup that crashed after creating the log but before writing the initial
  * configuration.
@@ -401,15 +454,16 @@ async function resumeBootstrap(
   return log;
 }
 
-function checkFit(at: { appliedIndex: number; lastIndex: number; logStart: number }): void {
+function misfitOf(at: { appliedIndex: number; lastIndex: number; logStart: number }): CorruptionError | undefined {
   if (at.appliedIndex > at.lastIndex) {
-    throw new CorruptionError(
+    return new CorruptionError(
       'wal',
       'the store is ahead of the write-ahead log: the log is missing committed entries',
       at,
     );
   }
   if (at.appliedIndex < at.logStart) {
-    throw new CorruptionError('backend', 'the store is older than the first entry of the write-ahead log', at);
+    return new CorruptionError('backend', 'the store is older than the first entry of the write-ahead log', at);
   }
+  return undefined;
 }

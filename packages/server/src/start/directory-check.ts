@@ -1,15 +1,20 @@
 /** Collects what directory-rules.ts decides on, from the data directory and from the peers. */
 import { memberOf, membershipChangeOf } from '@quorate/apply';
 import { randomId } from '@quorate/base';
-import { BootstrapPeer, type Entry, EntryType, type MemberRecord, PeerMember } from '@quorate/proto';
+import { BootstrapPeer, type Entry, EntryType, KvError, type MemberRecord, PeerMember } from '@quorate/proto';
+import { StaleDataError } from '../common/data-faults.ts';
 import { settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
+import type { Consensus } from '../consensus/consensus.ts';
+import { caughtUp } from '../consensus/read-index.ts';
 import { readDiscoveryFile } from '../discovery/discovery-file.ts';
 import { isSoleVoter, isStandalone, type Lineage } from '../discovery/lineage.ts';
 import { PeerSearch, searchTimeoutMs } from '../discovery/peer-search.ts';
+import { epochOf, unknownEpoch } from '../membership/epoch.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import {
   type Directory,
   decideStart,
@@ -17,16 +22,29 @@ import {
   dependsOnNeighbors,
   type Neighbors,
   noNeighbors,
+  type StartDecision,
 } from './directory-rules.ts';
+import { readSeatFile } from './seat-file.ts';
 
 /** What a member's files say about its cluster. */
 export interface StoredMember {
   readonly identity: PeerIdentity;
   /** The member list in the store. */
   readonly members: readonly MemberRecord[];
+  readonly removedIds: readonly bigint[];
   readonly appliedIndex: number;
+  /** The index after which the log starts. */
+  readonly logStart: number;
   /** The entries in the log, which may start before the applied index. */
   readonly entries: readonly Entry[];
+}
+
+/** The parts of a running member that its checks need. */
+export interface CheckedMember {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly consensus: Pick<Consensus, 'rawNode' | 'reads'>;
+  readonly live: LiveState;
 }
 
 /** How often a sole voter polls addresses that time out, since nothing else holds it back. */
@@ -46,15 +64,17 @@ export async function checkMemberDirectory(
   runtime: Runtime,
 ): Promise<'start' | 'retire'> {
   const { identity, appliedIndex } = stored;
-  const own = { ...identity, members: latestMembers(stored) };
+  const own = latestLineage(stored);
+  const fault = (await readSeatFile(runtime.disk, identity))?.fault;
   const directory = {
     kind: 'member',
     ...own,
+    fault,
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
   // A directory that is rejected anyway must not announce an identity that another process may own.
-  const early = decideStart(directory, config, noNeighbors, settingNamesOf(runtime));
-  if (early.at === 'reject') throw new StartError(early.reason);
+  const early = errorOf(decideStart(directory, config, noNeighbors, settingNamesOf(runtime)));
+  if (early !== undefined) throw early;
   // Announcing before polling ensures that of two conflicting startups, one sees the other.
   const startupId = randomId(runtime.random);
   runtime.peers.discovery?.announce({ ...own, startupId });
@@ -67,10 +87,29 @@ export async function checkMemberDirectory(
 export function checkRunningMember(
   own: Lineage,
   running: Neighbors['running'],
-  { config, runtime }: { readonly config: MemberConfig; readonly runtime: Runtime },
+  { config, runtime, consensus, live }: CheckedMember,
 ): void {
-  const decision = decideToContinue(own, config, running, settingNamesOf(runtime));
-  if (decision.at === 'reject') runtime.onFatal(new StartError(decision.reason));
+  const position = { appliedIndex: live.appliedIndex, lastIndex: consensus.rawNode.lastIndex };
+  const decision = decideToContinue({ ...own, ...position }, config, running, settingNamesOf(runtime));
+  if (decision.at !== 'verify') {
+    const error = errorOf(decision);
+    if (error !== undefined) runtime.onFatal(error);
+    return;
+  }
+  caughtUp(consensus.reads).then(
+    () => {
+      if (live.current?.members.has(own.memberId) === true) runtime.onFatal(errorOf(decision.ifForked));
+    },
+    (error: unknown) => {
+      // Without a quorum, this member's cluster serves nothing.
+      if (!(error instanceof KvError)) runtime.onFatal(error);
+    },
+  );
+}
+
+function errorOf(decision: StartDecision): StartError | undefined {
+  if (decision.at === 'quarantine') return new StaleDataError(decision.reason, decision.kind, decision.successor);
+  return decision.at === 'reject' ? new StartError(decision.reason) : undefined;
 }
 
 function enforce(
@@ -80,7 +119,7 @@ function enforce(
   runtime: Runtime,
 ): 'start' | 'retire' {
   const decision = decideStart(directory, config, neighbors, settingNamesOf(runtime));
-  if (decision.at === 'reject') throw new StartError(decision.reason);
+  if (decision.at === 'reject' || decision.at === 'quarantine') throw errorOf(decision);
   const { startNotices = runtime.logger } = runtime;
   if (decision.warning !== undefined) {
     startNotices.warn('the data directory does not match the settings', { reason: decision.warning });
@@ -89,8 +128,12 @@ function enforce(
 }
 
 /** Replays the membership changes in the log, which a crash may have kept from the store. */
-function latestMembers({ members: stored, appliedIndex, entries }: StoredMember): PeerMember[] {
-  const members = new Map(stored.map((member) => [member.id, PeerMember.create(member)]));
+export function latestLineage(
+  stored: StoredMember,
+): Lineage & { readonly members: PeerMember[]; readonly epoch: number } {
+  const { identity, appliedIndex, logStart, entries } = stored;
+  const members = new Map(stored.members.map((member) => [member.id, PeerMember.create(member)]));
+  const removedIds = [...stored.removedIds];
   for (const entry of entries) {
     const isChange = entry.index > appliedIndex && entry.type === EntryType.ENTRY_CONF_CHANGE;
     const change = isChange ? membershipChangeOf(entry) : undefined;
@@ -105,9 +148,18 @@ function latestMembers({ members: stored, appliedIndex, entries }: StoredMember)
     if (member === undefined) continue;
     if (change.kind === 'promote') member.isLearner = false;
     else if (change.kind === 'update') member.peerUrls = [...change.peerUrls];
-    else members.delete(change.id);
+    else {
+      members.delete(change.id);
+      removedIds.push(change.id);
+    }
   }
-  return [...members.values()];
+  const isComplete = appliedIndex >= logStart && members.has(identity.memberId);
+  return {
+    ...identity,
+    members: [...members.values()],
+    removedIds,
+    epoch: isComplete ? epochOf(removedIds) : unknownEpoch,
+  };
 }
 
 async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtime): Promise<Neighbors> {

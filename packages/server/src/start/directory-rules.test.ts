@@ -7,6 +7,7 @@ import type { FoundReplica } from '../discovery/peer-search.ts';
 import type { StartSettings } from '../discovery/start-settings.ts';
 import {
   decideStart,
+  decideToContinue,
   dependsOnNeighbors,
   type MemberDirectory,
   type Neighbors,
@@ -32,7 +33,7 @@ function fleet(host = 1n, voters = 3): StartSettings {
 function running(more: Partial<FoundReplica> = {}): FoundReplica {
   const identity = { clusterId: 8n, memberId: 5n, incarnation: 15n };
   const view = { members: [4n, 5n, 6n].map(member), leader: 5n, appliedIndex: 9, neededVersion: '0.1.0' };
-  return { ...identity, ...view, url: urlOf(5n), ...more };
+  return { ...identity, ...view, url: urlOf(5n), isListed: true, ...more };
 }
 
 function directoryOf(own: Lineage): MemberDirectory {
@@ -82,9 +83,9 @@ test('an embedded member does not serve alone next to a cluster that its new pee
   expect(decide(standalone, join, neighbors)).toMatch(secondCluster);
 });
 
-test('an ordinary restart polls no peer', () => {
-  expect(dependsOnNeighbors(directoryOf(soleVoter), fleet(1n, 1))).toBe(false);
-  expect(dependsOnNeighbors(directoryOf(voter), fleet())).toBe(false);
+test('an ordinary restart polls its peers only with discovery', () => {
+  expect(dependsOnNeighbors(directoryOf(soleVoter), fleet(1n, 1))).toBe(true);
+  expect(dependsOnNeighbors(directoryOf(voter), fleet())).toBe(true);
   expect(dependsOnNeighbors(directoryOf(soleVoter), settings([1n]))).toBe(false);
 });
 
@@ -128,4 +129,47 @@ test('refuses to restart if and only if the cluster has removed the member', () 
   // A lagging peer may not know the member yet, and a new peer has an empty member list.
   expect(restart({ ...without, appliedIndex: 8 }, { ...peer, members: [] })).toBe('start');
   expect(restart(peer, without)).toContain('permanently removed');
+});
+
+describe('a directory whose cluster has gone on without it', () => {
+  const own = { ...voter, epoch: 1, removedIds: [] };
+  const forced = { clusterId: 7n, memberId: 3n, incarnation: 13n, members: [member(3n)], removedIds: [1n, 2n] };
+  const recovered = running({ ...forced, epoch: 50, leader: 0n });
+  const remover = running({ ...forced, epoch: 1 });
+  const whileRunning = (lineage: Lineage, other: FoundReplica, lastIndex = 9): string =>
+    decideToContinue({ ...lineage, appliedIndex: 9, lastIndex }, fleet(), [other], kvdSettingNames).at;
+
+  test('stops for a forced recovery at a listed address, even one without a leader', () => {
+    expect([decide(own, fleet(), { running: [recovered] }), whileRunning(own, recovered)]).toEqual(['quarantine', 'quarantine']);
+  });
+
+  test.each([recovered, remover])('ignores a forced copy at an address that is not listed', (copy) => {
+    const unlisted = { ...copy, isListed: false };
+    expect([decide(own, fleet(), { running: [unlisted] }), whileRunning(own, unlisted)]).toEqual(['start', 'start']);
+  });
+
+  test('keeps voting after a removal in the same epoch, unless its own leader proves a fork', () => {
+    expect([decide(own, fleet(), { running: [remover] }), whileRunning(own, remover)]).toEqual(['start', 'verify']);
+  });
+
+  test('does not serve alone from before the cluster grew', () => {
+    const grown = running({ ...own, memberId: 2n, incarnation: 12n, appliedIndex: 20 });
+    const alone = { ...own, members: standalone.members };
+    expect([decide(alone, fleet(), { running: [grown] }), whileRunning(alone, grown)]).toEqual(['quarantine', 'quarantine']);
+    // The promotion may be in its own log, and only not applied yet.
+    expect(whileRunning(alone, grown, 20)).toBe('start');
+  });
+
+  test('starts as the survivor next to the voters that it has removed, whatever they run', () => {
+    const survivor = { ...forced, epoch: 50 };
+    const stale = [1, 0].map((epoch) => running({ ...own, epoch, members: [1n, 2n, 6n].map(member), removedIds: [3n] }));
+    expect(decide(survivor, fleet(3n), { running: stale.slice(0, 1) })).toBe('start');
+    expect(decide(survivor, fleet(3n), { running: [{ ...stale[1]!, removedIds: [] }] })).toBe('start');
+  });
+
+  test('stays stopped after a restart, until it is forced itself', () => {
+    const directory = { ...directoryOf(own), fault: { kind: 'superseded', reason: 'why' } } as const;
+    const verdict = (given: StartSettings): string => decideStart(directory, given, noNeighbors, kvdSettingNames).at;
+    expect([fleet(), settings([1n]), settings([1n], { forceNewCluster: true })].map(verdict)).toEqual(['quarantine', 'quarantine', 'start']);
+  });
 });

@@ -4,9 +4,20 @@
  */
 import { formatId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
+import type { FaultKind, Successor } from '../common/data-faults.ts';
 import type { SettingNames } from '../common/setting-names.ts';
-import { canServe, describeMember, isForeign, isSoleVoter, isStandalone, type Lineage } from '../discovery/lineage.ts';
-import type { FoundMember, SearchResult } from '../discovery/peer-search.ts';
+import {
+  canServe,
+  describeMember,
+  isForeign,
+  isSoleVoter,
+  isStandalone,
+  knownMembersOf,
+  type Lineage,
+  type Standing,
+  standingOf,
+} from '../discovery/lineage.ts';
+import type { FoundMember, FoundReplica, SearchResult } from '../discovery/peer-search.ts';
 import {
   isCreatedWith,
   isFleet,
@@ -14,9 +25,11 @@ import {
   isUnexpectedlyAlone,
   type StartSettings,
 } from '../discovery/start-settings.ts';
+import { unknownEpoch } from '../membership/epoch.ts';
 import { rejectedMemberError } from '../membership/peer-admission.ts';
 import { PeerRejection } from '../peers/peer-transport.ts';
 import { identityMismatch } from './identity-check.ts';
+import type { SeatRecord } from './seat-file.ts';
 
 /** What a data directory holds. */
 export type Directory =
@@ -30,6 +43,22 @@ export interface MemberDirectory extends Lineage {
   readonly kind: 'member';
   /** The member list in the store, and the index at which it is. */
   readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
+  /** What an earlier process has found wrong with the data. */
+  readonly fault?: SeatRecord['fault'];
+}
+
+/** A running member. Its `members` are those at its applied index. */
+export interface RunningMember extends Lineage {
+  readonly appliedIndex: number;
+  readonly lastIndex: number;
+}
+
+/** The data must not serve. A replica of a fleet heals, and any other member stops. */
+export interface Quarantine {
+  readonly at: 'quarantine';
+  readonly kind: FaultKind;
+  readonly reason: string;
+  readonly successor?: Successor;
 }
 
 /** The other processes at the addresses that the settings and the directory name. */
@@ -39,16 +68,22 @@ export type StartDecision =
   | { readonly at: 'start'; readonly warning?: string }
   /** The directory is a copy. Its data is set aside, and it continues without a seat. */
   | { readonly at: 'retire'; readonly warning: string }
-  | { readonly at: 'reject'; readonly reason: string };
+  | { readonly at: 'reject'; readonly reason: string }
+  | Quarantine;
+
+export type RunningDecision =
+  | StartDecision
+  /** `ifForked` applies if the member is still listed after a linearizable read. */
+  | { readonly at: 'verify'; readonly ifForked: Quarantine };
 
 export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 
 const start: StartDecision = { at: 'start' };
 
-/** Whether {@link decideStart} depends on the neighbors. An ordinary restart waits for none. */
+/** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
 export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
   if (settings.embedded === 'standalone') return false;
-  if (mayMissRemoval(own, settings)) return true;
+  if (isFleet(settings) || mayMissRemoval(own, settings)) return true;
   return hasMoved(own, settings) || isReconfigured(own, settings) || isUnexpectedlyAlone(own, settings);
 }
 
@@ -68,8 +103,10 @@ export function decideStart(
   }
   return (
     checkOwner(directory, settings) ??
+    checkRecordedFault(directory, settings) ??
     checkRemoval(directory, settings, neighbors, names) ??
     checkSettings(directory, settings, names) ??
+    checkSuccessors(directory, settings, neighbors.running, names) ??
     checkCopies(directory, settings, neighbors, names) ??
     checkOtherClusters(directory, settings, neighbors, names) ??
     warnOfIgnoredSettings(directory, settings, names)
@@ -78,15 +115,66 @@ export function decideStart(
 
 /** Decides whether a running member may go on, after it has polled the addresses of its peers. */
 export function decideToContinue(
+  own: RunningMember,
+  settings: StartSettings,
+  running: Neighbors['running'],
+  names: SettingNames,
+): RunningDecision {
+  // That cluster would have stopped its startup, had it been reachable then.
+  const rival = running.find((member) => isForeign(own, member) && canServe(member));
+  if (rival !== undefined && isUnexpectedlyAlone(own, settings))
+    return reject(secondClusterText(describeMember(rival), names));
+  // Those may have applied entries of this member's log before it did.
+  const comparable = running.filter(
+    ({ appliedIndex }) => appliedIndex <= own.appliedIndex || appliedIndex > own.lastIndex,
+  );
+  const decision = checkSuccessors(own, settings, comparable, names);
+  const remover = findWitness(own, running, ['remover']);
+  if (decision !== undefined || remover === undefined) return decision ?? start;
+  return { at: 'verify', ifForked: supersededBy(remover, own, settings, names) };
+}
+
+/** A forced recovery makes this data the cluster's, whatever has happened since. */
+function checkRecordedFault({ fault }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
+  return fault === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', ...fault };
+}
+
+/** Looks for proof that the cluster has gone on without the history in this directory. */
+function checkSuccessors(
   own: Lineage,
   settings: StartSettings,
   running: Neighbors['running'],
   names: SettingNames,
-): StartDecision {
-  // That cluster would have stopped its startup, had it been reachable then.
-  const rival = running.find((member) => isForeign(own, member) && canServe(member));
-  if (rival === undefined || !isUnexpectedlyAlone(own, settings)) return start;
-  return reject(secondClusterText(describeMember(rival), names));
+): StartDecision | undefined {
+  // The vote of another removed member may be needed until a quorum knows of the removal.
+  const witness = findWitness(own, running, isSoleVoter(own) ? ['successor', 'descendant', 'remover'] : ['successor']);
+  return witness === undefined || settings.forceNewCluster ? undefined : supersededBy(witness, own, settings, names);
+}
+
+function findWitness(
+  own: Lineage,
+  running: Neighbors['running'],
+  wanted: readonly Standing[],
+): FoundReplica | undefined {
+  if ((own.epoch ?? unknownEpoch) === unknownEpoch) return undefined;
+  return running.find((member) => member.isListed && wanted.includes(standingOf(own, member)));
+}
+
+function supersededBy(witness: FoundReplica, own: Lineage, settings: StartSettings, names: SettingNames): Quarantine {
+  const cause =
+    standingOf(own, witness) === 'successor'
+      ? 'a forced recovery has superseded the cluster in the data directory'
+      : 'the data directory is an older copy, or its member was removed, and its cluster has gone on without it';
+  const advice = isFleet(settings)
+    ? ''
+    : `. Keep this directory, and start the member on an empty ${names.dataDir} with ${names.rejoinAfterDataLoss}`;
+  const successor = { epoch: witness.epoch ?? unknownEpoch, members: knownMembersOf(witness.members) };
+  return {
+    at: 'quarantine',
+    kind: 'superseded',
+    reason: `${cause}: the current cluster runs at ${witness.url}${advice}`,
+    successor,
+  };
 }
 
 /** The replicas of a fleet are interchangeable, so any of them may use any directory. */

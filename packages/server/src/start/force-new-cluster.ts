@@ -2,7 +2,8 @@
  * Implements `--force-new-cluster`: turns a member whose peers are permanently lost into a
  * single-member cluster. The entire log is treated as committed, because its tail may contain
  * acknowledged entries that no peer can confirm. Ordinary configuration changes are appended to
- * make this member a voter and remove all others, whose IDs can never be reused.
+ * make this member a voter and remove all others, whose IDs can never be reused. The last two
+ * start a new epoch, by which the members that return can tell that they were superseded.
  */
 import { formatId, type Logger, type MemberId } from '@quorate/base';
 import {
@@ -15,9 +16,12 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import type { Wal } from '@quorate/wal';
+import { epochMarker } from '../membership/epoch.ts';
 
 export interface ForceNewClusterOptions {
   readonly memberId: MemberId;
+  /** The epoch to start. */
+  readonly epoch: number;
   readonly wal: Wal;
   readonly logger: Logger;
   /** All entries that the log retains. */
@@ -41,7 +45,11 @@ export async function forceNewCluster(
     removes: others.map(formatId).join(' '),
     last: lastIndex,
   });
-  const appended = changes.map(
+  const nodeId = epochMarker(options.epoch);
+  const newEpoch = [ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, ConfChangeType.CONF_CHANGE_REMOVE_NODE].map((type) =>
+    ConfChange.create({ type, nodeId }),
+  );
+  const appended = [...changes, ...newEpoch].map(
     (change, i): Entry => ({
       term: hardState.term,
       index: lastIndex + 1 + i,

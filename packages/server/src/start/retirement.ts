@@ -1,11 +1,11 @@
 /**
- * Clears the data directory of a replica whose member was removed, so that it can be a client and
+ * Clears the data directory of a replica whose data is not needed, so that it can be a client and
  * get a seat again. The decision is first recorded in the discovery file, so that the next startup
  * finishes the job after a crash, instead of finding a partial log.
  *
- * After a handover, the data is deleted. A member that was removed in its absence cannot tell a
- * replacement from a disaster recovery that lost writes, so its data moves to `db.replaced` and
- * `wal.replaced`. Only the latest such copy is kept.
+ * After a handover, the data is deleted. Otherwise it moves to `db.replaced` and `wal.replaced`, or
+ * to `db.superseded` and `wal.superseded` if it may have writes that the cluster lacks. Only the
+ * latest copy of each kind is kept.
  */
 import { type ClusterId, type Disk, joinPath, randomId } from '@quorate/base';
 import { removeCorruptionMarker } from '../common/corruption-marker.ts';
@@ -18,20 +18,30 @@ import {
 import type { Runtime } from '../runtime.ts';
 import { nextStoreName, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
+import { removeSeatFile } from './seat-file.ts';
 
-const keptSuffix = '.replaced';
+/** The suffix under which each kind of data is kept. */
+export const keptSuffixes: Readonly<Record<RetiredData, string | undefined>> = {
+  delete: undefined,
+  keep: '.replaced',
+  superseded: '.superseded',
+};
 
 /**
- * Clears the directory of a stopped member whose removal a quorum has confirmed, or that is a copy.
+ * Clears the directory of a stopped member that a quorum can do without, or that is a copy.
  * Without `peerUrls`, the replica counts as new afterward.
  */
 export async function retire(
   runtime: Runtime,
   walDirectory: string,
-  record: Pick<DiscoveryRecord, 'peerUrls'> & { readonly clusterId: ClusterId; readonly retiredData: RetiredData },
+  record: Pick<DiscoveryRecord, 'peerUrls' | 'knownMembers' | 'epoch'> & {
+    readonly clusterId: ClusterId;
+    readonly retiredData: RetiredData;
+  },
 ): Promise<void> {
   const { disk, backends, random } = runtime;
-  if (record.retiredData === 'keep') {
+  const keptSuffix = keptSuffixes[record.retiredData];
+  if (keptSuffix !== undefined) {
     const keptWal = walDirectory + keptSuffix;
     await disk.makeDirectory(keptWal);
     await backends.remove(storeName + keptSuffix);
@@ -46,12 +56,14 @@ export async function finishRetirement(runtime: Runtime, walDirectory: string): 
   const { disk, backends } = runtime;
   const record = await readDiscoveryFile(disk);
   if (record?.retiredData === undefined) return;
-  const keeps = record.retiredData === 'keep';
+  const keptSuffix = keptSuffixes[record.retiredData];
+  const keeps = keptSuffix !== undefined;
   if (keeps && (await backends.exists(storeName))) await backends.replace(storeName, storeName + keptSuffix);
   await clear(disk, walDirectory, keeps ? walDirectory + keptSuffix : undefined);
   for (const name of [storeName, nextStoreName]) await backends.remove(name);
   await removeIndexFile(runtime);
   await removeCorruptionMarker(disk);
+  await removeSeatFile(disk);
   await writeDiscoveryFile(disk, { ...record, retiredData: undefined });
 }
 

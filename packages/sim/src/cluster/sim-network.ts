@@ -325,7 +325,7 @@ export class SimNetwork {
   }
 
   #refuses(one: Endpoint, other: Endpoint): boolean {
-    const rejection = one.handler.rejectionOf(speakerOf(other.identity));
+    const rejection = one.handler.rejectionOf({ ...speakerOf(other.identity), epoch: other.handler.epoch?.() });
     if (rejection === undefined) return false;
     const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, rejection));
     this.scheduler.after(this.delayMs(), told);

@@ -1,0 +1,50 @@
+/** The errors that condemn a member's data, but not its process. A fleet's replica survives them. */
+import { CorruptionError, type LogFields } from '@quorate/base';
+import type { PeerMember } from '@quorate/proto';
+import { StartError } from './start-error.ts';
+
+/** `superseded` data may have writes that its cluster lacks. */
+export type FaultKind = 'corrupt' | 'incomplete' | 'rolledBack' | 'superseded';
+
+/** The cluster that has taken the place of the one in a data directory. */
+export interface Successor {
+  readonly epoch: number;
+  readonly members: readonly PeerMember[];
+}
+
+export interface DataFault {
+  readonly kind: FaultKind;
+  readonly error: CorruptionError | StartError;
+  readonly successor?: Successor | undefined;
+}
+
+/** The files are readable, but are not the member's current data. */
+export class StaleDataError extends StartError {
+  readonly kind: FaultKind;
+  readonly successor: Successor | undefined;
+
+  constructor(message: string, kind: FaultKind, successor?: Successor) {
+    super(message);
+    this.kind = kind;
+    this.successor = successor;
+  }
+}
+
+/** The log lacks entries that the member has acknowledged. */
+export class RolledBackError extends CorruptionError {
+  constructor(facts: LogFields) {
+    super(
+      'wal',
+      'the log lacks entries that this member has acknowledged, as if its data directory was restored from an older copy',
+      facts,
+    );
+  }
+}
+
+/** Returns the fault that `error` reports, or undefined if it is about something else. */
+export function dataFaultOf(error: unknown): DataFault | undefined {
+  if (error instanceof StaleDataError) return { kind: error.kind, error, successor: error.successor };
+  if (error instanceof RolledBackError) return { kind: 'rolledBack', error };
+  const isCorrupt = error instanceof CorruptionError && (error.subject === 'backend' || error.subject === 'wal');
+  return isCorrupt ? { kind: 'corrupt', error } : undefined;
+}

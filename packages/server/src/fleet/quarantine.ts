@@ -1,0 +1,39 @@
+/** What a replica does while its data must not serve, and what it tells the operator. */
+import { CorruptionError, sleep, unlessAborted } from '@quorate/base';
+import { BootstrapPeer } from '@quorate/proto';
+import type { DataFault } from '../common/data-faults.ts';
+import { StartError } from '../common/start-error.ts';
+import { currentMembers, type KnownCluster } from '../discovery/lineage.ts';
+import { type FoundReplica, PeerSearch } from '../discovery/peer-search.ts';
+import type { Runtime } from '../runtime.ts';
+
+/** How long a replica waits for its member to stop, and then for a quorum, before it fails. */
+export const quarantineTimeoutMs = 20_000;
+
+export const healingAdvice: string =
+  'nothing was changed, because no quorum of the other voters has confirmed that this data is not needed. Start them, ' +
+  'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/fleet.md';
+
+const searchPauseMs = 500;
+
+/** Passes on the running members of `cluster` after each search, until `stop` rejects this. */
+export async function searchUntilStopped(
+  { clock, peers, findPeers }: Runtime,
+  cluster: KnownCluster,
+  stop: AbortSignal,
+  found: (members: readonly FoundReplica[]) => void,
+): Promise<never> {
+  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery!, findPeers });
+  for (;;) {
+    const { running } = await unlessAborted(search.look(cluster.members), stop);
+    const own = running.filter(({ clusterId }) => clusterId === cluster.clusterId);
+    found(currentMembers(own, cluster.epoch));
+    await unlessAborted(sleep(clock, searchPauseMs), stop);
+  }
+}
+
+/** Returns the error of a replica that cannot heal. */
+export function unhealedError({ error }: DataFault): Error {
+  if (error instanceof CorruptionError) return error.withAdvice(healingAdvice);
+  return new StartError(`${error.message}; ${healingAdvice}`);
+}

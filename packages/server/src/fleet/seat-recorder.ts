@@ -1,0 +1,43 @@
+/** Keeps the seat file of a replica's member current, without delaying the replica's reports. */
+import type { Disk, Logger } from '@quorate/base';
+import type { DataFault } from '../common/data-faults.ts';
+import { isSameCluster } from '../discovery/lineage.ts';
+import { walDirectory } from '../start/bootstrap.ts';
+import { recoverSeat, type SeatRecord, writeSeatFile } from '../start/seat-file.ts';
+
+export class SeatRecorder {
+  readonly #logger: Logger;
+  #last: SeatRecord | undefined;
+  #writing: Promise<void> | undefined;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /** Writes `record` if it is new. During another write it does nothing, so call it repeatedly. */
+  update(disk: Disk, record: SeatRecord): void {
+    const last = this.#last;
+    if (this.#writing !== undefined || (last?.incarnation === record.incarnation && isSameCluster(last, record)))
+      return;
+    this.#last = record;
+    this.#writing = writeSeatFile(disk, record)
+      // The member does not depend on the file, and reports a failing disk itself.
+      .catch((error: unknown) => this.#logger.warn('cannot write the seat file', { reason: String(error) }))
+      .finally(() => {
+        this.#writing = undefined;
+      });
+  }
+
+  /** Resolves when no write is in progress. */
+  async settled(): Promise<void> {
+    await this.#writing;
+  }
+
+  /** Durably records a fault that the next startup might not detect again. */
+  async mark(disk: Disk, { kind, error, successor }: DataFault): Promise<void> {
+    if (kind !== 'rolledBack' && kind !== 'superseded') return;
+    const seat = await recoverSeat(disk, walDirectory);
+    if (seat === undefined || seat.fault !== undefined) return;
+    await writeSeatFile(disk, { ...seat, ...successor, fault: { kind, reason: error.message } });
+  }
+}
