@@ -140,7 +140,10 @@ describe('a directory whose cluster has gone on without it', () => {
     decideToContinue({ ...lineage, appliedIndex: 9, lastIndex }, fleet(), [other], kvdSettingNames).at;
 
   test('stops for a forced recovery at a listed address, even one without a leader', () => {
-    expect([decide(own, fleet(), { running: [recovered] }), whileRunning(own, recovered)]).toEqual(['quarantine', 'quarantine']);
+    expect([decide(own, fleet(), { running: [recovered] }), whileRunning(own, recovered)]).toEqual([
+      'quarantine',
+      'quarantine',
+    ]);
   });
 
   test.each([recovered, remover])('ignores a forced copy at an address that is not listed', (copy) => {
@@ -155,14 +158,19 @@ describe('a directory whose cluster has gone on without it', () => {
   test('does not serve alone from before the cluster grew', () => {
     const grown = running({ ...own, memberId: 2n, incarnation: 12n, appliedIndex: 20 });
     const alone = { ...own, members: standalone.members };
-    expect([decide(alone, fleet(), { running: [grown] }), whileRunning(alone, grown)]).toEqual(['quarantine', 'quarantine']);
+    expect([decide(alone, fleet(), { running: [grown] }), whileRunning(alone, grown)]).toEqual([
+      'quarantine',
+      'quarantine',
+    ]);
     // The promotion may be in its own log, and only not applied yet.
     expect(whileRunning(alone, grown, 20)).toBe('start');
   });
 
   test('starts as the survivor next to the voters that it has removed, whatever they run', () => {
     const survivor = { ...forced, epoch: 50 };
-    const stale = [1, 0].map((epoch) => running({ ...own, epoch, members: [1n, 2n, 6n].map(member), removedIds: [3n] }));
+    const stale = [1, 0].map((epoch) =>
+      running({ ...own, epoch, members: [1n, 2n, 6n].map(member), removedIds: [3n] }),
+    );
     expect(decide(survivor, fleet(3n), { running: stale.slice(0, 1) })).toBe('start');
     expect(decide(survivor, fleet(3n), { running: [{ ...stale[1]!, removedIds: [] }] })).toBe('start');
   });
@@ -170,6 +178,10 @@ describe('a directory whose cluster has gone on without it', () => {
   test('stays stopped after a restart, until it is forced itself', () => {
     const directory = { ...directoryOf(own), fault: { kind: 'superseded', reason: 'why' } } as const;
     const verdict = (given: StartSettings): string => decideStart(directory, given, noNeighbors, kvdSettingNames).at;
-    expect([fleet(), settings([1n]), settings([1n], { forceNewCluster: true })].map(verdict)).toEqual(['quarantine', 'quarantine', 'start']);
+    expect([fleet(), settings([1n]), settings([1n], { forceNewCluster: true })].map(verdict)).toEqual([
+      'quarantine',
+      'quarantine',
+      'start',
+    ]);
   });
 });
