@@ -22,6 +22,8 @@ const views: Readonly<Record<string, string>> = {
   queues: 'queues',
   queue: 'queues?queue=emails',
   'queue-backing-off': 'queues?queue=payments',
+  'queue-progress': 'queues?queue=exports',
+  'schedule-retired': 'queues?queue=schedule:old-digest',
   'schedule-failing': 'queues?queue=schedule:backup',
   'queue-markup': 'queues?queue=webhooks',
   'queues-empty': 'queues?namespace=tenant/7/',

@@ -2,11 +2,12 @@
  * Tests the dashboard in Chromium against three members: every view, member failures, TLS and
  * login, and that stored data is rendered as visible text and never executed.
  */
+import { once } from 'node:events';
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
 import { Deferred } from '@quorate/base';
 import { needs } from '@quorate/base/testing';
-import { Queue } from '@quorate/recipes/queue';
+import { type ActiveJob, JobCanceledError, Queue } from '@quorate/recipes/queue';
 import { type Run, schedule } from '@quorate/recipes/scheduler';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { Client, op } from 'quorate/client';
@@ -328,6 +329,34 @@ test('lists the latest failures first, also across pages that split a revision',
     await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(expected.slice(start, start + 10));
   }
   expect(await next.isDisabled()).toBe(true);
+  await dashboard.close();
+});
+
+test("follows a job's progress, and cancels active and waiting jobs", needsChromium, async () => {
+  const queue = new Queue(client.namespace('controls/'), 'exports');
+  for (const id of ['first', 'second']) await queue.add({}, { id });
+  const started = new Deferred<ActiveJob<unknown>>();
+  const worker = queue.work((job) => {
+    started.resolve(job);
+    return once(job.signal, 'abort');
+  });
+  const job = await started.promise;
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const { page } = dashboard;
+  await dashboard.go('queues?namespace=controls/&queue=exports');
+  await confirm(page.getByRole('article', { name: 'Job second' }).last(), 'Cancel job');
+  await page.getByRole('button', { name: 'Ready (0)' }).waitFor();
+  await page.getByRole('button', { name: 'Active (1)' }).click();
+  const first = page.getByRole('article', { name: 'Job first' });
+  for (const progress of [{ rows: 40 }, markup]) {
+    await job.updateProgress(progress);
+    await first.getByText(`Progress: ${JSON.stringify(progress)}`).waitFor();
+  }
+  await confirm(first, 'Cancel job');
+  await expect.poll(() => job.signal.reason, pollOptions).toBeInstanceOf(JobCanceledError);
+  await worker.close();
+  expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+  expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });
 

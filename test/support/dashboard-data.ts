@@ -105,16 +105,26 @@ async function fillQueues(client: Client): Promise<{ close: (limits: { timeoutMs
   const backup = schedule(client, 'backup', { cron: '30 2 * * *', ...failsOnce }, () => {
     throw new Error('upload failed: access denied');
   });
+  const exports = new Queue(client, 'exports');
+  const exportId = await exports.add({ table: 'orders' }, { id: 'export-orders' });
+  const retired = schedule(client, 'old-digest', { cron: '0 6 * * 1', ...quiet }, () => {});
   const running = [
+    exports.work((job) => untilAborted(job.signal, () => void job.updateProgress({ rows: 4_200, of: 10_000 })), quiet),
     backup,
     payments.work(() => Promise.reject(declined), quiet),
     new Queue(client, 'thumbnails').work(() => {}, quiet),
     schedule(client, 'nightly-report', { cron: '0 3 * * *', timeZone: 'Europe/Berlin', ...quiet }, () => {}),
     schedule(client, 'cleanup', { cron: '*/15 * * * *', ...quiet }, () => {}),
   ];
-  for (const prefix of ['queue/thumbnails/worker/', 'queue/schedule:nightly-report/last-run'])
+  for (const prefix of [
+    'queue/thumbnails/worker/',
+    'queue/schedule:nightly-report/last-run',
+    'queue/schedule:old-digest/last-run',
+  ])
     await vi.waitUntil(async () => (await client.kv.get(prefix, { prefix: true })).count > 0, 30_000);
   await vi.waitUntil(async () => (await payments.counts()).delayed === charges.length, 30_000);
   await vi.waitUntil(() => backup.lastOutcome(), 30_000);
+  await vi.waitUntil(async () => (await exports.get(exportId))?.progress, 30_000);
+  await retired.close();
   return running;
 }

@@ -1,12 +1,28 @@
-/** Pauses queues, and retries or removes dead jobs, with the same transactions as the recipes. */
-import { type PlainTxn, removeDeadTxn, retryDeadTxn } from '@quorate/recipes/browser';
-import { call, rangeReader } from '../api/gateway.ts';
+/** Pauses queues, and cancels, retries or removes jobs, with the same transactions as the recipes. */
+import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
+import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
-import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
-import { type JobRecord, jobPageSize, type QueueLocation, recordOf } from './queues.ts';
+import { fromBase64, fromText, toBase64, toLossyText } from '../text/bytes.ts';
+import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
+
+/** The gRPC statuses of a put whose lease has expired, and of a put into a full store. */
+const rejectedPutCodes = [5, 8];
 
 export async function setPaused(queue: QueueLocation, isPaused: boolean): Promise<void> {
   await call(isPaused ? 'kv/put' : 'kv/deleterange', { key: queue.encode(queue.keys.paused) });
+}
+
+/** Deletes a waiting or active job, and aborts its handler's signal. Rejects if its state has changed. */
+export async function cancelJob(queue: QueueLocation, { id, entry, worker }: ListedJob): Promise<void> {
+  const cancel = (holder?: WorkerRecord): Promise<boolean> =>
+    commit(queue, cancelJobTxn(queue.keys, id, entry!, holder));
+  const holder = worker === undefined ? undefined : await readWorker(queue, worker);
+  const isCanceled = await cancel(holder).catch((error: unknown) => {
+    // The job can still be deleted without telling its worker.
+    if (error instanceof GatewayError && rejectedPutCodes.includes(error.code)) return cancel();
+    throw error;
+  });
+  if (!isCanceled) throw new Error('the job has finished or changed its state; reload the list');
 }
 
 /** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
@@ -53,6 +69,11 @@ export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
   return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', queue.range('dead'))).deleted);
 }
 
+async function readWorker(queue: QueueLocation, name: string): Promise<WorkerRecord | undefined> {
+  const { kvs: [kv] = [] } = await rangeReader()({ key: queue.encode(queue.keys.worker(name)) });
+  return kv && { name, value: toLossyText(fromBase64(kv.value)), lease: kv.lease ?? '0' };
+}
+
 /** Resolves with false if a key has changed. */
 export async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
   const { succeeded = false } = await call<TxnResponse>('kv/txn', {
@@ -63,7 +84,9 @@ export async function commit(queue: QueueLocation, { unchanged, deletes, puts }:
     })),
     success: [
       ...deletes.map((key) => ({ request_delete_range: { key: queue.encode(key) } })),
-      ...puts.map(({ key, value }) => ({ request_put: { key: queue.encode(key), value: toBase64(fromText(value)) } })),
+      ...puts.map(({ key, value, lease }) => ({
+        request_put: { key: queue.encode(key), value: toBase64(fromText(value)), lease },
+      })),
     ],
   });
   return succeeded;

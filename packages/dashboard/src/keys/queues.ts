@@ -6,12 +6,14 @@ import {
   activeCount,
   decodeJob,
   decodeOutcome,
+  decodeProgress,
   findOldest,
   type JobState,
   type LastRun,
   lastOutcomeKey,
   lastRunKey,
   type OldestJob,
+  type PlainTxn,
   processPrefix,
   QueueKeys,
   queuesPrefix,
@@ -90,6 +92,8 @@ export interface JobRecord {
 export interface ListedJob extends JobRecord {
   /** When a waiting job became or becomes ready. */
   readonly readyAtMs?: number;
+  /** The key that puts a waiting or active job in its state. */
+  readonly entry?: PlainTxn['unchanged'][number];
   /** The worker of an active job. */
   readonly worker?: string;
 }
@@ -167,6 +171,13 @@ export async function readJob(queue: QueueLocation, id: string, signal: AbortSig
   return kv && recordOf(id, kv);
 }
 
+/** Reads what the running attempt of a job has reported. Returns undefined if there is nothing. */
+export async function readProgress(queue: QueueLocation, id: string, signal: AbortSignal): Promise<unknown> {
+  const key = queue.encode(queue.keys.progress(id));
+  const { kvs: [kv] = [] } = await rangeReader(signal)({ key, serializable: true });
+  return kv && decodeProgress(toLossyText(fromBase64(kv.value)));
+}
+
 /** Reads one page of jobs, in the order of their keys: for waiting jobs, the processing order. */
 export async function readJobs(
   queue: QueueLocation,
@@ -182,7 +193,8 @@ export async function readJobs(
     const entry = state === 'active' ? keys.parseActive(key) : keys.parseIndex(key);
     const job = entry && (await readJob(queue, entry.id, signal));
     if (entry === undefined || job === undefined) return undefined;
-    return 'worker' in entry ? { ...job, worker: entry.worker } : { ...job, readyAtMs: entry.atMicros / 1_000 };
+    const listed = { ...job, entry: { key, modRevision: numberOf(kv.mod_revision) } };
+    return 'worker' in entry ? { ...listed, worker: entry.worker } : { ...listed, readyAtMs: entry.atMicros / 1_000 };
   });
   const items = (await Promise.all(jobs)).filter((job) => job !== undefined);
   return { items, next: more ? `${fromBase64(kvs.at(-1)!.key)}\0` : undefined };

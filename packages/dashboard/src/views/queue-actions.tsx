@@ -1,8 +1,15 @@
-/** The confirmed actions on a queue and its dead jobs. */
+/** The confirmed actions on a queue and its jobs. */
 import type { Action } from '../components/action.tsx';
 import { Text } from '../components/text.tsx';
-import { removeDeadJob, removeDeadJobs, retryDeadJob, retryDeadJobs, setPaused } from '../keys/queue-changes.ts';
-import type { JobRecord, QueueLocation } from '../keys/queues.ts';
+import {
+  cancelJob,
+  removeDeadJob,
+  removeDeadJobs,
+  retryDeadJob,
+  retryDeadJobs,
+  setPaused,
+} from '../keys/queue-changes.ts';
+import type { JobRecord, ListedJob, QueueLocation } from '../keys/queues.ts';
 import { count, counted } from '../text/format.ts';
 
 export function pause(queue: QueueLocation): Action {
@@ -49,6 +56,27 @@ export function removalOfAll(queue: QueueLocation, total: number): Action {
     isDestructive: true,
     effect: () => <p>This deletes {counted(total, 'dead job')}, including the data and the errors.</p>,
     run: async () => `Removed ${counted(await removeDeadJobs(queue), 'job')}.`,
+  };
+}
+
+export function cancellation(queue: QueueLocation, job: ListedJob): Action {
+  return {
+    title: 'Cancel job',
+    verb: 'Cancel job',
+    isDestructive: true,
+    effect: () => (
+      <p>
+        This deletes job{' '}
+        <code>
+          <Text text={job.id} />
+        </code>{' '}
+        with its data.{job.worker !== undefined && ' Its handler is signaled to stop, but may keep running.'}
+      </p>
+    ),
+    run: async () => {
+      await cancelJob(queue, job);
+      return 'Canceled the job.';
+    },
   };
 }
 

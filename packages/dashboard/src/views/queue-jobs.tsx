@@ -3,16 +3,24 @@ import { type JobError, type JobErrorCause, type JobState, jobStates } from '@qu
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ActionButton } from '../components/action.tsx';
-import { useRequest } from '../components/hooks.ts';
+import { usePolling, useRequest } from '../components/hooks.ts';
 import { Loaded, Section } from '../components/layout.tsx';
 import { Pager, usePager } from '../components/pager.tsx';
 import { LongText, Text } from '../components/text.tsx';
 import { readLatestDeadJobs, sortedDeadJobsMax } from '../keys/dead-jobs.ts';
-import { type JobRecord, type ListedJob, type Page, type QueueSummary, readJobs } from '../keys/queues.ts';
+import {
+  type JobRecord,
+  type ListedJob,
+  type Page,
+  type QueueLocation,
+  type QueueSummary,
+  readJobs,
+  readProgress,
+} from '../keys/queues.ts';
 import { clock, count, counted } from '../text/format.ts';
 import { indented } from '../text/json.ts';
 import { keyUrl } from './key-url.ts';
-import { removal, removalOfAll, retry, retryAll } from './queue-actions.tsx';
+import { cancellation, removal, removalOfAll, retry, retryAll } from './queue-actions.tsx';
 
 const causesMax = 3;
 const titles: Readonly<Record<JobState, string>> = {
@@ -103,7 +111,13 @@ function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }:
           <>
             {items.length === 0 && <p class="empty">{emptyText(state, total, pager.from !== undefined)}</p>}
             {items.map((job) => (
-              <Job key={job.key} job={job} status={statusOf(job, state)}>
+              <Job
+                key={job.key}
+                job={job}
+                status={statusOf(job, state)}
+                progress={state === 'active' && <Progress queue={queue} id={job.id} />}
+              >
+                {state !== 'dead' && <ActionButton action={cancellation(queue, job)} onDone={onDone} isSmall />}
                 {state === 'dead' && job.isValid && <ActionButton action={retry(queue, job)} onDone={onDone} isSmall />}
                 {state === 'dead' && <ActionButton action={removal(queue, job)} onDone={onDone} isSmall />}
               </Job>
@@ -136,14 +150,29 @@ function statusOf({ readyAtMs, worker, stored: { error, failed } }: ListedJob, s
   return `${label} ${clock(new Date(readyAtMs))}`;
 }
 
+function Progress({ queue, id }: { readonly queue: QueueLocation; readonly id: string }): VNode | null {
+  const request = useRequest((signal) => readProgress(queue, id, signal), []);
+  usePolling(2_000, request);
+  if (request.value === undefined) return null;
+  return (
+    <p>
+      Progress:{' '}
+      <code>
+        <Text text={JSON.stringify(request.value)} max={300} />
+      </code>
+    </p>
+  );
+}
+
 interface JobProps {
   readonly job: JobRecord;
   readonly status: ComponentChildren;
+  readonly progress?: ComponentChildren;
   /** The job's action buttons. */
   readonly children?: ComponentChildren;
 }
 
-export function Job({ job: { id, key, stored, isValid }, status, children }: JobProps): VNode {
+export function Job({ job: { id, key, stored, isValid }, status, progress, children }: JobProps): VNode {
   const { data, error, failed, attempts, priority } = stored;
   const json = JSON.stringify(data) ?? 'undefined';
   return (
@@ -161,6 +190,7 @@ export function Job({ job: { id, key, stored, isValid }, status, children }: Job
         </div>
         <span class="actions">{children}</span>
       </header>
+      {progress}
       <ErrorMessages error={error} />
       <details>
         <summary>{isValid ? 'Data' : 'Stored value'}</summary>
