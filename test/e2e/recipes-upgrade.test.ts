@@ -3,21 +3,26 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { Deferred } from '@quorate/base';
 import * as cache from '@quorate/recipes/cache';
 import * as sessions from '@quorate/recipes/fastify-session';
-import { type Job, Queue } from '@quorate/recipes/queue';
+import { type ActiveJob, type Job, Queue } from '@quorate/recipes/queue';
 import * as scheduler from '@quorate/recipes/scheduler';
 import type * as quorate from 'quorate';
 import { Client, open } from 'quorate';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, type TestContext, test, vi } from 'vitest';
+import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
+import { KvdCluster } from '../support/kvd-process.ts';
 import { releasedBuild } from '../support/released.ts';
 
 const soon = { timeout: 30_000 };
 const everySecond = { cron: '* * * * * *', missed: 'all' } as const;
 const keep = { keepResultMs: 600_000 };
 const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i);
+const releases = Object.entries({ '0.9.0': '514571d9', '0.10.0': 'af4bd500', '0.11.0': 'ab931549' });
+const noJobs = { ready: 0, delayed: 0, active: 0, dead: 0 };
 
-for (const [version, commit] of Object.entries({ '0.9.0': '514571d9', '0.10.0': 'af4bd500', '0.11.0': 'ab931549' })) {
+for (const [version, commit] of releases) {
   const released = releasedBuild(commit);
   const hasResults = version !== '0.9.0';
 
@@ -102,7 +107,7 @@ for (const [version, commit] of Object.entries({ '0.9.0': '514571d9', '0.10.0': 
         }),
       );
       for (const { lease } of lostWorkers) await db.lease.revoke(lease);
-      await expect.poll(() => queues.old.counts(), soon).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+      await expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
       await Promise.all(workers.map((worker) => worker.close()));
       expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-4, 204), 2]);
     });
@@ -161,3 +166,168 @@ for (const [version, commit] of Object.entries({ '0.9.0': '514571d9', '0.10.0': 
     });
   });
 }
+
+describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
+  const needsServer = kind === 'etcd' ? needsEtcd : {};
+  let server: KvdCluster | EtcdProcess | undefined;
+  let endpoints: string[];
+
+  beforeAll(async () => {
+    const installation = installedEtcds().at(-1);
+    server = kind === 'kvd' ? await KvdCluster.start(1) : installation && (await EtcdProcess.start({ installation }));
+    if (server !== undefined) endpoints = 'endpoint' in server ? [server.endpoint] : server.endpoints;
+  });
+  afterAll(() => (server instanceof KvdCluster ? server.close() : server?.stop()));
+
+  for (const [version, commit] of releases) {
+    const released = releasedBuild(commit);
+
+    /** Connects a client of each release, and opens the same queue on both. */
+    async function connect(topic: string, { onTestFinished }: TestContext) {
+      const { Client: OldClient } = await released!.load<typeof quorate>('quorate');
+      const { Queue: OldQueue } = await released!.load<{ Queue: typeof Queue }>('parts/queue');
+      const { schedule: oldSchedule } = await released!.load<typeof scheduler>('parts/scheduler');
+      const [oldDb, db] = [new OldClient({ endpoints }), new Client({ endpoints })];
+      onTestFinished(() => {
+        oldDb.close();
+        db.close();
+      });
+      const name = `${topic}-${version}`;
+      const queues = { old: new OldQueue<number>(oldDb, name), new: new Queue<number>(db, name) };
+      return { name, oldDb, db, queues, oldSchedule };
+    }
+
+    describe.skipIf(released === undefined).concurrent(`with processes of ${version} (needs the git history)`, () => {
+      test(
+        "two old and two new workers process each job once, and recover each other's",
+        needsServer,
+        async (context) => {
+          const { name, db, queues } = await connect('mixed', context);
+          const both = [queues.old, queues.new];
+          for (const [i, queue] of both.entries()) {
+            await queue.add(-1 - i, { backoffMs: 1 });
+            const started = new Deferred<void>();
+            const hang = (): Promise<void> => new Promise(() => started.resolve());
+            const worker = queue.work(hang, { ttl: 600, onFailed() {}, onProblem() {} });
+            await started.promise;
+            void worker.close();
+          }
+          const { kvs: lostWorkers } = await db.kv.get(`queue/${name}/worker/`, { prefix: true });
+          await queues.old.addAll(range(0, 30), { backoffMs: 1 });
+          await queues.old.addAll(range(30, 10), { backoffMs: 1, delayMs: 1, priority: 2 });
+          const done: number[] = [];
+          const busy = new Set<number>();
+          const workers = [...both, ...both].map((queue, i) =>
+            queue.work(
+              async ({ data, attempt }) => {
+                if (data >= 0 && data % 10 === 0 && attempt === 1) throw new Error('failed');
+                done.push(data);
+                // Every worker must get a job while the others are busy.
+                if (busy.add(i).size < 4) await vi.waitUntil(() => busy.size === 4, soon);
+              },
+              { onFailed() {} },
+            ),
+          );
+          for (const { lease } of lostWorkers) await db.lease.revoke(lease);
+          await Promise.all(both.map((queue, i) => queue.addAll(range(40 + 20 * i, 20), { backoffMs: 1 })));
+          await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
+          await Promise.all(workers.map((worker) => worker.close()));
+          expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-2, 82), 4]);
+        },
+      );
+
+      test.for(['returns', 'throws'])(
+        "cancel ends an old worker's claim, but not its handler, which then %s",
+        needsServer,
+        async (end, context) => {
+          const { db, queues } = await connect(`cancel-${end}`, context);
+          const [started, finished] = [new Deferred<Job<number>>(), new Deferred<void>()];
+          const handled: number[] = [];
+          const handler = async (job: Job<number>): Promise<void> => {
+            handled.push(job.data);
+            started.resolve(job);
+            await finished.promise;
+            if (job.data === 1 && end === 'throws') throw new Error('failed');
+          };
+          const worker = queues.old.work(handler, { onFailed() {} });
+          const id = await queues.new.add(1, { backoffMs: 0 });
+          const job = await started.promise;
+          const info = await queues.new.get(id);
+          expect([info?.state, info?.progress]).toEqual(['active', undefined]);
+          const progress = queues.new.watchProgress(id).next();
+          expect([await queues.new.cancel(id), (await progress).done]).toEqual([true, true]);
+          const { succeeded: isOwner } = await db.kv.txn({ compare: [job.isOwner()] });
+          expect([isOwner, job.signal.aborted]).toEqual([false, false]);
+          await queues.new.add(2);
+          finished.resolve();
+          await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
+          await worker.close();
+          expect([handled, await queues.new.counts()]).toEqual([[1, 2], noJobs]);
+        },
+      );
+
+      test(
+        'an old worker takes over from a paused one, with its data and default options',
+        needsServer,
+        async (context) => {
+          const { name, db, queues } = await connect('handover', context);
+          const queue = new Queue<number>(db, name, {
+            defaultJobOptions: { attempts: 2, backoffMs: 0 },
+            keepDeadCount: 5,
+          });
+          const id = await queue.add(1);
+          const failed = new Deferred<void>();
+          const handler = async (job: ActiveJob<number>): Promise<void> => {
+            worker.pause();
+            await job.updateProgress('half');
+            await job.updateData(2);
+            throw new Error('failed');
+          };
+          const worker = queue.work(handler, { onFailed: () => failed.resolve() });
+          await failed.promise;
+          const oldWorker = queues.old.work(({ data }) => Promise.reject(new Error(`old got ${data}`)), {
+            onFailed() {},
+          });
+          await context.expect
+            .poll(() => queue.get(id), soon)
+            .toMatchObject({ state: 'dead', data: 2, attempts: 2, error: { message: 'old got 2' } });
+          await Promise.all([worker.close(), oldWorker.close()]);
+          expect((await db.kv.get(`queue/${name}/progress/`, { prefix: true })).count).toBe(0);
+        },
+      );
+
+      test('a schedule runs each time once, in old, mixed and new processes', needsServer, async (context) => {
+        const { name, db, oldDb, oldSchedule } = await connect('tick', context);
+        const runs: number[] = [];
+        const run = ({ dueAt }: scheduler.Run): void => void runs.push(dueAt.getTime() / 1_000);
+        const moreRuns = (count: number, total = runs.length + count) => vi.waitUntil(() => runs.length >= total, soon);
+        const old = oldSchedule(oldDb, name, everySecond, run);
+        await moreRuns(1);
+        const current = scheduler.schedule(db, name, everySecond, run);
+        await moreRuns(2);
+        await old.close();
+        await moreRuns(1);
+        await current.close();
+        expect(runs).toEqual(range(runs[0]!, runs.length));
+      });
+
+      test('an old process executes a requested run, and prevents the removal', needsServer, async (context) => {
+        const { name, db, oldDb, oldSchedule } = await connect('request', context);
+        const never = { cron: '0 0 0 1 1 * 2999' };
+        const queue = new Queue(db, `schedule:${name}`);
+        const runs: string[] = [];
+        await queue.pause();
+        const current = scheduler.schedule(db, name, never, () => runs.push('new'));
+        expect([await current.runNow(), await current.runNow()]).toEqual([true, false]);
+        await current.close();
+        await queue.resume();
+        const old = oldSchedule(oldDb, name, never, () => runs.push('old'));
+        await context.expect.poll(() => queue.counts(), soon).toEqual(noJobs);
+        expect([runs, await scheduler.removeSchedule(db, name)]).toEqual([['old'], false]);
+        await old.close();
+        expect(await scheduler.removeSchedule(db, name)).toBe(true);
+        expect((await db.kv.get(`queue/schedule:${name}/`, { prefix: true })).count).toBe(0);
+      });
+    });
+  }
+});
