@@ -6,7 +6,7 @@ import type { KeyedEntry } from './keys.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
 const readTimeoutMs = 30_000;
-const progressIntervalMs = 30_000;
+const progressIntervalMs = 10_000;
 
 export class Inbox<Data> {
   readonly #context: WorkerContext<Data>;

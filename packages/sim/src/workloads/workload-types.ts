@@ -10,6 +10,7 @@ import { jobAdminWorkload } from './client/job-admin.ts';
 import { lockServiceWorkload } from './client/lock-services.ts';
 import { lockWorkload } from './client/locks.ts';
 import { queueWorkload } from './client/queue.ts';
+import { dispatchWorkload } from './client/queue-dispatch.ts';
 import { restoreWorkload } from './client/restores.ts';
 import { schedulerWorkload } from './client/scheduler.ts';
 import { sessionWorkload } from './client/sessions.ts';
@@ -78,4 +79,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   localReadWorkload,
   lockServiceWorkload,
   memberThreadWorkload,
+  dispatchWorkload,
 ];
