@@ -237,6 +237,8 @@ const recipes: Functions = {
     dead: (queue, o) => queue.dead(o),
     retry: (queue, o) => queue.retry('job', o),
     remove: (queue, o) => queue.remove('job', o),
+    cancel: (queue, o) => queue.cancel('job', o),
+    watchProgress: (queue, o) => queue.watchProgress('none', o),
     clear: (queue, o) => queue.clear(o),
     pause: (queue, o) => queue.pause(o),
     resume: (queue, o) => queue.resume(o),
@@ -244,6 +246,8 @@ const recipes: Functions = {
     counts: (queue, o) => queue.counts(o),
     exportMetrics: (queue, o) => exportMetrics([queue], o),
   }),
+  'new Queue': call((db, o) => new Queue(db, 'q', o).add(5)),
+  'new Queue, defaultJobOptions': call((db, o) => new Queue(db, 'q', { defaultJobOptions: o }).add(5)),
   'Queue.addAll, optionsFor': {
     ...call((db, o) => new Queue(db, 'q').addAll([5], { optionsFor: () => o })),
     isFromCallback: true,

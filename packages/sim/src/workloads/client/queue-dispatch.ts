@@ -102,7 +102,9 @@ class Dispatch extends ClientWorkload {
     const { random } = this;
     this.#expectStart();
     if (this.#index.waitingCount >= smallBacklog) return false;
-    const size = this.phase === 'faults' ? pick(random, [1, 1, 4, 30, 150, 150]) : 1;
+    // The order is only checked without faults, and needs a deep backlog.
+    const sizes = this.calm === undefined ? [1, 1, 4, 30, 150] : [4, 150, 150];
+    const size = this.phase === 'faults' ? pick(random, sizes) : 1;
     const count = Math.max(1, Math.min(size, this.#bulkJobsLeft));
     this.#bulkJobsLeft -= count;
     const optionsFor = (): { id: string; priority: number } => {
