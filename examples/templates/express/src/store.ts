@@ -13,6 +13,8 @@ export function openStore(): Promise<Quorate> {
   if (replicas === undefined) return open(storage);
   return open({
     ...storage,
+    // Keeps a busy event loop from delaying the other replicas.
+    thread: true,
     cluster: {
       join: replicas,
       // Further replicas are clients, and take over from voters that go away.
