@@ -145,6 +145,20 @@ test('a volume from before one member grew to three does not serve alone', async
   expect(await (await fleet.start(0)).text.get('order')).toBe('paid');
 });
 
+test('a voter that has forgotten acknowledged writes sets its volume aside', async () => {
+  const fleet = await fleetOf(3);
+  const follower = (await startAll(fleet, [0, 1, 2])).findIndex((db) => db.leader !== db.memberId);
+  await fleet.stop(follower);
+  cpSync(fleet.dataDir(follower), fleet.dataDir(9), { recursive: true });
+  await (await fleet.start(follower)).text.put('order', 'paid');
+  await fleet.stop(follower);
+
+  restore(fleet.dataDir(9), fleet.dataDir(follower));
+  const { logger, logged } = recordingLogger();
+  expect(await (await fleet.start(follower, { logger })).text.get('order')).toBe('paid');
+  await logged('restored from an older copy');
+});
+
 test('a member outside a fleet is repaired as its errors say', async () => {
   const ports = await freePorts(3);
   const fleet = new Fleet(ports, { bootstrapExpect: 3, join: ports.map((port) => `127.0.0.1:${port}`) });

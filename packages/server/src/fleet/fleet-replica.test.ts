@@ -1,4 +1,4 @@
-import { MemoryDisk, SeededRandom, silentLogger, silentMeter, unlessAborted } from '@quorate/base';
+import { CorruptionError, MemoryDisk, SeededRandom, silentLogger, silentMeter, unlessAborted } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { BootstrapPeer, PeerMember, PeerSeatResponse } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
@@ -6,6 +6,7 @@ import { memberDefaults } from '../config.ts';
 import type { FoundReplica } from '../discovery/peer-search.ts';
 import { failingChannel } from '../replica/movable-channel.ts';
 import type { Runtime } from '../runtime.ts';
+import { writeSeatFile } from '../start/seat-file.ts';
 import { FleetReplica, type FleetReplicaOptions } from './fleet-replica.ts';
 
 const own = BootstrapPeer.create({ name: 'b', peerUrls: ['http://b:2380'], incarnation: 20n });
@@ -60,4 +61,24 @@ test('leave() waits for the removal of a learner whose member is still starting'
   members.pop();
   await Promise.all([leaving, clock.run(1_000)]);
   await replica.close();
+});
+
+test('a corrupt replica that finds no quorum changes nothing, and fails with the procedure', async () => {
+  const clock = new ManualClock();
+  const disk = new MemoryDisk();
+  await writeSeatFile(disk, { clusterId: 7n, memberId: 2n, incarnation: own.incarnation, epoch: 1, members: [voter] });
+  const before = disk.contents();
+  const peers = { discovery: { probe: () => Promise.reject(new Error('connection refused')) } };
+  const failed = vi.fn();
+  openReplica(clock, [voter], async ({ prepare }) => {
+    await prepare({ clock, disk, peers } as unknown as Runtime);
+    throw new CorruptionError('backend', 'row does not match its checksum', {});
+  }).catch(failed);
+
+  await clock.run(19_000);
+  expect(failed).not.toHaveBeenCalled();
+  await clock.run(2_000);
+  expect(failed).toHaveBeenCalledWith(expect.any(CorruptionError));
+  expect(String(failed.mock.calls[0])).toMatch(/row does not match its checksum.*When a replica cannot heal/);
+  expect(disk.contents()).toEqual(before);
 });

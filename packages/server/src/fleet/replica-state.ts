@@ -144,7 +144,7 @@ export function next(state: ReplicaState, event: ReplicaEvent): ReplicaState {
 /** Whether a response to a report that was sent in the phase `sentIn` still counts in `phase`. */
 export function isCurrent(phase: Phase, sentIn: Phase): boolean {
   // An earlier response may have counted this replica's vote, or come from a superseded cluster.
-  return phase.at === 'quarantined' ? sentIn === phase : mayUseData(phase) && mayUseData(sentIn);
+  return mayUseData(phase) ? mayUseData(sentIn) : sentIn === phase && phase.at !== 'halting';
 }
 
 /** Whether the replica may still use its data in `phase`. */
