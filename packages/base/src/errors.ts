@@ -54,16 +54,12 @@ export class StorageError extends FatalError {
  * A member's files are corrupt in a way that a crash cannot explain. Nothing on disk was modified.
  */
 export class CorruptionError extends StorageError {
-  readonly #reason: string;
+  /** What is wrong with the files, without the details in {@link context}. */
+  readonly reason: string;
   constructor(subject: StorageSubject, reason: string, facts: LogFields) {
     super(subject, 'verify', reason, facts);
     this.name = 'CorruptionError';
-    this.#reason = reason;
-  }
-
-  /** Returns a copy whose message and context say how to repair the member. */
-  withAdvice(advice: string): CorruptionError {
-    return new CorruptionError(this.subject, this.#reason, { ...this.context, advice });
+    this.reason = reason;
   }
 }
 

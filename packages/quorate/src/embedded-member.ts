@@ -12,6 +12,7 @@ import {
   type ReplicaStatus,
   type Runtime,
   type StartError,
+  withAdvice,
 } from '@quorate/server';
 import { findPeersOf } from './cluster-options.ts';
 import type { MemberLogs } from './logger.ts';
@@ -177,7 +178,7 @@ function withRepairAdvice(error: unknown, { cluster }: OpenOptions): unknown {
     cluster === undefined
       ? 'copy the data directory, and run "npx --no -- kvd --data-dir <dataDir> --rebuild-store=yes" until it is ready, or restore a backup'
       : 'while a quorum of the other members runs, move the data directory aside and open with cluster.rejoinAfterDataLoss: true';
-  return error.withAdvice(`${procedure}; see "Repair corrupt data" in docs/embedding.md`);
+  return withAdvice(error, `${procedure}; see "Repair corrupt data" in docs/embedding.md`);
 }
 
 /** Resolves when the member is published and can serve calls. Warns while that takes long. */

@@ -5,6 +5,7 @@ export {
   isStoreCorruption,
   rebuildAdvice,
 } from './common/corruption-marker.ts';
+export { withAdvice } from './common/data-faults.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
 export { MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
 export type { SettingNames } from './common/setting-names.ts';

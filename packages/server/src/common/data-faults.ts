@@ -48,3 +48,8 @@ export function dataFaultOf(error: unknown): DataFault | undefined {
   const isCorrupt = error instanceof CorruptionError && (error.subject === 'backend' || error.subject === 'wal');
   return isCorrupt ? { kind: 'corrupt', error } : undefined;
 }
+
+/** Returns a copy of `error` whose message and context say how to repair the member. */
+export function withAdvice({ subject, reason, context }: CorruptionError, advice: string): CorruptionError {
+  return new CorruptionError(subject, reason, { ...context, advice });
+}

@@ -1,7 +1,7 @@
 /** What a replica does while its data must not serve, and what it tells the operator. */
 import { CorruptionError, sleep, unlessAborted } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
-import type { DataFault } from '../common/data-faults.ts';
+import { type DataFault, withAdvice } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import { currentMembers, type KnownCluster } from '../discovery/lineage.ts';
 import { type FoundReplica, PeerSearch } from '../discovery/peer-search.ts';
@@ -34,6 +34,6 @@ export async function searchUntilStopped(
 
 /** Returns the error of a replica that cannot heal. */
 export function unhealedError({ error }: DataFault): Error {
-  if (error instanceof CorruptionError) return error.withAdvice(healingAdvice);
+  if (error instanceof CorruptionError) return withAdvice(error, healingAdvice);
   return new StartError(`${error.message}; ${healingAdvice}`);
 }
