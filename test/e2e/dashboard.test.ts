@@ -214,9 +214,9 @@ test('shows queues and schedules using bounded reads, and renders job data as te
   const findings = (name: string): Promise<string[]> =>
     page.getByRole('article', { name }).getByRole('listitem').allInnerTexts();
   await expect
-    .poll(() => findings('5 dead jobs in 2 queues'), pollOptions)
+    .poll(() => findings('Dead jobs (5)'), pollOptions)
     .toEqual(['webhooks: 3 dead jobs', 'emails: 2 dead jobs']);
-  expect(await findings('1 failing schedule')).toEqual([
+  expect(await findings('Failing schedules (1)')).toEqual([
     expect.stringMatching(/^backup: 1 failed run in a row, .* upload failed: access denied$/),
   ]);
   await dashboard.visit('Queues and schedules');

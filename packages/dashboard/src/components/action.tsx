@@ -25,6 +25,8 @@ export interface Action {
   readonly title: string;
   /** The label of the confirmation button. */
   readonly verb: string;
+  /** The label of the button that closes the dialog. Default: Cancel. */
+  readonly dismissal?: string;
   /** Describes the effect for the current field values. */
   readonly effect: (values: Values) => ComponentChildren;
   readonly fields?: readonly Field[];
@@ -63,7 +65,7 @@ interface DialogProps {
 }
 
 function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
-  const { title, verb, effect, fields = [], command, isDestructive = false, run } = action;
+  const { title, verb, dismissal = 'Cancel', effect, fields = [], command, isDestructive = false, run } = action;
   const [values, setValues] = useState<Values>(() =>
     Object.fromEntries(fields.map((field) => [field.name, startOf(field)])),
   );
@@ -105,7 +107,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
         <div class="buttons">
           <span role="status">{progress}</span>
           <button type="button" onClick={() => dialog.current?.close()}>
-            {isBusy ? 'Close' : 'Cancel'}
+            {isBusy ? 'Close' : dismissal}
           </button>
           <button type="submit" class={isDestructive ? 'danger' : 'main'} disabled={isBusy}>
             {verb}

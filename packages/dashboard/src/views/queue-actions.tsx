@@ -63,6 +63,7 @@ export function cancellation(queue: QueueLocation, job: ListedJob): Action {
   return {
     title: 'Cancel job',
     verb: 'Cancel job',
+    dismissal: 'Keep job',
     isDestructive: true,
     effect: () => (
       <p>

@@ -21,7 +21,7 @@ export function QueueFailures(): VNode | null {
   const deadTotal = queues.reduce((sum, { deadCount }) => sum + deadCount, 0);
   return (
     <>
-      <Failures title={counted(schedules.length, 'failing schedule')} rows={schedules}>
+      <Failures title={`Failing schedules (${count(schedules.length)})`} rows={schedules}>
         {({ outcome: { failedRuns, atMs, lastError } }) => (
           <>
             {counted(failedRuns, 'failed run')} in a row, last attempt at {clock(new Date(atMs))}
@@ -34,7 +34,7 @@ export function QueueFailures(): VNode | null {
           </>
         )}
       </Failures>
-      <Failures title={`${counted(deadTotal, 'dead job')} in ${counted(queues.length, 'queue')}`} rows={queues}>
+      <Failures title={`Dead jobs (${count(deadTotal)})`} rows={queues}>
         {({ deadCount }) => counted(deadCount, 'dead job')}
       </Failures>
       {isPartial && (
