@@ -3,6 +3,7 @@
  * together with the license texts that must accompany them.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
 import { basename, join } from 'node:path';
 import { build } from 'rolldown';
 
@@ -28,7 +29,10 @@ export async function bundleLibraries(directory) {
   const { output } = await build({
     input: Object.fromEntries(librariesInside.map((id) => [basename(id), `\0${id}`])),
     platform: 'node',
-    plugins: [{ name: 'entries', resolveId: (id) => resolve(texts, id), load: (id) => texts.get(id) }],
+    plugins: [
+      { name: 'entries', resolveId: (id) => resolve(texts, id), load: (id) => texts.get(id) },
+      { name: 'built-ins', generateBundle: loadBuiltInsWithoutRequire },
+    ],
     output: { dir: directory, format: 'cjs', minify: true, entryFileNames: '[name].cjs', chunkFileNames: '[name].cjs' },
     logLevel: 'warn',
   });
@@ -48,6 +52,18 @@ async function wrapperOf(id) {
 function resolve(texts, id) {
   if (id === '@grpc/proto-loader') return nothing;
   return texts.has(id) ? id : undefined;
+}
+
+/**
+ * An application's ES module bundle has no `require`, so built-in modules come from
+ * `process.getBuiltinModule`. Only Node.js 21 and early 22 lack it.
+ */
+function loadBuiltInsWithoutRequire(_options, bundle) {
+  for (const chunk of Object.values(bundle)) {
+    chunk.code = chunk.code.replace(/(?<![.\w])require\("([^"]+)"\)/g, (call, id) =>
+      isBuiltin(id) ? `(process.getBuiltinModule?.("${id}")??${call})` : call,
+    );
+  }
 }
 
 /** Returns the license texts of the packages that contain these modules. */

@@ -14,6 +14,7 @@ import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
 import { bundlePrograms, isThirdParty } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
+import { referToTracedFiles, writeTracedFiles } from './traced-files.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
@@ -49,6 +50,7 @@ const plugins = [
   { name: 'libraries-inside', renderChunk: findInside },
   { name: 'shared-dashboard', resolveId: resolveDashboard, renderChunk: requireDashboard },
   compactChunks,
+  referToTracedFiles,
 ];
 
 rmSync(output, { recursive: true, force: true });
@@ -58,6 +60,7 @@ writeLauncher('kvd', "import('../kvd.js')");
 writeLauncher('kvctl', "require('../kvctl.cjs')");
 await bundlePrograms({ dashboard: join(packages, 'dashboard', 'dist', dashboardModule) }, output, {});
 await bundleLibraries(join(output, 'libraries'));
+writeTracedFiles(root, output);
 copyDeclarations(
   Object.values(libraries).map(([owner, file]) => join(packages, owner, 'dist', `${file}.d.ts`)),
   join(output, 'types'),

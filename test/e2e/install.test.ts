@@ -22,6 +22,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { runInNewContext } from 'node:vm';
 import { findProgram, needs } from '@quorate/base/testing';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -414,12 +415,13 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     },
   );
 
-  test.each(['es', 'cjs'] as const)('passwords and the dashboard work in a standalone %s bundle', async (format) => {
+  test.each(['es', 'cjs'] as const)('passwords, metrics and the dashboard work in a %s bundle', async (format) => {
     const source = `import { open } from 'quorate';
       open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], dashboard: true }).then(async (db) => {
         await db.auth.userAdd('ada', 'secret');
         const page = await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/dashboard');
-        console.log(page.status, (await db.auth.userList()).users.join());
+        const metrics = await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/metrics');
+        console.log(page.status, metrics.status, (await db.auth.userList()).users.join());
         await db.close();
       });`;
     writeFileSync(join(app, 'standalone.mjs'), source);
@@ -430,6 +432,8 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     const output = {
       file: join(deployed, format === 'es' ? 'bundle.mjs' : 'bundle.cjs'),
       format,
+      // Like esbuild, which gives an ES module no `require`.
+      polyfillRequire: false,
       codeSplitting: false,
     };
     await build({
@@ -439,7 +443,22 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       output,
       logLevel: 'silent',
     });
-    expect(node(deployed, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 ada\n' });
+    expect(node(deployed, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 200 ada\n' });
+  });
+
+  // The soak test of the framework templates runs real file tracers.
+  test('the list for file tracers names the threads and the native library of lmdb', () => {
+    const dist = join(app, 'node_modules', 'quorate', 'dist');
+    for (const entry of ['quorate.js', 'quorate.cjs'])
+      expect(readFileSync(join(dist, entry), 'utf8')).toContain('("#traced-files")');
+    const { resolve } = createRequire(join(dist, 'quorate.js'));
+    const found: string[] = [];
+    const require = { resolve: (id: string) => found.push(resolve(id)) };
+    runInNewContext(readFileSync(resolve('#traced-files'), 'utf8'), { require });
+    const library = expect.stringMatching(`lmdb-${process.platform}-${process.arch}.node\\.napi\\.`);
+    expect(found).toEqual(
+      expect.arrayContaining([...['#member-thread', '#list-thread', 'bcryptjs'].map((id) => resolve(id)), library]),
+    );
   });
 
   test('every program in examples/ works as described', async () => {

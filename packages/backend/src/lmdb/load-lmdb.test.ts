@@ -26,7 +26,7 @@ test('names the platform package when lmdb was deployed without it', () => {
     "Error resolving package: Cannot find module '@lmdb/lmdb-linux-x64'",
   ];
   const { message } = loadError(new Error(lines.join('\n')));
-  expect(message).toMatch(/optional dependency @lmdb\/lmdb-linux-x64 .*outputFileTracingIncludes/);
+  expect(message).toMatch(/optional dependency @lmdb\/lmdb-linux-x64 before building/);
   expect(message).not.toContain('external');
 });
 

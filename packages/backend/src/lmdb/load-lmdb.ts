@@ -34,8 +34,8 @@ export function loadError(error: unknown): StorageError {
 function adviceFor(message: string): string {
   const missing = missingPlatform.exec(message)?.[1];
   if (missing !== undefined) {
-    const setting = "outputFileTracingIncludes: { '/*': ['./node_modules/@lmdb/**/*'] }";
-    return `; install or deploy the optional dependency ${missing} (in a standalone Next.js build, set ${setting})`;
+    // File tracers find the package unless it is missing, or pnpm keeps it out of quorate's reach.
+    return `; install the optional dependency ${missing} before building or deploying, and build on the target platform (with pnpm, do not turn off hoist)`;
   }
   if (!bundled.test(message)) return '';
   return "; mark lmdb as external in your bundler (in Next.js, set serverExternalPackages: ['quorate'])";

@@ -1,0 +1,43 @@
+/**
+ * Tells file tracers about the files that the package locates at run time. Next.js and Nuxt deploy
+ * only what they find by following imports, which misses lmdb's native library and our threads.
+ *
+ * The main entry point refers to `#traced-files` in a function that is never called. That module
+ * names the files. Bundlers, which would try to parse them, set the `module` condition, for which
+ * package.json substitutes an empty module.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** The forms that both @vercel/nft and Turbopack recognize, by output file. */
+const references = {
+  'quorate.js': `import { createRequire } from "node:module";
+function forFileTracers() { const load = createRequire(import.meta.url); load("#traced-files"); }`,
+  'quorate.cjs': 'function forFileTracers() { try { require.resolve("#traced-files"); } catch {} }',
+};
+/** lmdb's Node-API builds, which work with every version of Node.js. */
+const libraryNames = { linux: ['node.napi.glibc.node', 'node.napi.musl.node'], others: ['node.napi.node'] };
+
+/** A rolldown plugin. It runs after tree shaking, which would remove the reference. */
+export const referToTracedFiles = {
+  name: 'traced-files',
+  generateBundle(_options, bundle) {
+    for (const [file, reference] of Object.entries(references))
+      if (file in bundle) bundle[file].code += `\n${reference}\n`;
+  },
+};
+
+/** Writes both variants of `#traced-files` to `output`. */
+export function writeTracedFiles(root, output) {
+  const lmdb = JSON.parse(readFileSync(join(root, 'node_modules', 'lmdb', 'package.json'), 'utf8'));
+  const libraries = Object.keys(lmdb.optionalDependencies).flatMap((name) => [
+    name,
+    ...libraryNames[name.includes('linux') ? 'linux' : 'others'].map((file) => `${name}/${file}`),
+  ]);
+  // Tracers accept a missing file in a try block. Only one platform's library is installed.
+  const lines = ['./member-thread.js', './list-thread.js', 'bcryptjs', ...libraries].map(
+    (id) => `try { require.resolve("${id}"); } catch {}\n`,
+  );
+  writeFileSync(join(output, 'traced-files.cjs'), lines.join(''));
+  writeFileSync(join(output, 'empty.cjs'), '');
+}
