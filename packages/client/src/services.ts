@@ -9,7 +9,7 @@ import { type CallOptions, parseCallOptions } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
 import { callerAccess } from './calls/caller-access.ts';
 import { embeddedEndpoint } from './calls/calls.ts';
-import { PrefixingCaller } from './calls/prefixing-caller.ts';
+import { PrefixingCaller, scopeOf } from './calls/prefixing-caller.ts';
 import { type Stubs, stubsOf } from './calls/stubs.ts';
 import { type Bytes, toBuffer } from './common/bytes.ts';
 import { Kv } from './kv/kv.ts';
@@ -42,6 +42,8 @@ export class KeyServices extends ValueSpace {
   static {
     callerAccess.callerOf = (services) => (services as KeyServices).#caller;
     callerAccess.isEmbedded = (services) => #caller in services && services.#caller.endpoints[0] === embeddedEndpoint;
+    callerAccess.scopeOf = (services) =>
+      #caller in services ? scopeOf(services.#caller) : { root: services, prefix: '' };
   }
 
   /**

@@ -291,3 +291,54 @@ describe('the schedules of one handle', () => {
     expect(kvs.map((kv) => kv.lease === lease)).toEqual([false]);
   });
 });
+
+test.each(['queue', 'schedule'])(
+  'the first TypeError of a %s is reported immediately, with its stack',
+  async (kind) => {
+    const { cluster, clock, start } = setUp();
+    const warnings = captureWarnings();
+    let attemptCount = 0;
+    function brokenHandler(): never {
+      throw new TypeError(`bug ${++attemptCount}`);
+    }
+    const retries = { attempts: 100, backoffMs: 1_000 };
+    if (kind === 'schedule') start({ cron: everyMinute, ...retries }, brokenHandler);
+    else {
+      cluster.queue.work(brokenHandler);
+      await cluster.settle(cluster.queue.add('data', retries));
+    }
+    await clock.run(40_000);
+    expect(attemptCount).toBeGreaterThan(1);
+    expect(warnings).toEqual([
+      expect.stringMatching(`^the handler of ${kind} \\w+ threw TypeError: bug 1\n.*scheduler.test.ts`),
+    ]);
+  },
+);
+
+describe('declaring a schedule again', () => {
+  const nothing = (): void => {};
+  const duplicate = expect.stringContaining('schedule report is already declared in this process');
+
+  test('warns once, even with another ttl', () => {
+    const { start } = setUp();
+    const warnings = captureWarnings();
+    for (const ttl of [10, 20, 30]) start({ ...nightly, ttl });
+    expect(warnings).toEqual([duplicate]);
+  });
+
+  test('warns through another object for the same namespace', () => {
+    const { db } = setUp();
+    const warnings = captureWarnings();
+    for (const space of [db.namespace('a/b/'), db.namespace('a/').namespace('b/')])
+      schedule(space, 'report', nightly, nothing);
+    expect(warnings).toEqual([duplicate]);
+  });
+
+  test('is silent after a call to close, and in another namespace or client', () => {
+    const { cluster, db, start } = setUp();
+    const warnings = captureWarnings();
+    void start(nightly).report.close();
+    for (const space of [db, db.namespace('a/'), cluster.connect()]) schedule(space, 'report', nightly, nothing);
+    expect(warnings).toEqual([]);
+  });
+});

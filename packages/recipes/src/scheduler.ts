@@ -19,6 +19,7 @@ import {
   warn,
   within,
 } from '@quorate/client/internal';
+import { warnOfFailure } from './queue/failure-warnings.ts';
 import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
 import { checkFunction, parseWorkOptions } from './queue/options.ts';
@@ -27,6 +28,7 @@ import type { JobOptions } from './queue/stored-job.ts';
 import type { AttemptCounts } from './queue/worker-session.ts';
 import { Queue } from './queue.ts';
 import type { DueTime, ScheduleContext } from './scheduler/context.ts';
+import { noteDeclaration } from './scheduler/declarations.ts';
 import { DueTimes, type Missed } from './scheduler/due-times.ts';
 import type { RunOutcome } from './scheduler/last-outcome.ts';
 import { scheduleQueuePrefix } from './scheduler/last-run.ts';
@@ -191,6 +193,7 @@ export class Schedule {
     this.#participant = new Participant(this.#context, (job) => run(runOf(job)), workerOptions);
     this.#dispatcher = new RunDispatcher(this.#context, this.#participant);
     const { signal } = this.#stop;
+    noteDeclaration(db, name, signal);
     this.#ended = Promise.all([this.#participant.run(signal), this.#dispatcher.run(signal)]);
     if (this.next === undefined)
       warn(`schedule ${name} will never run: no future time matches the expression '${cron}'`);
@@ -262,7 +265,7 @@ export class Schedule {
   #reportFailure({ job, error, isDead }: JobFailure<DueTime>): void {
     this.#record(job, isDead ? 'failed' : 'retrying', error);
     if (this.#onFailed !== undefined) callListener(this.#onFailed, { run: runOf(job), error, isDead });
-    else if (isDead) warn(`a run of schedule ${this.#name} failed its last attempt: ${storedError(error).message}`);
+    else warnOfFailure(`schedule ${this.#name}`, `a run of schedule ${this.#name}`, error, isDead);
     // The next run supersedes it, and dead runs would accumulate without bound.
     if (isDead) void this.#context.queue.remove(job.id).catch(() => undefined);
   }

@@ -4,9 +4,17 @@
  */
 import type { Caller } from './caller.ts';
 
+/** Identifies the keys that a handle addresses, however many objects were created for its namespace. */
+export interface Scope {
+  readonly root: object;
+  /** In hexadecimal. */
+  readonly prefix: string;
+}
+
 /** `KeyServices` sets these when it is loaded. */
 export const callerAccess = {} as {
   callerOf: (services: object) => Caller;
   /** Returns true for a handle from `open()`, or a namespace of one. */
   isEmbedded: (services: object) => boolean;
+  scopeOf: (services: object) => Scope;
 };

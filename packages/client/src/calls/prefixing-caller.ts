@@ -7,17 +7,21 @@ import type { MethodInfo } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
 import type { CallOptions } from './call-options.ts';
 import type { BidiCall, Caller } from './caller.ts';
+import type { Scope } from './caller-access.ts';
 import { Turns } from './conflict-turns.ts';
 import { Prefix, translationOf } from './prefixing.ts';
 import { SharedLeases } from './ttl-leases.ts';
 
 export class PrefixingCaller implements Caller {
   readonly turns: Turns;
+  readonly scope: Scope;
   readonly sharedLeases: SharedLeases;
   readonly #caller: Caller;
   readonly #prefix: Prefix;
 
   constructor(caller: Caller, prefix: Buffer) {
+    const outer = scopeOf(caller);
+    this.scope = { root: outer.root, prefix: outer.prefix + prefix.toString('hex') };
     this.#caller = caller;
     this.#prefix = new Prefix(prefix);
     this.sharedLeases = caller.sharedLeases ?? new SharedLeases(caller.clock);
@@ -88,4 +92,8 @@ export class PrefixingCaller implements Caller {
       fromResponse: (response) => translation.response(this.#prefix, response) as Response,
     };
   }
+}
+
+export function scopeOf(caller: Caller): Scope {
+  return caller instanceof PrefixingCaller ? caller.scope : { root: caller, prefix: '' };
 }

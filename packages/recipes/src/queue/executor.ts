@@ -16,6 +16,7 @@ import { backoffMsOf } from './backoff.ts';
 import { type Claim, storedJobOf } from './claim.ts';
 import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
+import { warnOfFailure } from './failure-warnings.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
@@ -408,11 +409,11 @@ export class Executor<Data> {
 
   #reportFailed(job: Job<Data>, error: unknown, isDead: boolean): void {
     const { onFailed } = this.#options;
+    const source = `queue ${this.#context.keys.name}`;
     this.#context.attemptCounts.failed++;
     if (isDead) this.#context.deaths.notify();
     if (onFailed) callListener(onFailed, { job, error, isDead });
-    else if (isDead)
-      warn(`job ${job.id} in queue ${this.#context.keys.name} failed its last attempt: ${storedError(error).message}`);
+    else warnOfFailure(source, `job ${job.id} in ${source}`, error, isDead);
   }
 }
 
