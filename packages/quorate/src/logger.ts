@@ -3,7 +3,7 @@
  * and problems that need action are reported, as process warnings.
  */
 import type { LogFields, Logger } from '@quorate/base';
-import { messageFirst } from '@quorate/client/internal';
+import { type LogMethodLogger, messageFirst } from '@quorate/client/internal';
 import { warningLogger } from '@quorate/runtime';
 
 /**
@@ -27,10 +27,12 @@ export interface MemberLogs {
 }
 
 /** Creates the member's loggers. Throws TypeError if `target` lacks a level. */
-export function logsOf(target: Logger | LogTarget | undefined): MemberLogs {
+export function logsOf(target: Logger | LogTarget | LogMethodLogger | undefined): MemberLogs {
   if (target === undefined) return quietLogs();
+  const methods: Partial<LogTarget & LogMethodLogger> = target;
   for (const level of ['debug', 'info', 'warn', 'error'] as const) {
-    if (typeof target[level] !== 'function')
+    const method = level === 'info' ? (methods.info ?? methods.log) : methods[level];
+    if (typeof method !== 'function')
       throw new TypeError(`logger has no method ${level}; it needs debug, info, warn and error, like console`);
   }
   const logger = 'with' in target ? target : loggerWith(messageFirst(target), {});

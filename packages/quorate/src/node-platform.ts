@@ -20,6 +20,7 @@ import {
   SharedDataDir,
   SocketPath,
   ThreadedPasswords,
+  warnOfBuildOutput,
   warnOfLoopDelay,
 } from '@quorate/runtime';
 import {
@@ -56,6 +57,7 @@ export const nodePlatform: Platform = {
   clock: nodeClock,
   random: nodeRandom,
   hostname,
+  checkLocation: warnOfBuildOutput,
   openStorage: (options) => (options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options)),
   shareStorage,
   peerChannels: (options, logs) =>
@@ -146,7 +148,14 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
       const stopsIfDeleted = (options.listenClientUrls ?? []).length === 0;
       const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints, stopsIfDeleted };
       return {
-        ...nodeRuntime({ ...rest, ...storage, logger: logs.logger, peers, memory, hasIoThreads: options.thread === true }),
+        ...nodeRuntime({
+          ...rest,
+          ...storage,
+          logger: logs.logger,
+          peers,
+          memory,
+          hasIoThreads: options.thread === true,
+        }),
         spaceNotices: noticesOf(logs),
       };
     },

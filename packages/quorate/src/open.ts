@@ -81,6 +81,7 @@ async function openUntil(
 ): Promise<Quorate> {
   const { platform } = startup;
   const logs = logsOf(options.logger);
+  if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
   const broken = new AbortController();
   const onFatal = (error: unknown): void => {
     // Report only the first fatal error.

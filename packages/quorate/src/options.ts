@@ -87,10 +87,11 @@ interface CommonOptions extends PortOptions {
   /** Time in milliseconds to wait for a quorum. Default: no limit. */
   readonly timeoutMs?: number;
   /**
-   * Receives log messages, each with an object of fields. `console` is a valid logger. By default,
-   * only errors, low space and problems joining the cluster are reported, as process warnings.
+   * Receives log messages, each with an object of fields. `console`, pino and NestJS's `Logger` all
+   * work. By default, only errors, low space and problems joining the cluster are reported, as
+   * process warnings.
    */
-  readonly logger?: Logger | LogTarget;
+  readonly logger?: Logger | LogTarget | (Omit<Logger, 'with' | 'info'> & { log: Logger['info'] });
   /** Collects metrics. Default: a `PromMeter` if the member serves `/metrics`, otherwise none. */
   readonly meter?: Meter;
   /**

@@ -26,6 +26,8 @@ export interface Platform {
   hostname(): string;
   /** Resolves the names in `cluster.join`. Default: the system's resolver. */
   readonly lookup?: HostLookup;
+  /** Warns if the data directory is in a place where its data will be lost. */
+  checkLocation?(dataDir: string, logger: Logger): void;
   /** Locks the data directory, creating it if necessary. Rejects with StorageError. */
   openStorage(options: OpenOptions): Promise<ExclusiveStorage>;
   /** Opens a directory that several processes share. `start` starts the replica of its owner. */

@@ -6,6 +6,7 @@
  *   lock           a human-readable record of the owner
  *   socket.tmp/    the socket through which the owner of a shared directory serves other processes
  *   opened-shared  an empty file that identifies a shared directory while it has no owner
+ *   .gitignore     hides the sockets from build tools while the directory is locked
  *
  * Version 0.1.0 writes `lock.tmp` as a temporary file before renaming it to `lock`, so a directory
  * with that name locks it out, even across containers. After a crash, this lasts until the
@@ -26,6 +27,7 @@ import {
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
+import { addIgnoreFile, ignoreFileNames, removeIgnoreFile } from './ignore-file.ts';
 import { claimName, isNameHostWide } from './owner-name.ts';
 import {
   isOfThisBoot,
@@ -52,6 +54,7 @@ export const ownershipNames: ReadonlySet<string> = new Set([
   socketsName,
   socketDirectoryName,
   sharedMarkerName,
+  ...ignoreFileNames,
 ]);
 
 /** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
@@ -184,11 +187,13 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
     }
     await writeOwner(lockFile, mode, claimed.name);
     inheritOwner(lockFile);
+    await addIgnoreFile(root);
     const watch = new DirectoryWatch(pinned);
     const unlock = async (): Promise<void> => {
       watch.stop();
       try {
         await pinned.useWhereverItIs(async () => {
+          await removeIgnoreFile(root);
           await rm(lockFile, { force: true });
           await claimed.release();
         });

@@ -1,6 +1,7 @@
 export { nodeClock } from '@quorate/base/node';
 export { type GuardedMethods, guardedMethods } from '@quorate/server';
 export { borrowDataDir, type DataDirReference, referenceTo } from './borrowed-data-dir.ts';
+export { warnOfBuildOutput } from './build-output.ts';
 export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
 export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';

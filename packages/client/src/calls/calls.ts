@@ -73,7 +73,7 @@ export class Calls implements Caller {
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
   readonly #streams: BidiStreams;
-  readonly #logger: ClientOptions['logger'];
+  readonly #logger: ReturnType<typeof messageFirst> | undefined;
   readonly #timeoutMs: number | undefined;
   readonly #requestBytesMax: number;
   /** The diagnosis in progress, shared by calls that time out together. */
@@ -92,7 +92,7 @@ export class Calls implements Caller {
     this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
     this.#embedded = embedded;
     this.#isInternal = isInternal;
-    this.#logger = messageFirst(options.logger);
+    this.#logger = options.logger && messageFirst(options.logger);
     this.#timeoutMs = options.timeoutMs;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
     this.#pool = new EndpointPool({

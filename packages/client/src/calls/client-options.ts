@@ -26,9 +26,9 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
   readonly requestBytesMax?: number;
   /**
    * Receives debug messages about failed connections and retries, and a warning when no endpoint is
-   * reachable. `console` is a valid logger.
+   * reachable. `console`, pino and NestJS's `Logger` all work.
    */
-  readonly logger?: Omit<Logger, 'with'>;
+  readonly logger?: Omit<Logger, 'with'> | (Omit<Logger, 'with' | 'info'> & { log: Logger['info'] });
   readonly clock?: Clock;
   readonly random?: Random;
   /**

@@ -3,13 +3,25 @@ import type { LogFields, Logger } from '@quorate/base';
 
 type Levels = Omit<Logger, 'with'>;
 
+/** A logger that calls its info level `log`, as NestJS's does. */
+export interface LogMethodLogger extends Omit<Levels, 'info'> {
+  log(message: string, fields?: LogFields): void;
+}
+
 /**
  * Returns a logger that takes a message and then fields. pino, which is also Fastify's `app.log`,
- * takes the fields first and would drop them otherwise.
+ * takes the fields first and would drop them otherwise. NestJS's logger lacks `info`.
  */
-export function messageFirst<Target extends Levels | undefined>(target: Target): Target | Levels {
-  const pino = target as Record<keyof Levels | 'child' | 'bindings', (...args: unknown[]) => void> | undefined;
-  if (typeof pino?.child !== 'function' || typeof pino.bindings !== 'function') return target;
-  const to = (level: keyof Levels) => (message: string, fields?: LogFields) => pino[level](fields ?? {}, message);
-  return { debug: to('debug'), info: to('info'), warn: to('warn'), error: to('error') };
+export function messageFirst(target: Levels | LogMethodLogger): Levels {
+  const methods = target as Record<keyof Levels | 'log' | 'child' | 'bindings', (...args: unknown[]) => void>;
+  if (typeof methods.child === 'function' && typeof methods.bindings === 'function') {
+    const to = (level: keyof Levels) => (message: string, fields?: LogFields) => methods[level](fields ?? {}, message);
+    return { debug: to('debug'), info: to('info'), warn: to('warn'), error: to('error') };
+  }
+  if (typeof methods.info === 'function') return target as Levels;
+  const to =
+    (method: keyof LogMethodLogger) =>
+    (...args: unknown[]) =>
+      methods[method](...args);
+  return { debug: to('debug'), info: to('log'), warn: to('warn'), error: to('error') };
 }
