@@ -29,6 +29,11 @@ class Observed {
     return this.#run(forMs, () => ({ progress: { match: this.#match, state } }));
   }
 
+  receivesSnapshot(forMs: number): Health {
+    const progress = { match: this.#match, state: ProgressState.snapshot };
+    return this.#run(forMs, () => ({ progress, snapshotBytes: this.#committedIndex }));
+  }
+
   /** Nothing is committed, because the cluster is idle or all its disks are stalled. */
   idle(forMs: number): Health {
     return this.#run(forMs, () => ({ committedIndex: this.#match }));
@@ -45,6 +50,7 @@ class Observed {
       const sample = {
         isConnected: true,
         hasQuorum: true,
+        snapshotBytes: 0,
         committedIndex: ++this.#committedIndex,
         progress,
         ...changes(),
@@ -105,7 +111,7 @@ test('a connected member is absent from the stall limit until it acknowledges an
   member.up(100);
   expect(member.silent(6_900)).toMatchObject(healthy);
   expect(member.silent(10_000)).toMatchObject({ absentMs: 10_000, downReason: 'stalled' });
-  expect(member.silent(5_000, ProgressState.snapshot)).toMatchObject({ absentMs: 15_000, downReason: 'stalled' });
+  expect(member.receivesSnapshot(5_000)).toMatchObject({ absentMs: 15_000, downReason: 'stalled' });
   expect(member.up(100)).toMatchObject(healthy);
 });
 
@@ -121,7 +127,15 @@ test('a member is not stalled while nothing is committed, or while it falls behi
 test('a member may receive a snapshot for any time, and take as long again and 30 s to install it', () => {
   const member = new Observed();
   member.up(100);
-  expect(member.silent(200_000, ProgressState.snapshot)).toMatchObject(healthy);
+  expect(member.receivesSnapshot(200_000)).toMatchObject(healthy);
   expect(member.silent(230_000, ProgressState.probe)).toMatchObject(healthy);
   expect(member.silent(limits.stallMs, ProgressState.probe)).toMatchObject({ downReason: 'stalled' });
+});
+
+test('a member is stalled if the transfer of its snapshot hangs', () => {
+  const member = new Observed();
+  member.up(100);
+  member.receivesSnapshot(1_000);
+  expect(member.silent(37_000, ProgressState.snapshot)).toMatchObject(healthy);
+  expect(member.silent(2_000, ProgressState.snapshot)).toMatchObject({ downReason: 'stalled' });
 });

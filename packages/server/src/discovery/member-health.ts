@@ -19,6 +19,8 @@ export interface HealthSample {
   /** Only the leader has this. */
   readonly progress: Pick<ProgressView, 'match' | 'state'> | undefined;
   readonly committedIndex: number;
+  /** How much of a snapshot is on its way to the member. */
+  readonly snapshotBytes: number;
 }
 
 export interface Health {
@@ -34,8 +36,8 @@ export interface Health {
 const failureMinMs = 250;
 /** A deployment and its rollback restart a member twice. */
 const failuresUntilFlapping = 3;
-/** Time to install a snapshot, in addition to as long as its transfer took. */
-const installMs = 30_000;
+/** Time to prepare or install a snapshot, in addition to as long as its transfer has taken. */
+const snapshotPauseMs = 30_000;
 
 export class MemberHealth {
   readonly #stableMs: number;
@@ -103,25 +105,29 @@ class StallTimer {
   readonly #stallMs: number;
   #match = 0;
   #waitedMs = 0;
-  /** Duration of the snapshot transfers since the last acknowledgment. */
-  #transferMs = 0;
+  /** The snapshot transfer since the last acknowledgment, up to when it last advanced. */
+  #transfer: { readonly bytes: number; readonly tookMs: number } | undefined;
 
   constructor(stallMs: number) {
     this.#stallMs = stallMs;
   }
 
   get isStalled(): boolean {
-    return this.#waitedMs >= this.#stallMs + (this.#transferMs > 0 ? this.#transferMs + installMs : 0);
+    return this.#waitedMs >= this.#stallMs + (this.#transfer ? this.#transfer.tookMs + snapshotPauseMs : 0);
   }
 
-  tick({ isConnected, progress, committedIndex }: HealthSample, tickMs: number): void {
+  tick({ isConnected, progress, committedIndex, snapshotBytes }: HealthSample, tickMs: number): void {
     if (!isConnected || progress === undefined || progress.match !== this.#match || progress.match >= committedIndex) {
       this.#match = progress?.match ?? 0;
       this.#waitedMs = 0;
-      this.#transferMs = 0;
-    } else if (!this.isStalled) {
-      if (progress.state === ProgressState.snapshot) this.#transferMs += tickMs;
-      else this.#waitedMs += tickMs;
+      this.#transfer = undefined;
+      return;
     }
+    // Socket buffers accept the start of a snapshot, so only an acknowledgment ends a stall.
+    if (this.isStalled) return;
+    this.#waitedMs += tickMs;
+    if (progress.state !== ProgressState.snapshot || snapshotBytes === this.#transfer?.bytes) return;
+    this.#transfer = { bytes: snapshotBytes, tookMs: (this.#transfer?.tookMs ?? 0) + this.#waitedMs };
+    this.#waitedMs = 0;
   }
 }

@@ -192,14 +192,15 @@ export class SeatKeeper implements SeatedMember {
   }
 
   #sampleHealth(members: readonly MemberRecord[]): void {
-    const { config, consensus } = this.#options;
+    const { config, consensus, live } = this.#options;
     const { rawNode } = consensus;
     const common = { hasQuorum: this.isConnectedToQuorum, committedIndex: rawNode.committedIndex };
     for (const id of this.#health.keys()) if (!members.some((member) => member.id === id)) this.#health.delete(id);
     for (const { id } of members) {
       // A leader whose own disk stalls transfers its leadership.
       const progress = id === this.identity.memberId ? undefined : rawNode.progress(id);
-      this.#trackerOf(id).tick({ ...common, isConnected: this.#isConnected(id), progress }, config.heartbeatMs);
+      const own = { isConnected: this.#isConnected(id), progress, snapshotBytes: live.transfer.bytesSentTo(id) };
+      this.#trackerOf(id).tick({ ...common, ...own }, config.heartbeatMs);
     }
   }
 

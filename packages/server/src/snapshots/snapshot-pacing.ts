@@ -71,6 +71,11 @@ export class SnapshotPacing {
     return { level: 'warn', message, facts: { to, bytes, ofAbout }, isLogged: true };
   }
 
+  /** Returns the progress of the snapshot that is being sent to `peer`, or 0 if there is none. */
+  bytesSentTo(peer: MemberId): number {
+    return this.#running.send.get(peer)?.bytes ?? 0;
+  }
+
   /** Sends a snapshot of `backend` to the recipient of `message`. Rejects if it is not accepted. */
   async send(message: Message, backend: Backend, { onIndex, isWanted }: SendHooks): Promise<void> {
     const { peers, snapshotter } = this.#options;
