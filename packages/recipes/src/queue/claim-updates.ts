@@ -1,5 +1,5 @@
 /** Stores the progress and the data that one attempt reports, one write at a time. */
-import { KvError } from '@quorate/client';
+import { ClosedError, KvError } from '@quorate/client';
 import { isNoSpace } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
@@ -89,7 +89,7 @@ export class ClaimUpdates<Data> {
       this.#revision = revision ?? this.#revision;
       return revision;
     } catch (error) {
-      if (this.#session.done.aborted) return undefined;
+      if (this.#session.done.aborted || error instanceof ClosedError) return undefined;
       throw error;
     }
   }

@@ -1,6 +1,6 @@
 /** Deletes the dead jobs that exceed the age or the count that a queue keeps. */
-import type { KeyValue } from '@quorate/client';
-import { pause, TxnBatcher } from '@quorate/client/internal';
+import { ClosedError, type KeyValue } from '@quorate/client';
+import { pause, retryDelayMs, TxnBatcher } from '@quorate/client/internal';
 import { decodeJob } from './stored-job.ts';
 import type { WorkerContext } from './worker-session.ts';
 
@@ -11,15 +11,22 @@ const pageSize = 1_000;
 /** Records can be large, so they are read in small groups. */
 const recordGroupSize = 20;
 
-/** Runs until the signal is aborted or a request fails. */
+/** Runs until the signal is aborted or the client is closed. Other failures are only reported. */
 export async function enforceRetention<Data>(context: WorkerContext<Data>, signal: AbortSignal): Promise<void> {
-  const { db, retention, deaths } = context;
+  const { db, retention, deaths, problems } = context;
   const intervalMs = Math.min(retention.keepDeadMs ?? intervalMaxMs, intervalMaxMs);
   while (!signal.aborted) {
     const next = deaths.wait(signal, Math.max(intervalMs, intervalMinMs));
-    let hasMore = true;
-    while (hasMore && !signal.aborted) hasMore = await deleteOldest(context, signal);
-    await Promise.all([next, pause(db.clock, intervalMinMs, signal)]);
+    try {
+      let hasMore = true;
+      while (hasMore && !signal.aborted) hasMore = await deleteOldest(context, signal);
+      problems.clear('retention');
+      await Promise.all([next, pause(db.clock, intervalMinMs, signal)]);
+    } catch (error) {
+      if (signal.aborted || error instanceof ClosedError) throw error;
+      problems.report('retention', error);
+      await pause(db.clock, retryDelayMs(error), signal);
+    }
   }
 }
 

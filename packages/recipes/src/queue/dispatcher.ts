@@ -120,8 +120,8 @@ export class Dispatcher<Data> {
   }
 
   #throwIfFailed(): void {
+    this.#tasks.throwIfFailed();
     try {
-      this.#tasks.throwIfFailed();
       this.#watching?.tasks.throwIfFailed();
       this.#watching?.coordinating?.tasks.throwIfFailed();
     } catch (error) {
@@ -145,7 +145,8 @@ export class Dispatcher<Data> {
     const change = [stored.slots, stored.term, session.slots, session.term].join();
     if (change !== this.#announced.change || nowMs >= this.#announced.atMs + announceRetryMs) {
       this.#announced = { change, atMs: nowMs };
-      this.#tasks.run(session.announce(this.#tasks.signal).catch(ignoreTransient));
+      const onError = (error: unknown): void => (isNoSpace(error) ? session.markFull(error) : ignoreTransient(error));
+      this.#tasks.run(session.announce(this.#tasks.signal).catch(onError));
     }
     return this.#announced.atMs + announceRetryMs - nowMs;
   }

@@ -35,8 +35,8 @@ export interface WorkerContext<Data> {
   readonly db: ValueSpace;
   readonly keys: QueueKeys;
   readonly store: JobStore<Data>;
-  /** A request fails, the store is full, or a handler ignores its timeout. */
-  readonly problems: ProblemReports<'request' | 'space' | 'handler'>;
+  /** A request fails, the store is full, a handler ignores its timeout, or dead jobs remain. */
+  readonly problems: ProblemReports<'request' | 'space' | 'handler' | 'retention'>;
   readonly attemptCounts: AttemptCounts;
   readonly retention: Pick<QueueOptions, 'keepDeadMs' | 'keepDeadCount'>;
   /** Notified when this worker has moved a job to the dead-letter queue. */
