@@ -89,9 +89,9 @@ describe('with blocked threads', needs('mkfifo'), () => {
       closeSync(writer);
       await file.close();
     });
-    const group = Buffer.alloc(8_192, 'x');
-    await Promise.all([0, 1, 2].map((at) => file.writeAndSync(at * group.length, [group])));
+    const groups = ['x', 'y', 'z'].map((letter) => letter.repeat(8_192));
+    await Promise.all(groups.map((group, at) => file.writeAndSync(at * group.length, [Buffer.from(group)])));
     await file.sync();
-    expect(readFileSync(join(root, 'f'), 'latin1')).toBe('x'.repeat(3 * group.length));
+    expect(readFileSync(join(root, 'f'), 'latin1')).toBe(groups.join(''));
   });
 });

@@ -16,15 +16,16 @@ import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 const transferBytesMax = 4 * 1024 * 1024;
 
 /**
- * The threads' source is inline, so that starting them reads no file. A buffer is returned with its
- * response, because these threads allocate too little to collect garbage promptly.
+ * The threads' source is inline, so that starting them reads no file. A write takes its bytes from
+ * the thread's shared buffer, and a read moves its own buffer to the thread and back.
  */
 const program = `
 const fs = require('node:fs');
-const { parentPort } = require('node:worker_threads');
+const { parentPort, workerData: staged } = require('node:worker_threads');
 parentPort.on('message', ({ name, args, bytes }) => {
   const response = { bytes };
   try {
+    if (name === 'write') args.splice(1, 0, staged);
     response.result = fs[name + 'Sync'](...args);
   } catch (error) {
     response.error = { ...error, message: error.message };
@@ -40,6 +41,9 @@ interface Request {
   readonly bytes?: Uint8Array;
 }
 
+/** Builds a request when it is sent. `staged` may be overwritten only if the thread is idle. */
+type Prepare = (staged: Uint8Array) => Request;
+
 interface Response<Result = unknown> {
   readonly result: Result;
   readonly error?: { readonly message: string };
@@ -47,7 +51,7 @@ interface Response<Result = unknown> {
 }
 
 interface Call {
-  readonly request: Request;
+  readonly prepare: Prepare;
   readonly resolve: (response: Response) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -75,13 +79,12 @@ function callsOf(threads: IoThreads): FileCalls {
       return result;
     },
     async write(fd, chunks, position) {
-      const bytes = copyOf(chunks);
-      const request = { name: 'write', args: [fd, bytes, 0, bytes.length, position], bytes };
-      return (await threads.runOnIdle<number>(request)).result;
+      const prepare: Prepare = (staged) => ({ name: 'write', args: [fd, 0, copyInto(staged, chunks), position] });
+      return (await threads.runOnIdle<number>(prepare)).result;
     },
     writeNow: nodeFileCalls.writeNow,
     async sync(fd) {
-      await threads.runOnIdle({ name: 'fdatasync', args: [fd] });
+      await threads.runOnIdle(() => ({ name: 'fdatasync', args: [fd] }));
     },
     async syncDirectory(path) {
       // Windows cannot sync a directory, and persists its entries itself.
@@ -106,17 +109,15 @@ function callsOf(threads: IoThreads): FileCalls {
   };
 }
 
-/** Copies the start of `chunks` into a buffer that shares no memory, and can thus be transferred. */
-function copyOf(chunks: readonly Uint8Array[]): Uint8Array {
-  const sizeBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-  const bytes = Buffer.allocUnsafeSlow(Math.min(sizeBytes, transferBytesMax));
+/** Copies as much of `chunks` as fits, and returns the number of bytes. */
+function copyInto(target: Uint8Array, chunks: readonly Uint8Array[]): number {
   let at = 0;
   for (const chunk of chunks) {
-    const part = chunk.subarray(0, bytes.length - at);
-    bytes.set(part, at);
+    const part = chunk.subarray(0, target.length - at);
+    target.set(part, at);
     at += part.length;
   }
-  return bytes;
+  return at;
 }
 
 class IoThreads {
@@ -126,11 +127,12 @@ class IoThreads {
   readonly #waiting = new Fifo<Call>();
 
   run<Result>(request: Request): Promise<Response<Result>> {
-    return responseTo(request, (call) => this.#second.send(call));
+    const prepare = (): Request => request;
+    return responseTo(prepare, (call) => this.#second.send(call));
   }
 
-  runOnIdle<Result>(request: Request): Promise<Response<Result>> {
-    return responseTo(request, (call) => {
+  runOnIdle<Result>(prepare: Prepare): Promise<Response<Result>> {
+    return responseTo(prepare, (call) => {
       this.#waiting.push(call);
       this.#dispatch();
     });
@@ -142,13 +144,15 @@ class IoThreads {
   }
 }
 
-function responseTo<Result>(request: Request, submit: (call: Call) => void): Promise<Response<Result>> {
-  return new Promise((resolve, reject) => submit({ request, resolve: resolve as Call['resolve'], reject }));
+function responseTo<Result>(prepare: Prepare, submit: (call: Call) => void): Promise<Response<Result>> {
+  return new Promise((resolve, reject) => submit({ prepare, resolve: resolve as Call['resolve'], reject }));
 }
 
 class IoThread {
   readonly #worker: Worker;
   readonly #onIdle: () => void;
+  /** Holds the bytes of the current write. It is reused, so that writes leave no garbage. */
+  readonly #staged = new Uint8Array(new SharedArrayBuffer(transferBytesMax));
   /** Calls in flight, in the order of their responses. */
   readonly #pending = new Fifo<Call>();
   #failure: Error | undefined;
@@ -158,6 +162,7 @@ class IoThread {
     this.#worker = new Worker(program, {
       eval: true,
       name: 'disk',
+      workerData: this.#staged,
       // Without flags and NODE_OPTIONS, it preloads none of the application's modules.
       execArgv: [],
       env: {},
@@ -179,7 +184,7 @@ class IoThread {
       call.reject(this.#failure);
       return;
     }
-    const { request } = call;
+    const request = call.prepare(this.#staged);
     this.#worker.postMessage(request, request.bytes === undefined ? [] : [request.bytes.buffer as ArrayBuffer]);
     if (this.isIdle) this.#worker.ref();
     this.#pending.push(call);
