@@ -172,6 +172,18 @@ const workloadCases: Record<string, Case[]> = {
     ],
     [/waiting for calls through \w+ to succeed/, stallWritesAfter(0), 3],
     [/waiting for calls to end/, stallWritesAfter(1), 3],
+    [
+      /waiting for a spare to replace/,
+      duringOperation('a hung disk', ({ site }) => override(site, 'hold', () => () => {})),
+      3,
+    ],
+    [
+      /does not report canLoseZone/,
+      insteadOfOperations(({ site }) => {
+        for (const { db } of site.containers) override(db!.cluster, 'fleetStatus', () => Promise.resolve({} as never));
+      }),
+      3,
+    ],
   ],
   embedded: [
     [

@@ -136,6 +136,11 @@ export class RaftChecker {
     return undefined;
   }
 
+  /** Releases a data directory from its promises, because a fault has rolled it back. */
+  rolledBack({ incarnation }: PeerIdentity): void {
+    this.#promises.delete(incarnation);
+  }
+
   #confirmedRead({ from, to, term, index, context }: Message): string | undefined {
     const read = this.#reads.get(context.toString('latin1'));
     if (read === undefined || this.#quorum === undefined) return undefined;

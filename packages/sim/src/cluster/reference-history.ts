@@ -62,6 +62,14 @@ export class ReferenceHistory implements KnownHistory {
     for (const listener of this.#listeners) listener(changes);
   }
 
+  /** Forgets the revisions after `revision`, which a forced recovery has given up. */
+  rollBack(revision: number): void {
+    const isKept = (version: Version): boolean => version.revision <= revision;
+    for (const [key, versions] of this.#versions) this.#versions.set(key, versions.filter(isKept));
+    for (const [value, written] of this.#byValue) if (written > revision) this.#byValue.delete(value);
+    for (; this.#last > revision; this.#last--) this.#steps.delete(this.#last);
+  }
+
   /** Returns the time at which `revision` was first applied, or undefined if it never was. */
   appliedMs(revision: number): number | undefined {
     return this.#steps.get(revision)?.appliedMs;

@@ -101,16 +101,16 @@ export class SimCluster {
   /** Creates a host with an empty disk. The caller starts it and adds it to {@link members}. */
   createMember(
     config: MemberConfig,
-    options: Pick<SimMemberOptions, 'findPeers' | 'logger' | 'program'> = {},
+    options: Partial<Pick<SimMemberOptions, 'findPeers' | 'logger' | 'program' | 'network'>> = {},
   ): SimMember {
     const { scheduler, network, trace, truth, hits } = this;
     const random = this.fork(`member ${this.#createdCount++}`);
     const member: SimMember = new SimMember({
+      network,
       ...options,
       config,
       scheduler,
       random,
-      network,
       trace,
       truth,
       hits,

@@ -330,8 +330,11 @@ export class SimMember {
   #checkRecovery(member: Member): void {
     const { network, truth } = this.#options;
     if (this.volume.defect === 'unusable') throw new Error('it started on a corrupt or foreign data directory');
-    const forgotten = network.raftCheckerOf(member.identity).restarted(member.identity, member.raftStatus);
-    const violation = forgotten ?? (member.isServing ? checkKeys(this.name, member, truth)[0] : undefined);
+    const checker = network.raftCheckerOf(member.identity);
+    if (this.volume.defect === 'rolledBack') checker.rolledBack(member.identity);
+    const forgotten = checker.restarted(member.identity, member.raftStatus);
+    const isComparable = member.isServing && !network.branches.isSuperseded(member.identity.memberId);
+    const violation = forgotten ?? (isComparable ? checkKeys(this.name, member, truth)[0] : undefined);
     if (violation !== undefined) this.#options.scheduler.fail(new Error(violation));
   }
 
@@ -395,6 +398,7 @@ export class SimMember {
     const storeFactor = vary(50);
     const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
     const clock = this.clock.forProcess(simProcess.guard);
+    const peers = new SimPeers(network, simProcess, this.url);
     return {
       clock,
       random,
@@ -410,7 +414,7 @@ export class SimMember {
         simProcess,
         this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor) }),
       ),
-      peers: new SimPeers(network, simProcess, this.url),
+      peers,
       findPeers: this.#options.findPeers,
       logger: logger ?? silentLogger,
       meter: silentMeter,
@@ -421,7 +425,7 @@ export class SimMember {
       onFatal: (error) => this.fail(error, simProcess),
       memory,
       onChanges: (revision, changes) => {
-        if (!simProcess.alive) return;
+        if (!simProcess.alive || network.branches.isSuperseded(peers.memberId)) return;
         truth.record(this.name, revision, changes, scheduler.nowMs);
         // All members run the current release, and no workload requests a downgrade.
         if (this.serving?.state.members.hasLegacyHistory === true)

@@ -8,6 +8,7 @@ import { formatId, type MemberId, type Random } from '@quorate/base';
 import { Message, MessageType, type StartingMember } from '@quorate/proto';
 import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
+import { Branches } from './branches.ts';
 import type { SimProcess } from './process.ts';
 import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts';
 import { SentEntries } from './sent-entries.ts';
@@ -87,8 +88,9 @@ export class SimNetwork {
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
   readonly sentEntries: SentEntries = new SentEntries();
-  /** Checkers by cluster ID. */
-  readonly #checkers = new Map<bigint, RaftChecker>();
+  readonly branches: Branches = new Branches();
+  /** Checkers by cluster ID, and then by branch. */
+  readonly #checkers = new Map<bigint, RaftChecker[]>();
 
   readonly #raft: RaftFacts;
 
@@ -99,17 +101,16 @@ export class SimNetwork {
     this.trace = trace;
   }
 
-  raftCheckerOf({ clusterId }: PeerIdentity): RaftChecker {
-    let checker = this.#checkers.get(clusterId);
-    if (checker === undefined) {
-      checker = new RaftChecker({
-        ...this.#raft,
-        nameOf: (id) => this.nameOf(id),
-        onLeader: (id, term) => this.trace.add(`${this.nameOf(id)} leads term ${term}`),
-      });
-      this.#checkers.set(clusterId, checker);
-    }
-    return checker;
+  raftCheckerOf({ clusterId, memberId }: PeerIdentity): RaftChecker {
+    if (!this.#checkers.has(clusterId)) this.#checkers.set(clusterId, []);
+    const checkers = this.#checkers.get(clusterId)!;
+    const branch = this.branches.of(memberId);
+    checkers[branch] ??= new RaftChecker({
+      ...this.#raft,
+      nameOf: (id) => this.nameOf(id),
+      onLeader: (id, term) => this.trace.add(`${this.nameOf(id)} leads term ${term}`),
+    });
+    return checkers[branch];
   }
 
   /** Cuts the link from one member to another, in that direction only. */
@@ -216,6 +217,7 @@ export class SimNetwork {
   send(from: MemberId, message: Message, onLost: () => void): void {
     const sender = this.#endpoints.get(from)?.identity;
     if (sender !== undefined) this.#report(this.raftCheckerOf(sender).sent(sender, message));
+    this.branches.sent(message);
     this.#announce(message);
     this.sentEntries.sent(message);
     const bytes = Message.encode(message);

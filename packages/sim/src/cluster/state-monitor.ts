@@ -19,7 +19,7 @@ const restoresMax = 4;
 export class StateMonitor {
   readonly #cluster: SimCluster;
   readonly #random: Random;
-  /** The state of the first member that reached each index, by cluster ID and index. */
+  /** The state of the first member that reached each index, by cluster ID, branch and index. */
   readonly #reference = new Map<string, { readonly name: string; readonly parts: StateParts }>();
   /** The states that have been rebuilt, or that started empty. */
   readonly #trusted = new WeakSet<StateMachine>();
@@ -66,7 +66,7 @@ export class StateMonitor {
     const index = state.applyLoop.appliedIndex;
     if (state.store.currentRevision === 1) this.#trusted.add(state);
     const parts = index % fullComparisonInterval === 0 ? memoryParts(state) : summaryParts(state);
-    const key = `${identity.clusterId} ${index}`;
+    const key = `${identity.clusterId} ${this.#cluster.network.branches.of(identity.memberId)} ${index}`;
     const first = this.#reference.get(key) ?? { name: host.name, parts };
     this.#reference.set(key, first);
     const [part] = differingParts(parts, first.parts);

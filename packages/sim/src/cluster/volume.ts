@@ -8,9 +8,10 @@ export class Volume {
   readonly backends: MemoryBackendFactory = new MemoryBackendFactory();
   /**
    * What a fault did to it. A member must refuse to start on an `unusable` one. When it reports a
-   * `corruptStore`, it is restarted with `--rebuild-store`.
+   * `corruptStore`, it is restarted with `--rebuild-store`. A replica of a fleet must deal with a
+   * `corrupt` or `rolledBack` one itself.
    */
-  defect: 'unusable' | 'empty' | 'corruptStore' | 'rebuilding' | undefined;
+  defect: 'unusable' | 'empty' | 'corruptStore' | 'rebuilding' | 'corrupt' | 'rolledBack' | undefined;
   /** The WAL segment that a fault corrupted. */
   corruptFile: string | undefined;
   /** A log index by which this directory knew the incarnations of all members. */

@@ -148,7 +148,8 @@ async function writeByte(disk: MemoryDisk, path: string, offset: number, byte: n
   await file.writeAndSync(offset, [Buffer.of(byte)]);
 }
 
-async function corruptRow({ backends }: Volume, random: Random): Promise<void> {
+/** Flips a bit of a stored value. No member may be running. */
+export async function corruptRow({ backends }: Volume, random: Random): Promise<void> {
   const backend = await backends.open(storeName);
   const rows = backend.range(buckets.key, { from: '' });
   if (rows.length > 0) {

@@ -10,7 +10,9 @@ import { nodeLikeClock } from '../../apps/sim-app.ts';
 import { simPlatform } from '../../apps/sim-platform.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../../cluster/sim-member.ts';
+import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
+import { isQuarantineWarning } from '../topology/quarantine-warning.ts';
 
 export interface ContainerSpec {
   /** The host name, which is also the address. */
@@ -18,17 +20,22 @@ export interface ContainerSpec {
   /** The `name` option. Default: the host name. */
   readonly name?: string | undefined;
   readonly volume: Volume;
+  /** The zone of its host. */
+  readonly zone?: string | undefined;
   readonly cluster: ClusterOptions | undefined;
   /** Returns the `timeoutMs` of the next `open`. The process exits when that rejects. */
   readonly openTimeoutMs?: () => number | undefined;
   /** Whether it is a one-off script, whose member is not expected to be part of the cluster. */
   readonly isScript?: boolean;
+  /** The network of its member, if not that of the cluster. */
+  readonly network?: SimNetwork;
 }
 
 /** What containers have in common. */
 export interface Site {
   readonly cluster: SimCluster;
   readonly ports: Map<string, ClientPort>;
+  readonly checks: { quarantined(container: Container): void };
   /** The addresses that the name in `join` resolves to. */
   addresses(): readonly string[];
   started(container: Container, member: Member): void;
@@ -52,12 +59,12 @@ export class Container {
   #isTerminating = false;
 
   constructor(spec: ContainerSpec, site: Site) {
-    const { address: name, volume } = spec;
+    const { address: name, volume, network = site.cluster.network } = spec;
     const initialCluster = [{ name, peerUrls: [`http://${name}:2380`] }];
     const config = { ...site.cluster.config, name, initialCluster, advertiseClientUrls: [] };
     this.spec = spec;
     this.#site = site;
-    this.sim = site.cluster.createMember(config, { program: (host) => this.#run(host) });
+    this.sim = site.cluster.createMember(config, { network, program: (host) => this.#run(host) });
     this.sim.volume = volume;
   }
 
@@ -66,12 +73,25 @@ export class Container {
     return this.sim.alive && !this.#isTerminating ? this.#db : undefined;
   }
 
+  get isTerminating(): boolean {
+    return this.#isTerminating;
+  }
+
+  /** Keeps the container from starting until {@link resume}. */
+  suspend(): void {
+    this.sim.launcher = () => undefined;
+  }
+
+  resume(): void {
+    if (!this.#isTerminating) this.sim.launcher = undefined;
+  }
+
   /** Sends SIGTERM, and SIGKILL after the grace period. Resolves when the process is gone. */
   async terminate(code: ShutdownCode): Promise<void> {
     const { sim } = this;
     const { scheduler } = this.#site.cluster;
     this.#isTerminating = true;
-    sim.launcher = () => undefined;
+    this.suspend();
     if (!sim.alive) return;
     const simProcess = sim.process!;
     const exited = new Promise<void>((resolve) => simProcess.onDeath(resolve));
@@ -82,7 +102,7 @@ export class Container {
     kill.cancel();
   }
 
-  /** The templates install their signal handler after `open`, so an earlier SIGTERM kills them. */
+  /** Like the templates, it exits immediately if it has not opened yet. */
   async #shutDown({ leaves, drainMs, graceMs }: ShutdownCode): Promise<void> {
     const db = this.#db;
     if (db === undefined) return;
@@ -96,7 +116,8 @@ export class Container {
   #run(host: ProgramHost): Program {
     const site = this.#site;
     const { cluster, ports } = site;
-    const { name, cluster: clusterOptions, openTimeoutMs, isScript = false } = this.spec;
+    const { name, cluster: given, zone, openTimeoutMs, isScript = false } = this.spec;
+    const clusterOptions = given?.voters === undefined ? given : { ...given, zone };
     const onMember = isScript ? undefined : (member: Member) => site.started(this, member);
     const platform = simPlatform({
       cluster,
@@ -128,9 +149,11 @@ export class Container {
   }
 
   #logger(): Omit<Logger, 'with'> {
-    const { trace } = this.#site.cluster;
-    const warn: Logger['warn'] = (message, { reason } = {}) =>
-      trace.add(`${this.sim.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
+    const { cluster, checks } = this.#site;
+    const warn: Logger['warn'] = (message, { reason } = {}) => {
+      cluster.trace.add(`${this.sim.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
+      if (isQuarantineWarning(message) && this.spec.isScript !== true) checks.quarantined(this);
+    };
     return { debug: ignore, info: ignore, warn, error: warn };
   }
 }

@@ -1,16 +1,18 @@
 /**
  * Plays the operator of an application that embeds a fleet. It installs the application, or grows
- * it from a single member, and performs a few operations while the replicas take writes.
+ * it from a single member, and goes through a few operations and incidents under writes.
  */
-import type { Quorate } from 'quorate/internal';
 import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
 import { networkFaults } from '../../faults/network-faults.ts';
 import { processFaults } from '../../faults/process-faults.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import type { ShutdownCode } from './container.ts';
 import { DeploymentChecks } from './deployment-checks.ts';
-import { type Operation, operations } from './operations.ts';
+import type { Operation, OperationContext } from './operation.ts';
+import { operations } from './operations.ts';
 import { Orchestrator } from './orchestrator.ts';
+import { expectZoneStatus, settled } from './settled.ts';
+import { Traffic } from './traffic.ts';
 
 const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
 /** Faults must end, because voters that keep restarting never see a grace period expire. */
@@ -32,11 +34,8 @@ class Deployer implements Workload {
   readonly #site: Orchestrator;
   readonly #checks: DeploymentChecks;
   readonly #code: ShutdownCode;
-  /** The replicas with a call in flight. */
-  readonly #busy = new Set<Quorate>();
-  /** The replicas through which a read and a write have succeeded. */
-  readonly #served = new Set<Quorate>();
-  #isStopped = false;
+  readonly #traffic: Traffic;
+  #beforeGrowth: OperationContext['beforeGrowth'];
 
   constructor(context: WorkloadContext) {
     const { cluster, random } = context;
@@ -49,26 +48,23 @@ class Deployer implements Workload {
     this.#context = context;
     this.#code = { leaves: chance(random, 60), drainMs: logUniform(random, 1, 2_000), graceMs: 30_000 };
     this.#checks = new DeploymentChecks(cluster);
-    this.#site = new Orchestrator(cluster, random, fleet, this.#checks);
-    this.#callLater();
+    this.#site = new Orchestrator(context, fleet, this.#checks);
+    this.#traffic = new Traffic(context, this.#site);
     if (chance(random, 60)) this.#injectLater(logUniform(random, 2_000, 20_000));
     this.finished = this.#operate();
     cluster.spawn(this.finished);
   }
 
   healed(): void {
-    this.#served.clear();
+    this.#traffic.forgetSuccesses();
   }
 
   waitingFor(): string | undefined {
-    const { containers } = this.#site;
-    if (this.#isStopped) return containers.some(({ db }) => this.#busy.has(db!)) ? 'calls to end' : undefined;
-    const idle = containers.find(({ db }) => !this.#served.has(db!));
-    return idle && `calls through ${idle.sim.name} to succeed`;
+    return this.#traffic.waitingFor(this.#site.containers);
   }
 
   stop(): void {
-    this.#isStopped = true;
+    this.#traffic.stop();
   }
 
   check(): string[] {
@@ -84,15 +80,16 @@ class Deployer implements Workload {
     const rankOf = ({ needsHealth = false }: Operation): number => Number(needsHealth);
     for (const operation of drawn.sort((a, b) => rankOf(a) - rankOf(b))) {
       if (operation.needsHealth === true) injector.heal();
-      if (operation.startsWithSurge !== true || chance(random, 50)) await this.#settled();
-      trace.addFault(`the operator starts ${operation.name}`);
-      const healing = scheduler.after(faultsPerOperationMs, () => injector.heal());
-      await operation.run({ site, random, code: this.#code });
+      if (operation.startsWithSurge !== true || chance(random, 50)) await settled(site);
+      trace.addFault(`next: ${operation.name}`);
+      const healing = scheduler.after(faultsPerOperationMs, () => injector.isInjecting && injector.heal());
+      await operation.run({ site, random, traffic: this.#traffic, code: this.#code, beforeGrowth: this.#beforeGrowth });
       healing.cancel();
       tally('operations of the deployer');
     }
     injector.heal();
-    await this.#settled();
+    await settled(site);
+    if (site.zones.length > 0) await expectZoneStatus(site, pick(random, site.containers));
     site.exposeVoters();
   }
 
@@ -110,50 +107,15 @@ class Deployer implements Workload {
     await site.ready([single]);
     await scheduler.sleep(random.below(2_000));
     await site.stop(single, this.#code);
-    const first = site.create({ volume: single.spec.volume });
+    const { volume, zone } = single.spec;
+    this.#beforeGrowth = { of: volume, snapshot: await volume.clone() };
+    const first = site.create({ volume, zone });
     const others = [];
     for (let count = site.fleet.voters! + random.below(2); count > 1; count--) {
       if (chance(random, 30)) await site.ready([first, ...others]);
       others.push(site.create());
     }
     await site.ready([first, ...others]);
-  }
-
-  /** Waits as an operator does between two changes: until the previous one has taken effect. */
-  #settled(): Promise<void> {
-    const { containers, fleet, cluster } = this.#site;
-    const checks = this.#checks;
-    return cluster.waitFor(() => {
-      checks.observe(containers);
-      const voters = checks.votersAmong(containers);
-      if (voters.length !== fleet.voters || checks.members.length !== fleet.voters) return `${fleet.voters} voters`;
-      const moved = voters.find(({ sim }) => !checks.members.some(({ peerUrls }) => peerUrls.join() === sim.url));
-      if (moved !== undefined) return `the member list to have the address of ${moved.sim.name}`;
-      const busy = containers.find((one) => one.db === undefined || (one.sim.running && !voters.includes(one)));
-      return busy && `${busy.sim.name} to become a voter or a client`;
-    }, 180_000);
-  }
-
-  #callLater(): void {
-    const { scheduler, random } = this.#context;
-    if (this.#isStopped) return;
-    scheduler.after(random.below(1_000), () => this.#callLater());
-    const idle = this.#site.containers.filter(({ db }) => db !== undefined && !this.#busy.has(db));
-    if (idle.length === 0) return;
-    const { db, sim } = pick(random, idle);
-    this.#busy.add(db!);
-    sim.process!.guard(() => void this.#call(sim.name, db!).finally(() => this.#busy.delete(db!)))();
-  }
-
-  async #call(name: string, db: Quorate): Promise<void> {
-    try {
-      await this.#checks.read(name, db);
-      await this.#checks.write(db);
-      this.#served.add(db);
-      this.#context.tally('calls through replicas', 2);
-    } catch {
-      // Calls fail during a long outage, and must succeed after it.
-    }
   }
 
   /** The planned faults end long before the operations do, so more follow at a lower rate. */

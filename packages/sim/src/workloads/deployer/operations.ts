@@ -3,26 +3,12 @@ import type { Random } from '@quorate/base';
 import type { ClusterOptions } from 'quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import { Volume } from '../../cluster/volume.ts';
-import { Container, type ContainerSpec, type ShutdownCode } from './container.ts';
+import { Container, type ContainerSpec } from './container.ts';
+import { forcedRecoveries } from './forced-recoveries.ts';
+import { incidents } from './incidents.ts';
+import type { Operation, OperationContext } from './operation.ts';
 import type { Orchestrator } from './orchestrator.ts';
-
-export interface OperationContext {
-  readonly site: Orchestrator;
-  readonly random: Random;
-  /** The application's shutdown code. */
-  readonly code: ShutdownCode;
-}
-
-export interface Operation {
-  readonly name: string;
-  /** Relative frequency, which is higher for the common and the cheap ones. Default: 1. */
-  readonly weight?: number;
-  /** Whether it adds a replica before it stops any, so that it may follow another immediately. */
-  readonly startsWithSurge?: boolean;
-  /** Whether the manual allows it only in a healthy fleet, so that no faults may accompany it. */
-  readonly needsHealth?: boolean;
-  run(context: OperationContext): Promise<void>;
-}
+import { revertRollout } from './stateful-set.ts';
 
 const replicasMax = 6;
 
@@ -38,9 +24,18 @@ export const operations: readonly Operation[] = [
   { name: 'a restart of all replicas', weight: 4, run: restartAll },
   { name: 'a script with other options', weight: 5, run: runScript },
   { name: 'a host that once ran alone', needsHealth: true, run: addLeftover },
+  { name: 'a reverted rollout of a StatefulSet', run: (context) => revertRollout(context, true) },
+  {
+    name: 'a reverted rollout of a StatefulSet onto empty disks',
+    weight: 2,
+    needsHealth: true,
+    run: (context) => revertRollout(context, false),
+  },
+  ...incidents,
+  ...forcedRecoveries,
 ];
 
-/** Stops each replica before it starts its successor, as a StatefulSet does. */
+/** Stops each replica before it starts its successor, in any order. */
 async function roll({ site, random, code }: OperationContext, keepsDisks: boolean): Promise<void> {
   const moves = chance(random, 50);
   for (const old of shuffled(random, site.containers)) {

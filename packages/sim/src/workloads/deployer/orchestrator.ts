@@ -6,15 +6,19 @@ import type { Random } from '@quorate/base';
 import type { Member } from '@quorate/server';
 import type { ClusterOptions } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
-import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { Volume } from '../../cluster/volume.ts';
+import type { FaultInjector } from '../../faults/injector.ts';
+import type { WorkloadContext } from '../workload.ts';
 import { Container, type ContainerSpec, type ShutdownCode, type Site } from './container.ts';
 import type { DeploymentChecks } from './deployment-checks.ts';
 
 /** How long a container may take to become ready, like Kubernetes' progress deadline. */
 const progressDeadlineMs = 180_000;
 const restartMs = 200;
+/** Longer than any incident, which ends its conditions itself. */
+const foreverMs = 3_600_000;
 
 export class Orchestrator implements Site {
   readonly cluster: SimCluster;
@@ -24,6 +28,9 @@ export class Orchestrator implements Site {
   /** The application's `cluster` option. */
   readonly fleet: ClusterOptions;
   readonly checks: DeploymentChecks;
+  /** The zones of the hosts. Empty if the application does not know them. */
+  readonly zones: readonly string[];
+  readonly #injector: FaultInjector;
   readonly #random: Random;
   /** Whether a new container can get the address of an earlier one. */
   readonly #reusesAddresses: boolean;
@@ -31,17 +38,25 @@ export class Orchestrator implements Site {
   readonly #busyPercent: number;
   readonly #impatientPercent: number;
   #isDeploying = true;
+  #conditionCount = 0;
 
-  constructor(cluster: SimCluster, random: Random, fleet: ClusterOptions, checks: DeploymentChecks) {
+  constructor({ cluster, random, injector }: WorkloadContext, fleet: ClusterOptions, checks: DeploymentChecks) {
     this.cluster = cluster;
     this.fleet = fleet;
     this.checks = checks;
+    this.zones = pick(random, [[], [], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'b']]);
+    this.#injector = injector;
     this.#random = random;
     this.#reusesAddresses = chance(random, 50);
     this.#busyPercent = pick(random, [0, 30, 100]);
     this.#impatientPercent = pick(random, [0, 50, 100]);
     this.#expose();
     this.#supervise();
+  }
+
+  /** Whether the simulator may still inject faults. */
+  get hasFaults(): boolean {
+    return this.#injector.isInjecting;
   }
 
   addresses(): readonly string[] {
@@ -66,18 +81,26 @@ export class Orchestrator implements Site {
     return used.at(-1)!;
   }
 
-  /** Creates a container of the application. By default it has a new address and an empty disk. */
-  create(spec: Partial<ContainerSpec> = {}): Container {
+  /**
+   * Creates a container of the application, which starts once its image has been pulled. By default
+   * it has a new address and an empty disk, in the zone with the fewest containers.
+   */
+  create(spec: Partial<ContainerSpec> = {}, pullMs = 0): Container {
     const random = this.#random;
     // The first attempts may give up early, as after a failed startup probe.
     let attempts = chance(random, this.#impatientPercent) ? 1 + random.below(2) : 0;
     const openTimeoutMs = (): number | undefined => (attempts-- > 0 ? logUniform(random, 100, 8_000) : undefined);
-    const { address = this.freeAddress(), volume = new Volume() } = spec;
-    const container = new Container({ cluster: this.fleet, ...spec, address, volume, openTimeoutMs }, this);
+    const { address = this.freeAddress(), volume = new Volume(), zone = this.#emptiestZone() } = spec;
+    const container = new Container({ cluster: this.fleet, ...spec, address, volume, zone, openTimeoutMs }, this);
     this.checks.created(container);
     this.containers.push(container);
     this.#expose();
+    if (pullMs > 0) {
+      container.suspend();
+      this.cluster.scheduler.after(pullMs, () => container.resume());
+    }
     this.#start(container);
+    if (this.#conditionCount > 0) this.#reapplyConditions();
     return container;
   }
 
@@ -105,10 +128,56 @@ export class Orchestrator implements Site {
     this.checks.deleted(container.spec.volume, this.containers);
   }
 
+  /** Cuts `side` off from all other containers, also from future ones. Returns the repair. */
+  partition(side: readonly Container[]): () => void {
+    const { network } = this.cluster;
+    return this.hold(() => {
+      for (const { sim: other } of this.containers.filter((container) => !side.includes(container))) {
+        for (const { sim } of side) {
+          network.disturbLink(sim.url, other.url, { isCut: true });
+          network.disturbLink(other.url, sim.url, { isCut: true });
+        }
+      }
+    });
+  }
+
+  /** Turns off the hosts of `containers`. Returns the repair. */
+  powerOff(containers: readonly Container[]): () => void {
+    for (const container of containers) {
+      container.sim.crash('power');
+      container.suspend();
+    }
+    return () => {
+      for (const container of containers) container.resume();
+    };
+  }
+
+  /** Keeps a condition of hosts or links in place. Returns the repair. */
+  hold(apply: () => void): () => void {
+    let isActive = true;
+    this.#conditionCount++;
+    this.#injector.hold({ members: [], apply: () => isActive && apply() }, foreverMs);
+    return () => {
+      isActive = false;
+      this.#conditionCount--;
+      this.#reapplyConditions();
+    };
+  }
+
   /** Hands the voters over to the simulator's final checks. */
   exposeVoters(): void {
     this.#isDeploying = false;
     this.#expose(this.checks.votersAmong(this.containers));
+  }
+
+  #emptiestZone(): string | undefined {
+    const sizeOf = (zone: string): number => this.containers.filter(({ spec }) => spec.zone === zone).length;
+    return shuffled(this.#random, this.zones).sort((a, b) => sizeOf(a) - sizeOf(b))[0];
+  }
+
+  /** The injector recomputes all conditions whenever one starts. */
+  #reapplyConditions(): void {
+    this.#injector.hold({ members: [] }, 0);
   }
 
   #start({ sim }: Container): void {

@@ -17,6 +17,7 @@ import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { isInjected } from '../../cluster/sim-disk.ts';
 import { ProductTimers } from './product-timers.ts';
+import { isQuarantineWarning } from './quarantine-warning.ts';
 import type { Contender, SimDirectory } from './sim-directory.ts';
 import type { Handle } from './topology.ts';
 
@@ -276,9 +277,11 @@ export class HostedApp extends SimApp {
   }
 
   #logger(): Omit<Logger, 'with'> {
-    const { trace } = this.host.cluster;
-    const warn: Logger['warn'] = (message, { reason } = {}) =>
+    const { trace, scheduler } = this.host.cluster;
+    const warn: Logger['warn'] = (message, { reason } = {}) => {
       trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
+      if (isQuarantineWarning(message)) scheduler.fail(new Error(`${this.name} quarantines intact data: ${reason}`));
+    };
     return { debug: () => {}, info: () => {}, warn, error: warn };
   }
 }
