@@ -3,7 +3,7 @@
  * settings against kvd's flag table.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,11 +22,12 @@ import { flagNames } from 'kvctl';
 import { environmentName, flagTable } from 'kvd';
 import { describe, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
+import { templates as templateNames } from './support/templates.ts';
 
 const directory = fileURLToPath(new URL('../deploy/', import.meta.url));
 const read = (name: string): string => readFileSync(join(directory, name), 'utf8');
 
-const templates = readdirSync(join(directory, '../examples/templates')).map((name) => `../examples/templates/${name}`);
+const templates = templateNames.map((name) => `../examples/templates/${name}`);
 const containerTemplates = templates.filter((template) => !template.endsWith('/pm2'));
 
 test.each(['.', ...containerTemplates])('%s/Dockerfile has no errors', (place) => {

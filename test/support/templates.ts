@@ -13,7 +13,11 @@ import { otherNodes } from './process-pool.ts';
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const source = join(root, 'examples', 'templates');
 
-export const templates: readonly string[] = readdirSync(source);
+/** These install their frameworks from the registry, so only a soak test runs them. */
+export const frameworkTemplates = ['nestjs', 'nextjs'] as const;
+export const templates: readonly string[] = readdirSync(source).filter(
+  (name) => !frameworkTemplates.some((framework) => framework === name),
+);
 
 /** A Node.js version that can run TypeScript directly, as the templates require. */
 export const recentNode: string | undefined = otherNodes()[0]?.program;

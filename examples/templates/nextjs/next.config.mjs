@@ -1,0 +1,4 @@
+export default {
+  serverExternalPackages: ['quorate'],
+  output: 'standalone',
+};
