@@ -103,9 +103,15 @@ describe('names', () => {
 
   test('types, functions and fields exist in the code', () => {
     const isName = /^[A-Za-z][A-Za-z0-9]*(?:\.[A-Za-z][A-Za-z0-9]*)*(?:\(\))?$/;
+    const ofNestJs = [
+      'onApplicationBootstrap',
+      'onModuleDestroy',
+      'onApplicationShutdown',
+      'app.enableShutdownHooks()',
+    ];
     const ofBullMq = ['jobId', 'job.waitUntilFinished'];
     const isFine = (found: string): boolean => {
-      if (ofBullMq.includes(found) || !isName.test(found) || !/[a-z][A-Z]/.test(found)) return true;
+      if ([...ofBullMq, ...ofNestJs].includes(found) || !isName.test(found) || !/[a-z][A-Z]/.test(found)) return true;
       return found
         .replace('()', '')
         .split('.')
@@ -169,6 +175,7 @@ describe('names', () => {
       'frozen-intrinsics',
       'global',
       'no',
+      'watch',
     ];
     const ofFio = ['name', 'directory', 'rw', 'ioengine', 'fdatasync', 'bs', 'size'];
     const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio]);

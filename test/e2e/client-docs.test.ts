@@ -33,7 +33,8 @@ const [connecting, ...others] = examplesOf('client.md');
 const [locksSetup, ...locks] = examplesOf('locks.md');
 const [choosing, ...recipes] = examplesOf('recipes.md');
 const [queueSetup, ...queue] = examplesOf('queue.md');
-const parts = [...recipes, ...queue];
+const [schedulerSetup, ...scheduler] = examplesOf('scheduler.md');
+const parts = [...scheduler, ...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
 /** Pages on which each example is a complete program. */
 const programs = [
@@ -86,6 +87,8 @@ describe('with a cluster', () => {
   });
 
   test.each(recipes)('docs/recipes.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
+
+  test.each(scheduler)('docs/scheduler.md: $name', (example) => expectPromised(schedulerSetup, example, 'db.close();'));
 
   test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });

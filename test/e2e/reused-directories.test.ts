@@ -11,7 +11,7 @@ import { freePorts } from '../support/ports.ts';
 const modes = ['none', 'members', 'join', 'voters'] as const;
 type Mode = (typeof modes)[number];
 
-const manual = readFileSync(new URL('../../docs/clusters.md', import.meta.url), 'utf8');
+const manual = readFileSync(new URL('../../docs/internals/reused-directories.md', import.meta.url), 'utf8');
 const [, , ...lines] = /^\| the directory was .*?\n\n/ms.exec(manual)![0].trim().split('\n');
 const table = lines.map((line) =>
   line

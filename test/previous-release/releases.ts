@@ -16,7 +16,7 @@ export interface Release {
   readonly passed: number;
 }
 
-/** A test that must fail. docs/upgrades.md lists each of these changes. */
+/** A test that must fail. The upgrade guides list each of these changes. */
 export interface Exception {
   readonly test: string;
   /** Part of the failure message, so that the test cannot start to fail for another reason. */

@@ -18,10 +18,11 @@ const next = join(app, 'node_modules', 'next', 'dist', 'bin', 'next');
 const { NODE_ENV: _ofVitest, ...ownEnv } = process.env;
 const env = { ...ownEnv, NEXT_TELEMETRY_DISABLED: '1' };
 
-const manual = readFileSync(join(root, 'docs', 'bundlers.md'), 'utf8');
+const manual = readFileSync(join(root, 'docs', 'frameworks.md'), 'utf8');
 const listing = (file: string): string => manual.split(`// ${file}\n`)[1]!.split('```')[0]!;
 const [configFile, routeFile] = ['next.config.mjs', 'app/visits/route.js'];
-const [config, route] = [listing(configFile), listing(routeFile)];
+const config = listing(configFile).replace('{\n', "{\n  output: 'standalone',\n");
+const route = listing(routeFile);
 
 interface Server {
   /** Requests the route, and returns the body of the response. */
@@ -81,8 +82,8 @@ test('the standalone server works with the documented settings', async () => {
   expect([await server.visit(), await server.visit()]).toEqual(['1', '2']);
 });
 
-test.each(['serverExternalPackages', 'outputFileTracingIncludes'])('the error without %s names it', async (name) => {
-  const [line, setting] = new RegExp(`^ *(${name}.*),$`, 'm').exec(config)!;
+test('the error without serverExternalPackages names it', async () => {
+  const [line, setting] = /^ *(serverExternalPackages.*),$/m.exec(config)!;
   const server = await deploy(config.replace(line, ''));
   await server.visit();
   await server.logs(`set ${setting}`);

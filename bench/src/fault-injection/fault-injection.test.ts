@@ -39,13 +39,17 @@ test('the verdict shows skipped tests and failures', () => {
   expect(result.verdict).toBe('failed');
 });
 
-test('the page shows the verdict of each step, and none of its figures', () => {
-  const row = { result: '4,321 kills', argument: 'kills=4321', run: 'commit 4321abcd' };
+test('the page shows the dated verdict of each step, and none of its figures', () => {
+  const row = {
+    result: '4,321 kills',
+    argument: 'kills=4321',
+    run: 'commit 4321abcd (1.0.0), 2027-01-05; 4 cores (EPYC)',
+  };
   const page = pageText({ kills: { ...row, verdict: 'failed' }, raft: { ...row, verdict: 'passed' } });
-  expect(page).toMatch(/^\| processes killed under load \|.* \| \*\*failed\*\* \|$/m);
-  expect(page).toMatch(/^\| randomized Raft histories \|.* \| passed \|$/m);
+  expect(page).toMatch(/^\| processes killed under load \|.* \| \*\*failed\*\* \(1\.0\.0, 2027-01-05\) \|$/m);
+  expect(page).toMatch(/^\| randomized Raft histories \|.* \| passed \(1\.0\.0, 2027-01-05\) \|$/m);
   expect(page).toMatch(/^\| disk faults and power failures \|.* \| not run \|$/m);
-  expect(page).not.toMatch(/\d/);
+  expect(page.replaceAll('(1.0.0, 2027-01-05)', '')).not.toMatch(/\d/);
 });
 
 test('the published page matches the results file; REWRITE=1 regenerates it', () => {

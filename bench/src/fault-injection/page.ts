@@ -1,4 +1,4 @@
-/** Generates docs/fault-injection.md from the published results. The page shows only verdicts. */
+/** Generates docs/fault-injection.md from the published results. The page shows no figures. */
 import { markdownTable } from '../report.ts';
 import type { Verdict } from './results.ts';
 import { steps } from './steps.ts';
@@ -28,7 +28,7 @@ Some tests use real processes and disks. Others use a deterministic simulator, w
 network, disk and clock, and can replay any failure from its seed. Two more put bugs into the source on purpose, to check
 that the tests notice. Shorter versions [run on every change](internals/checks.md).
 
-Each verdict is that of the test's last published run, **which may predate this release**. The
+Each verdict names the version and the date of the test's last published run. The
 [results file](internals/fault-injection-results.json) has the commit, size and seed of each run, so that you can
 [repeat it](internals/testing.md#fault-injection).`;
 
@@ -41,9 +41,14 @@ All members run on one host, so the tests do not cover real network hardware.`;
 
 export function pageText(rows: Rows): string {
   const lines = steps.map(({ id, name, injects, checks }) => {
-    const verdict = rows[id]?.verdict ?? 'not run';
-    return [name, injects, checks, verdict === 'failed' ? '**failed**' : verdict];
+    const row = rows[id];
+    return [name, injects, checks, row === undefined ? 'not run' : datedVerdict(row)];
   });
   const table = markdownTable(['test', 'what is injected', 'what is checked', 'verdict'], lines);
   return `${introduction}\n\n${table}\n\n${caveats}\n`;
+}
+
+function datedVerdict({ verdict, run }: Row): string {
+  const [, version, date] = /\(([^)]+)\), ([\d-]+);/.exec(run)!;
+  return `${verdict === 'failed' ? '**failed**' : verdict} (${version}, ${date})`;
 }

@@ -1,6 +1,7 @@
 /**
  * The one place that decides whether a data directory may serve, at startup and while its member
- * runs, so that it never serves a second cluster. The table in docs/clusters.md lists the outcomes.
+ * runs, so that it never serves a second cluster. docs/internals/reused-directories.md lists the
+ * outcomes.
  */
 import { formatId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
