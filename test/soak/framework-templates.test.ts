@@ -137,7 +137,7 @@ describe('a framework template', needs('Node.js 24', recentNode !== undefined), 
       mkdirSync(dirname(join(deployed, path)), { recursive: true });
       await run(`cp -a '${path}' '${join(deployed, path)}'`, project);
     }
-    const files = await run('find . -type f', deployed);
+    const files = await run("find . -name '*-thread.js' -o -name '*.wal'", deployed);
     for (const file of ['member-thread.js', 'list-thread.js']) expect(files).toContain(`/quorate/dist/${file}\n`);
     expect(files).not.toMatch(/\.wal$/m);
     renameSync(project, away);
