@@ -41,7 +41,7 @@ test.each<[string, Lineage, Lineage, Standing, Standing]>([
 
 test('a replica without data follows the latest recovery that is listed, and never an earlier one', () => {
   const follow = (epoch: number, listed: Lineage[], callers: Lineage[] = []): bigint[] => {
-    const found = [...listed, ...callers].map((one) => ({ ...one, isListed: listed.includes(one) }));
+    const found = [...listed, ...callers].map((one) => ({ ...one, isListed: listed.includes(one), leader: 1n }));
     return currentMembers(found, epoch).map(({ memberId }) => memberId);
   };
   expect([follow(0, [original, recovered]), follow(1, [original, recovered]), follow(50, [original])]).toEqual([
@@ -55,6 +55,18 @@ test('a replica without data follows the latest recovery that is listed, and nev
     [3n],
   ]);
   expect(follow(50, [recovered, { ...original, epoch: 0 }])).toEqual([3n]);
+});
+
+test('a replica without data does not follow a copy that an earlier version has forced', () => {
+  const follow = (leader: bigint, caller: Lineage): bigint[] => {
+    const found = [original, caller].map((one) => ({ ...one, isListed: one === original, leader }));
+    return currentMembers(found, 1).map(({ memberId }) => memberId);
+  };
+  const upgradedCopy = lineage([3n], [1n, 2n]);
+  expect([follow(2n, lineage([3n], [], 0)), follow(2n, upgradedCopy)]).toEqual([[1n], [1n]]);
+  expect(follow(2n, lineage([2n, 1n, 3n]))).toEqual([1n, 2n]);
+  // A listed member without a leader may have been replaced.
+  expect(follow(0n, lineage([4n, 5n, 6n], [1n, 2n, 3n]))).toEqual([1n, 4n]);
 });
 
 test('a leader confirms a replica only if its history has every member that the replica knows', () => {

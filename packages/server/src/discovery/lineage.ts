@@ -77,7 +77,7 @@ export function standingOf(own: Lineage, other: Lineage): Standing {
  * reached `epoch`. A member at an address that is not listed may be a forced copy, so it can neither
  * raise the epoch nor disqualify another member.
  */
-export function currentMembers<Found extends Lineage & { readonly isListed: boolean }>(
+export function currentMembers<Found extends Lineage & { readonly isListed: boolean; readonly leader: bigint }>(
   found: readonly Found[],
   epoch: number,
 ): Found[] {
@@ -85,9 +85,14 @@ export function currentMembers<Found extends Lineage & { readonly isListed: bool
   return found.filter((member) => {
     const { epoch: theirs = unknownEpoch } = member;
     if (isEarlierEpoch(theirs, epoch) || listed.some((one) => standingOf(one, member) === 'outdated')) return false;
-    // A member that is still catching up does not know its epoch.
-    const listsItself = member.members.some(({ id }) => id === member.memberId);
-    return member.isListed || (listsItself && theirs <= Math.max(epoch, firstEpoch));
+    if (member.isListed) return true;
+    // A copy that 0.11.0 or earlier has forced has no higher epoch, but it lacks the other members.
+    const serving = listed.filter(
+      (one) => one.leader !== noMember && (one.epoch ?? unknownEpoch) >= theirs && !isForeign(one, member),
+    );
+    // A member that is still catching up does not list itself, and does not know its epoch.
+    const listsAll = [member, ...serving].every(({ memberId }) => member.members.some(({ id }) => id === memberId));
+    return listsAll && theirs <= Math.max(epoch, firstEpoch);
   });
 }
 
