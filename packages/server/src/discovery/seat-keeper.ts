@@ -19,6 +19,7 @@ import type { FoundReplica } from './peer-search.ts';
 import { ReplacementBackoff } from './replacement-backoff.ts';
 import {
   type Candidate,
+  hasFailed,
   nextSeatStep,
   type SeatHolder,
   type SeatStep,
@@ -254,9 +255,9 @@ export class SeatKeeper implements SeatedMember {
     );
   }
 
-  #candidateOf({ replica, atMs, sinceMs }: Report): Candidate {
+  #candidateOf({ replica, uptimeMs, atMs, sinceMs }: Report): Candidate {
     const isStable = atMs - sinceMs >= stableMsOf(this.#settings);
-    return { ...replica!, isStable, isBackingOff: this.#backoff.isBackingOff(replica!.peerUrls) };
+    return { ...replica!, uptimeMs, isStable, isBackingOff: this.#backoff.isBackingOff(replica!.peerUrls) };
   }
 
   #holderOf(member: MemberRecord): SeatHolder {
@@ -293,12 +294,13 @@ export class SeatKeeper implements SeatedMember {
   async #remove(id: MemberId, reason: string): Promise<void> {
     const { executor, runtime } = this.#options;
     const { logger, startNotices = logger } = runtime;
-    const { name, peerUrls, isLearner, absentMs } = this.#seatView().members.find((member) => member.id === id)!;
+    const view = this.#seatView();
+    const member = view.members.find((one) => one.id === id)!;
+    const { name, peerUrls, isLearner, absentMs } = member;
     const isLostVoter = !isLearner && absentMs !== undefined;
     (isLostVoter ? startNotices : logger).warn('removing a member', { member: formatId(id), name, reason });
     await executor.execute({ at: 'remove', id });
-    // A voter that was removed sooner has left, or was redeployed on an empty disk.
-    if (absentMs !== undefined && (isLearner || absentMs >= this.#settings.graceMs)) this.#backoff.failed(peerUrls);
+    if (hasFailed(view, member)) this.#backoff.failed(peerUrls);
   }
 
   #members(): MemberRecord[] {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { member, replica } from '../testing/seats.ts';
-import { type Candidate, nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
+import { type Candidate, hasFailed, nextSeatStep, type SeatHolder, type SeatStep } from './seat-rules.ts';
 
 const graceMs = 60_000;
 
@@ -52,6 +52,17 @@ test('replaces a voter without the grace period if an empty replica is at its ad
   const empty = replica(3, { incarnation: 33n });
   expect(stepOf([member(3)], [empty])).toBeUndefined();
   expect(stepOf([member(3, { absentMs: 5_000 })], [empty])).toMatchObject({ at: 'remove', id: 3n });
+});
+
+test.each<[string, boolean, SeatHolder, number]>([
+  ['a voter that has left', false, member(3, { leaving: true }), 0],
+  ['a voter that was redeployed on an empty disk', false, member(3, { absentMs: 5_000 }), 5_100],
+  ['a voter that has set its data aside while running', true, member(3, { absentMs: 5_000 }), 20_000],
+  ['a voter whose grace period has expired', true, member(3, { absentMs: graceMs }), 0],
+  ['an absent learner', true, { ...learner, absentMs: 10_000 }, 0],
+])('the removal of %s counts against its address: %s', (_name, expected, removed, uptimeMs) => {
+  const candidates = [replica(3, { incarnation: 33n, uptimeMs }), replica(9, { uptimeMs: 2 * graceMs })];
+  expect(hasFailed({ voters: 3, graceMs, leader: 1n, members: [removed], candidates }, removed)).toBe(expected);
 });
 
 test('shrinks only once every voter has reported the lower target', () => {

@@ -24,7 +24,7 @@ export interface SeatHolder
 }
 
 /** A replica without data that would accept a seat. */
-export interface Candidate extends BootstrapPeer {
+export interface Candidate extends BootstrapPeer, Pick<PeerSeatRequest, 'uptimeMs'> {
   /** Whether it has been running and reporting for the stable period. */
   readonly isStable: boolean;
   /** Whether a member at its address had to be replaced recently. */
@@ -95,6 +95,15 @@ export function nextSeatStep(view: SeatView): SeatStep | undefined {
 /** Returns the number of seats. While the option is being changed, the highest value applies. */
 export function targetOf({ voters, members }: SeatView): number {
   return Math.max(voters, ...members.map(({ isLearner, report }) => (isLearner ? 0 : (report?.voters ?? 0))));
+}
+
+/** Whether the removal of `member` is a reason to stop preferring its address. */
+export function hasFailed({ graceMs, candidates }: SeatView, member: SeatHolder): boolean {
+  const { isLearner, absentMs } = member;
+  if (absentMs === undefined) return false;
+  // A redeployment starts a new process. One that has outlived its member has set bad data aside.
+  const hasHealed = candidates.some((one) => sharesAddress(member, one) && one.uptimeMs > absentMs + downMs);
+  return isLearner || absentMs >= graceMs || hasHealed;
 }
 
 /** Picks the replica for a vacant seat. One that is backing off has no claim because of its zone. */

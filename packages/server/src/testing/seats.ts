@@ -8,7 +8,7 @@ export function replica(host: number, changes: Partial<Candidate> = {}): Candida
     peerUrls: [`http://h${host}:2380`],
     incarnation: BigInt(host),
   });
-  return { ...peer, isStable: true, isBackingOff: false, ...changes };
+  return { ...peer, isStable: true, isBackingOff: false, uptimeMs: 0, ...changes };
 }
 
 /** Returns a healthy voter. By default, an absent one is disconnected. */
