@@ -1,10 +1,10 @@
 /** Starts the replica of a locked data directory, in the application's thread or in one of its own. */
 import { invariant } from '@quorate/base';
-import type { Replica } from '@quorate/server';
+import type { Replica, Settings } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
 import { cloneableOptions, type OpenOptions } from './options.ts';
 import type { ExclusiveStorage, Platform, ThreadStartup } from './platform.ts';
-import { startOwner } from './shared.ts';
+import { settingsOf, startOwner } from './shared.ts';
 import { startReplica } from './start-replica.ts';
 import { type ApplicationPort, type HostContext, ThreadHost } from './thread/thread-host.ts';
 import { ThreadReplica } from './thread/thread-replica.ts';
@@ -17,10 +17,11 @@ export function replicaStarter(
   options: OpenOptions,
   platform: Platform,
 ): (context: ReplicaContext) => Promise<Replica> {
-  if (options.thread !== true) return (context) => startInThisThread(options, context);
+  const settings = options.shared === true ? settingsOf(options) : undefined;
+  if (options.thread !== true) return (context) => startInThisThread(options, settings, context);
   invariant(platform.prepareThread !== undefined, 'this platform has no threads');
   const startThread = platform.prepareThread();
-  const given = { options: cloneableOptions(options), hasLogger: options.logger !== undefined };
+  const given = { options: cloneableOptions(options), settings, hasLogger: options.logger !== undefined };
   return (context) => {
     const startup = { ...given, isLeaving: context.isLeaving === true };
     return ThreadReplica.start({
@@ -33,7 +34,7 @@ export function replicaStarter(
 
 /** The main function of a member's thread. `platform` opens the directory that the application has locked. */
 export function hostReplica(platform: Platform, startup: ThreadStartup, port: ApplicationPort): ThreadHost {
-  const { options, hasLogger, isLeaving } = startup;
+  const { options, settings, hasLogger, isLeaving } = startup;
   let opened: ExclusiveStorage | undefined;
   const start = async ({ applicationStallMs, ...context }: HostContext): Promise<Replica> => {
     const own = await platform.openStorage(options);
@@ -43,11 +44,21 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
       applicationStallMs,
     });
     const storage = { ...own, createRuntime };
-    return startInThisThread(options, { ...context, platform, storage, isLeaving, onRejected: context.onFatal });
+    return startInThisThread(options, settings, {
+      ...context,
+      platform,
+      storage,
+      isLeaving,
+      onRejected: context.onFatal,
+    });
   };
   return new ThreadHost({ clock: platform.clock, port, hasLogger, start, release: async () => opened?.release() });
 }
 
-function startInThisThread(options: OpenOptions, context: ReplicaContext): Promise<Replica> {
-  return options.shared === true ? startOwner(options, context) : startReplica(options, context);
+function startInThisThread(
+  options: OpenOptions,
+  settings: Settings | undefined,
+  context: ReplicaContext,
+): Promise<Replica> {
+  return settings === undefined ? startReplica(options, context) : startOwner(options, settings, context);
 }

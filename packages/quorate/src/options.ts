@@ -184,7 +184,10 @@ export function parseOpenOptions(given: OpenOptions): OpenOptions {
 /** Parses the options of one nesting level. Lists are copied, because startup reads them later. */
 function parseLevel<Options extends object>(level: keyof typeof levels, given: Options): Options {
   checkNesting(level, given);
-  return withOwnLists(parseOptions(level, given, levels[level]));
+  const entries = Object.entries(levels[level]);
+  const strict = Object.fromEntries(entries.filter(([name]) => !lenientNames.has(name)));
+  const lenient = Object.fromEntries(entries.filter(([name]) => lenientNames.has(name)));
+  return withOwnLists(parseOptions(level, given, strict, undefined, lenient));
 }
 
 function parseTuning(given: Tuning): Tuning {
@@ -226,7 +229,7 @@ function checkOptions(options: OpenOptions): void {
     throw new TypeError('clock must be a clock, such as new TestClock()');
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
     throw new TypeError('timeoutMs must be a number of milliseconds');
-  if (options.thread === true) checkThread(options);
+  checkThread(options);
   checkTuning(tuning);
   checkListenUrls('listenClientUrls', options.listenClientUrls);
   checkListenUrls('listenMetricsUrls', options.listenMetricsUrls);
@@ -239,7 +242,10 @@ function checkOptions(options: OpenOptions): void {
 }
 
 /** Rejects the options whose objects the member would have to call synchronously. */
-function checkThread({ meter, clock }: OpenOptions): void {
+function checkThread({ thread = false, meter, clock }: OpenOptions): void {
+  if (typeof thread !== 'boolean')
+    warnOnce(`thread must be true or false, not of type ${typeof thread}; the member runs without a thread`);
+  if (thread !== true) return;
   if (meter !== undefined)
     throw new TypeError('meter cannot be combined with thread; set listenMetricsUrls, and scrape /metrics there');
   if (clock !== undefined)
@@ -260,8 +266,7 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
 /** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
 function checkNesting(level: keyof typeof levels, given: object): void {
   for (const name of Object.keys(given)) {
-    // An application's settings may have a `zone` of their own, so that one only gets a warning.
-    if (name in levels[level] || name === 'zone') continue;
+    if (name in levels[level] || lenientNames.has(name)) continue;
     const right = Object.entries(levels).find(([, known]) => name in known)?.[0];
     if (right === undefined || (given[name as keyof object] ?? undefined) === undefined) continue;
     const location =
@@ -346,12 +351,19 @@ const autoCompactionNames: OptionTable<
 const levels = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
 
 /**
+ * Options that 0.11.0 ignored. Programs may pass settings of their own with these or similar names,
+ * such as `threads`, so a wrong spelling, level or type only causes a warning.
+ */
+const lenientNames: ReadonlySet<string> = new Set(['thread', 'zone']);
+
+/**
  * Returns the options for the member's thread. It leaves out the objects of the application, which
  * cannot be cloned, including those in unknown options.
  */
 export function cloneableOptions({ signal, logger, onFatal, ...options }: OpenOptions): OpenOptions {
   const filter = <Level extends object>(level: keyof typeof levels, given: Level): Level => {
-    const entries = Object.entries(given).filter(([name, value]) => name in levels[level] || Object(value) !== value);
+    const isChecked = (name: string): boolean => name in levels[level] && !lenientNames.has(name);
+    const entries = Object.entries(given).filter(([name, value]) => isChecked(name) || Object(value) !== value);
     return Object.fromEntries(entries) as Level;
   };
   const { tuning, cluster } = options;

@@ -13,6 +13,7 @@ import type {
   MemberConfig,
   OpenPeerChannel,
   Runtime,
+  Settings,
   SharedDirectory,
   StartError,
 } from '@quorate/server';
@@ -51,6 +52,8 @@ export type StartThread = (storage: Storage, startup: ThreadStartup, listener: T
 /** What the thread of a replica starts with. Structured cloning preserves it. */
 export interface ThreadStartup {
   readonly options: OpenOptions;
+  /** With `shared`, what the other processes compare their options with, including those that cannot be cloned. */
+  readonly settings: Settings | undefined;
   readonly hasLogger: boolean;
   readonly isLeaving: boolean;
 }

@@ -2,7 +2,7 @@
 import { geteuid } from 'node:process';
 import { DirectoryOwner, type Replica, type Settings, SharedReplica } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
-import { type DurableOptions, memberConfigOf } from './options.ts';
+import { type DurableOptions, memberConfigOf, type OpenOptions } from './options.ts';
 import { startReplica } from './start-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
@@ -27,11 +27,11 @@ export async function startShared(
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
-export function startOwner(options: DurableOptions, context: ReplicaContext): Promise<Replica> {
+export function startOwner(options: OpenOptions, settings: Settings, context: ReplicaContext): Promise<Replica> {
   const { platform, storage, logs, broken, isLeaving = false } = context;
   return DirectoryOwner.start({
     clock: platform.clock,
-    settings: settingsOf(options),
+    settings,
     broken,
     isLeaving,
     listen: (methods) => storage.listen!(methods, logs),
@@ -40,7 +40,7 @@ export function startOwner(options: DurableOptions, context: ReplicaContext): Pr
 }
 
 /** Lists the options that configure the member rather than one handle. None contains a secret. */
-function settingsOf(options: DurableOptions): Settings {
+export function settingsOf(options: DurableOptions): Settings {
   const { dataDir, shared, inMemory, signal, timeoutMs, logger, meter, onFatal, cluster, tuning, ...member } = options;
   const nested = (prefix: string, values: object = {}): [string, unknown][] =>
     Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);

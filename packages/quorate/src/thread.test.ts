@@ -1,5 +1,6 @@
 /** `open({ thread: true })` with real workers. The contract suite covers its calls. */
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +15,7 @@ import { addServices } from './grpc.ts';
 import { nodePlatform } from './node-platform.ts';
 import { prepareWorker, threadOptionsOf } from './node-thread.ts';
 import { open, openOn } from './open.ts';
-import type { DurableOptions } from './options.ts';
+import { cloneableOptions, type DurableOptions, type OpenOptions, parseOpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
 import { TestClock } from './test-clock.ts';
 import { freeUrl } from './testing/handles.ts';
@@ -96,6 +97,30 @@ describe('startup', () => {
     const options = { inMemory: true, thread: true, onError: () => {} } as const;
     await using db = await openOn(await sourcePlatform(newDirectory()), options);
     expect((await db.kv.put('key', '')).header.revision).toBe(2);
+  });
+
+  const fleet = { join: ['http://127.0.0.1:1'], voters: 1, listenPeerUrls: ['http://127.0.0.1:1'] };
+
+  test.each([
+    [{ threads: 4 }, 'open has no option "threads"; did you mean thread?'],
+    [{ tuning: { thread: true } }, 'tuning has no option "thread"'],
+    [{ thread: 'true' }, 'thread must be true or false, not of type string; the member runs without a thread'],
+    [{ cluster: { ...fleet, zones: ['a'] } }, 'cluster has no option "zones"; did you mean zone?'],
+    [{ cluster: { ...fleet, zone: { run: () => {} } } }, 'cluster.zone must be a string'],
+  ])("only warns of an application's own setting that resembles a newer option (%#)", async (own, warning) => {
+    const warned = once(process, 'warning');
+    const options = parseOpenOptions({ inMemory: true, ...own } as OpenOptions);
+    expect((await warned)[0].message).toContain(warning);
+    expect(structuredClone(cloneableOptions(options)).thread).not.toBe(true);
+  });
+
+  test('reports no difference between equal options that share a directory', async () => {
+    const { start } = await setUp();
+    const warn = vi.fn();
+    const options = { shared: true, database: { password: 'secret' } };
+    await start(options);
+    await start({ ...options, logger: { debug() {}, info() {}, warn, error: warn } });
+    expect(warn.mock.calls).toEqual([]);
   });
 
   test('refuses a directory that was replaced after it was locked', async () => {
