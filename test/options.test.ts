@@ -20,7 +20,7 @@ const numbers: Readonly<Record<string, number>> = {
   ...valued(20_000, 'keepaliveTimeMs keepaliveTimeoutMs validUntilMs keepResultMs longestFaultMs timeLimitMs'),
   ...valued(20_000, 'electionMs voterGraceMs snapshotCount snapshotCatchUpEntries watchProgressIntervalMs'),
   ...valued(20_000, 'backendBatchIntervalMs backendBatchLimit compactionBatchLimit compactionSleepMs'),
-  ...valued(20_000, 'periodMs revisions versionsMax keepDeadMs'),
+  ...valued(20_000, 'heartbeatInterval heartbeatTimeout periodMs revisions versionsMax keepDeadMs'),
   ...valued(1e6, 'requestBytesMax responseBytesMax bufferBytesMax localBytesMax versionBytesMax'),
   ...valued(1e6, 'keptLogBytes quotaBackendBytes maxRequestBytes walSegmentBytes'),
   memoryBudgetBytes: 64e6,
@@ -37,7 +37,7 @@ const notNumbers = new Set(
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
   faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
-  onFailed cron timeZone missed userOf base waitForTimedOutHandlers defaultJobOptions zone`.split(/\s+/),
+  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers defaultJobOptions zone`.split(/\s+/),
 );
 
 /** These reject an unset value, whose default would select localhost or drop a condition. */

@@ -16,6 +16,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
+  ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],

@@ -16,9 +16,11 @@ import { Cache } from '@quorate/recipes/cache';
 import { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
 import { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
 import { exportMetrics } from '@quorate/recipes/metrics';
+import { publish, subscribe } from '@quorate/recipes/pubsub';
 import { Queue } from '@quorate/recipes/queue';
 import { RateLimiter } from '@quorate/recipes/rate-limiter';
 import { removeSchedule, schedule } from '@quorate/recipes/scheduler';
+import { createAdapter } from '@quorate/recipes/socket.io';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import { StandbyAdmin, StandbyFleet, StandbyGroup, StandbyMember } from '@quorate/standby';
 import { type OpenOptions, Quorate } from 'quorate';
@@ -268,6 +270,9 @@ const recipes: Functions = {
     peek: (limiter, o) => limiter.peek('k', 1, o),
     reset: (limiter, o) => limiter.reset('k', o),
   }),
+  publish: call((db, o) => publish(db, 'c', 1, o)),
+  subscribe: call(async (db, o) => (await subscribe(db, 'c', nothing, o)).close()),
+  createAdapter: call((db, o) => typeof createAdapter(db, o)),
   'new SessionStore, express': call((db, o) => new ExpressStore(db, o).set('id', session, nothing)),
   'new SessionStore, fastify': call((db, o) => new FastifyStore(db, o).set('id', session, nothing)),
   'SessionStore.endSessionsOf': call((db, o) => new ExpressStore(db, { userOf: () => 'ann' }).endSessionsOf('ann', o)),

@@ -23,8 +23,11 @@ export interface RangeConsumer {
    * events follow from the next revision.
    */
   load(call: CallOptions): Promise<ResponseHeader>;
-  /** Applies the events of one or more whole revisions. Each event is delivered once, in order. */
-  apply(events: readonly WatchEvent[]): void;
+  /**
+   * Applies the events of one or more whole revisions. Each event is delivered once, in order. If
+   * it returns a promise, later events wait for it in the watch's bounded buffer.
+   */
+  apply(events: readonly WatchEvent[]): void | Promise<void>;
 }
 
 export interface RangeFollowerOptions {
@@ -164,7 +167,8 @@ export class RangeFollower {
         // The member lags behind the consumer, or has lost its data.
         if (header.revision < revision || this.#revision === undefined) return 'replace';
         this.#header = header;
-        if (update.kind === 'events') this.#consumer.apply(update.events);
+        const applied = update.kind === 'events' ? this.#consumer.apply(update.events) : undefined;
+        if (applied instanceof Promise) await applied;
         this.#reach(update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision);
       }
     } finally {

@@ -9,6 +9,7 @@ import { fullStoreWorkload } from './client/full-store.ts';
 import { jobAdminWorkload } from './client/job-admin.ts';
 import { lockServiceWorkload } from './client/lock-services.ts';
 import { lockWorkload } from './client/locks.ts';
+import { pubSubWorkload } from './client/pubsub.ts';
 import { queueWorkload } from './client/queue.ts';
 import { dispatchWorkload } from './client/queue-dispatch.ts';
 import { restoreWorkload } from './client/restores.ts';
@@ -80,4 +81,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   lockServiceWorkload,
   memberThreadWorkload,
   dispatchWorkload,
+  pubSubWorkload,
 ];
