@@ -41,6 +41,7 @@ const programs = [
   'clusters.md',
   'history.md',
   'monitoring.md',
+  'pubsub.md',
   'serving.md',
   'shared-directory.md',
   'unit-testing.md',

@@ -34,7 +34,7 @@ describe('pub/sub', () => {
     const dataDir = mkdtempSync(join(tmpdir(), 'quorate-pubsub-'));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
     await using owner = await open({ dataDir, shared: true, thread: true });
-    await using guest = await open({ dataDir, shared: true });
+    await using guest = await open({ dataDir, shared: true, thread: true });
     await expectDelivery(owner, guest);
     await expectDelivery(guest.namespace('app/'), owner.namespace('app/'));
   });

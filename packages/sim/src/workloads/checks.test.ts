@@ -149,6 +149,8 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-cache', 'ignored conditions', 'was stored after its invalidation', 'long after its invalidation', 'after invalidating it'],
   ['client-cache', 'no conditions', 'already being loaded'],
   ['client-cache', 'fast clocks', 'the limiter allowed'],
+  ['client-pubsub', 'lost writes', 'was acknowledged, but not stored'],
+  ['client-pubsub', 'lost events', ' missed m'],
   ['client-web-sessions', 'ignored conditions', 'is lost', 'was restored after its logout'],
   ['client-web-sessions', 'lost writes', 'still there'],
   ['shared-directory', 'lost writes', 'does not find', 'is lost'],
