@@ -94,7 +94,7 @@ function importsOf(source: Source): Import[] {
 
 /** Matches a package or one of its subpath exports. */
 const ownPackage = new RegExp(
-  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:browser|cache|client|fastify-session|internal|rpc|tls|gateway|node|queue|rate-limiter|runner|scheduler|serving|trailer))?)$`,
+  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:browser|cache|client|fastify-session|internal|rpc|tls|gateway|node|pubsub|queue|rate-limiter|runner|scheduler|serving|trailer))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
 const manifestNameOf = (name: string): string => (name === 'quorate' ? name : `@quorate/${name}`);

@@ -154,7 +154,9 @@ describe('subscribe', () => {
     const { db, run } = setUp();
     const received: unknown[] = [];
     const abort = new AbortController();
-    const subscription: Subscription = await run(subscribe(db, 'a', (message) => received.push(message) && subscription.close()));
+    const subscription: Subscription = await run(
+      subscribe(db, 'a', (message) => received.push(message) && subscription.close()),
+    );
     await run(subscribe(db, 'b', (message) => received.push(message) && abort.abort(), { signal: abort.signal }));
     await run(Promise.all(['a', 'a', 'b', 'b'].map((channel, i) => publish(db, channel, i))));
     expect(received.sort()).toEqual([0, 2]);
