@@ -91,7 +91,7 @@ export class Coordinator<Data> {
       if (deadlineMs <= nowMs) this.#revoke(peer);
       else this.#deadlineMs = Math.min(this.#deadlineMs, deadlineMs);
     }
-    const { own, offered } = this.#planner.plan(candidates, self, peers, lagMs);
+    const { own, offered } = this.#planner.plan(candidates, self, peers, { nowMs, lagMs });
     for (const name of offered) this.#store(this.#outboxes.get(name)!);
     return own;
   }

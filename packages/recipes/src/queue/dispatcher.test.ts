@@ -122,6 +122,17 @@ describe('a waiting job', () => {
     expect(starts.map(({ worker }) => worker).sort()).toEqual(range(5).filter((i) => !dead.includes(i)));
   });
 
+  test('starts within a second if each worker stalls after taking over', async () => {
+    const { clock, queue, starts, workers } = await setUp(5, () => 60_000);
+    workers[0]!.kill();
+    for (const job of range(4)) {
+      await queue.add(job);
+      await clock.run(700);
+      expect(starts.length).toBe(job + 1);
+      workers[starts.at(-1)!.worker]!.kill();
+    }
+  });
+
   test('is offered to a dead worker only once', async () => {
     const { clock, queue, starts, workers } = await setUp(3, (job) => (job === 0 ? 60_000 : 0));
     workers[2]!.kill();
@@ -137,6 +148,26 @@ describe('a waiting job', () => {
     await queue.addAll(range(10));
     await clock.run(1_020);
     expect(starts.map(({ job }) => job)).toEqual(range(10));
+  });
+
+  test('does not stay prefetched by a worker that has long jobs in most of its slots', async () => {
+    let count = 0;
+    const durationMs = (_: number, worker: number): number => (worker === 1 && ++count < 10 ? 60_000 : 90);
+    const { clock, queue, order } = await setUp(2, durationMs, { concurrency: 10 });
+    await queue.addAll(range(100));
+    await clock.run(2_000);
+    expect(order().length).toBe(100);
+  });
+
+  test('does not wait behind the offer of a canceled job with its id', async () => {
+    const { clock, queue, order } = await setUp(2, (_, worker) => (worker === 0 ? 60_000 : 50), { concurrency: 2 });
+    await queue.addAll(range(10), { optionsFor: (job) => ({ id: `${job}` }) });
+    await clock.run(60);
+    expect([order().includes(9), await queue.cancel('9')]).toEqual([false, true]);
+    await queue.add(-1, { id: '9' });
+    // The worker keeps claiming other jobs, so its offer does not time out.
+    for (const job of range(15)) await Promise.all([queue.add(10 + job), clock.run(100)]);
+    expect(order()).toContain(-1);
   });
 
   test('does not wait for a coordinator that is closing', async () => {

@@ -40,6 +40,8 @@ const takeoverMs = 250;
 const latencyMaxMs = 250;
 /** An idle worker polls at this interval times its rank, so the total rate is nearly constant. */
 const pollMsPerRank = 1_000;
+/** Polls are more frequent after a takeover, because handlers that block the event loop cause many. */
+const afterTakeover = { pollMsPerRank: 100, durationMs: 60_000 };
 const announceRetryMs = 1_000;
 
 export class Dispatcher<Data> {
@@ -54,6 +56,8 @@ export class Dispatcher<Data> {
   #idleSinceMs = never;
   #polled: Suspect | undefined;
   #polledMs = -never;
+  /** The coordinator's term, and when this worker noticed it. */
+  #term = { value: 0, sinceMs: -never };
   /** True while a poll or the claim of a neglected job is in flight. */
   #isChecking = false;
   /** When the next step is due at the latest. */
@@ -226,10 +230,18 @@ export class Dispatcher<Data> {
       return never;
     }
     if (waiting !== undefined) return waiting.dueInMs(wallMs);
-    const waitMs = Math.max(this.#idleSinceMs + patienceMs, this.#polledMs + rank * pollMsPerRank) - nowMs;
+    const pollAtMs = this.#polledMs + this.#pollIntervalMs(rank, nowMs);
+    const waitMs = Math.max(this.#idleSinceMs + patienceMs, pollAtMs) - nowMs;
     if (waitMs > 0) return waitMs;
     this.#tasks.run(this.#poll());
     return never;
+  }
+
+  #pollIntervalMs(rank: number, nowMs: number): number {
+    const { highestTerm } = this.#registry;
+    if (highestTerm !== this.#term.value) this.#term = { value: highestTerm, sinceMs: nowMs };
+    const isRecent = nowMs - this.#term.sinceMs < afterTakeover.durationMs;
+    return rank * (isRecent ? afterTakeover.pollMsPerRank : pollMsPerRank);
   }
 
   async #poll(): Promise<void> {

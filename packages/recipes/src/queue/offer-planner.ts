@@ -18,6 +18,12 @@ export interface OwnSlots {
   readonly free: number;
 }
 
+export interface Timing {
+  readonly nowMs: number;
+  /** How long the coordinator currently takes to react. */
+  readonly lagMs: number;
+}
+
 export interface Plan {
   /** The jobs that the coordinator claims itself. */
   readonly own: readonly WaitingJob[];
@@ -27,7 +33,7 @@ export interface Plan {
 
 /** What the coordinator knows about the work of one worker. */
 interface Account {
-  /** When each of its current claims was seen, by job id. */
+  /** When each of its current claims was seen, by job id, oldest first. */
   readonly running: Map<string, number>;
   /** The unclaimed jobs of its offer, in processing order. */
   offer: WaitingJob[];
@@ -37,11 +43,26 @@ interface Account {
   waitingSinceMs: number;
 }
 
+/** A job in an offer. */
+interface OfferedJob {
+  readonly job: WaitingJob;
+  readonly to: Account;
+  /** The number of assigned jobs when it was offered. */
+  readonly at: number;
+  /** When it was first stored in the offer. Infinity until then. */
+  storedMs: number;
+}
+
 /** An offer is revoked if its worker claims nothing for this long, plus a multiple of the lag. */
 const offerTimeoutMs = 150;
 /** A worker whose latest job was shorter than this, plus a multiple of the lag, gets prefetch. */
 const shortJobMs = 100;
 const prefetchPerSlot = 6;
+/**
+ * An offer is revoked when its first job has waited for as long as this many short jobs take. Its
+ * worker may have long jobs in most slots, or the job may have been deleted.
+ */
+const revokeAfterShortJobs = 10;
 /** An offer is revoked when this many jobs per slot of the queue have passed its first job. */
 const revokeAfterPerSlot = 16;
 /** No new job is assigned while this many per slot have passed an unclaimed one. */
@@ -51,8 +72,8 @@ const offerLengthMax = 16_000;
 
 export class OfferPlanner {
   readonly #accounts = new Map<string, Account>();
-  /** The jobs in offers by id, and the value of `#assigned` when each was offered. */
-  readonly #offers = new Map<string, { readonly job: WaitingJob; readonly to: Account; readonly at: number }>();
+  /** By job id. */
+  readonly #offers = new Map<string, OfferedJob>();
   /** The value of `#assigned` when a job was first offered. It survives revocations. */
   readonly #firstOffered = new WeakMap<WaitingJob, number>();
   /** The number of distinct jobs that were assigned so far. */
@@ -66,10 +87,15 @@ export class OfferPlanner {
     return this.#accounts.get(worker)?.offer ?? [];
   }
 
-  /** Starts the timeout of a worker's offer, unless it is running. */
+  /** Starts the timeouts of a worker's offer that are not running yet. */
   noteStored(worker: string, nowMs: number): void {
     const account = this.#accounts.get(worker);
-    if (account?.offer.length) account.waitingSinceMs = Math.min(account.waitingSinceMs, nowMs);
+    if (!account?.offer.length) return;
+    account.waitingSinceMs = Math.min(account.waitingSinceMs, nowMs);
+    for (const { id } of account.offer) {
+      const offered = this.#offers.get(id)!;
+      offered.storedMs = Math.min(offered.storedMs, nowMs);
+    }
   }
 
   /** Returns the offered job that this claim has taken, from this worker's offer or another. */
@@ -118,19 +144,23 @@ export class OfferPlanner {
     const account = this.#accounts.get(worker);
     const first = account?.offer[0];
     if (account === undefined || first === undefined) return Number.POSITIVE_INFINITY;
-    if (this.#assigned - this.#offers.get(first.id)!.at >= revokeAfterPerSlot * queueSlots) return 0;
-    return account.waitingSinceMs + offerTimeoutMs + 4 * lagMs;
+    const { at, storedMs } = this.#offers.get(first.id)!;
+    if (this.#assigned - at >= revokeAfterPerSlot * queueSlots) return 0;
+    return Math.min(
+      account.waitingSinceMs + offerTimeoutMs + 4 * lagMs,
+      storedMs + revokeAfterShortJobs * shortJobLimitMs(lagMs),
+    );
   }
 
   /**
    * Assigns `candidates`, which are in processing order: first to free slots, the least loaded
    * worker first, and then to busy peers as prefetch. Ties go to the coordinator, and then to the
-   * earlier peer. `lagMs` is how long the coordinator currently takes to react.
+   * earlier peer.
    */
-  plan(candidates: Iterable<WaitingJob>, self: OwnSlots, peers: readonly Peer[], lagMs: number): Plan {
+  plan(candidates: Iterable<WaitingJob>, self: OwnSlots, peers: readonly Peer[], timing: Timing): Plan {
     const own: WaitingJob[] = [];
     const offered = new Set<string>();
-    const takers = this.#takers(self, peers, lagMs, offered);
+    const takers = this.#takers(self, peers, timing, offered);
     const overtakesMax = overtakesPerSlotMax * slotsOf(self, peers);
     let priority: number | undefined;
     let oldest = Number.POSITIVE_INFINITY;
@@ -157,7 +187,12 @@ export class OfferPlanner {
   }
 
   /** Yields the worker for each next job, or undefined for the coordinator. */
-  *#takers(self: OwnSlots, peers: readonly Peer[], lagMs: number, offered: Set<string>): Generator<string | undefined> {
+  *#takers(
+    self: OwnSlots,
+    peers: readonly Peer[],
+    { nowMs, lagMs }: Timing,
+    offered: Set<string>,
+  ): Generator<string | undefined> {
     const usable = peers
       .filter(({ isSuspended }) => !isSuspended)
       .map(({ name, slots }) => ({ name, slots, account: this.#accountOf(name) }));
@@ -172,15 +207,18 @@ export class OfferPlanner {
       if (best === undefined) ownFree--;
       yield best;
     }
-    // Each change of an offer is a write, so it is refilled only when one job per slot is left.
-    let hungry = usable.filter(
-      ({ name, slots, account }) =>
-        account.durationMs < shortJobMs + 2 * lagMs && (loadOf(account) <= 2 * slots || offered.has(name)),
-    );
+    const limitMs = shortJobLimitMs(lagMs);
+    let hungry: { name: string; account: Account; loadMax: number }[] = [];
+    for (const { name, slots, account } of usable) {
+      if (account.durationMs >= limitMs) continue;
+      // A slot that runs a long job does not help to drain the offer.
+      const shortSlots = slots - countStartedBefore(account, nowMs - limitMs);
+      // Each change of an offer is a write, so it is refilled only when one job per slot is left.
+      if (loadOf(account) <= slots + shortSlots || offered.has(name))
+        hungry.push({ name, account, loadMax: slots + prefetchPerSlot * shortSlots });
+    }
     while (hungry.length > 0) {
-      hungry = hungry.filter(
-        ({ slots, account }) => loadOf(account) < (1 + prefetchPerSlot) * slots && hasCapacity(account),
-      );
+      hungry = hungry.filter(({ account, loadMax }) => loadOf(account) < loadMax && hasCapacity(account));
       for (const { name } of hungry) yield name;
     }
   }
@@ -188,7 +226,7 @@ export class OfferPlanner {
   #offer(job: WaitingJob, to: Account): void {
     if (!this.#firstOffered.has(job)) this.#firstOffered.set(job, this.#assigned);
     if (to.offer.push(job) === 1) to.waitingSinceMs = Number.POSITIVE_INFINITY;
-    this.#offers.set(job.id, { job, to, at: this.#assigned });
+    this.#offers.set(job.id, { job, to, at: this.#assigned, storedMs: Number.POSITIVE_INFINITY });
   }
 
   #accountOf(worker: string): Account {
@@ -205,6 +243,19 @@ export class OfferPlanner {
 /** Returns the number of slots of all workers. */
 export function slotsOf(self: OwnSlots, peers: readonly Peer[]): number {
   return peers.reduce((sum, { slots }) => sum + slots, self.slots);
+}
+
+function shortJobLimitMs(lagMs: number): number {
+  return shortJobMs + 2 * lagMs;
+}
+
+function countStartedBefore({ running }: Account, beforeMs: number): number {
+  let count = 0;
+  for (const startedMs of running.values()) {
+    if (startedMs >= beforeMs) break;
+    count++;
+  }
+  return count;
 }
 
 function loadOf({ running, offer }: Account): number {
