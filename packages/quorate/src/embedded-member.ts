@@ -38,8 +38,8 @@ export interface ReplicaContext {
   readonly meter?: Meter;
   /** Whether a process of this host has already called `leave()`. */
   readonly isLeaving?: boolean;
-  /** Called with what a healthy cluster keeps the startup waiting for, or undefined. */
-  readonly onWait: (obstacle: string | undefined) => void;
+  /** Called with what the startup is waiting for, or undefined. An error is what a timeout must report. */
+  readonly onWait: (obstacle: string | Error | undefined) => void;
 }
 
 interface Parts {

@@ -54,14 +54,16 @@ export async function openOn(
   const { signal, timeoutMs } = options;
   const signals = signal === undefined ? [] : [signal];
   const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
-  let obstacle: string | undefined;
-  const timeoutError = (): Error =>
-    new StartError(
+  let obstacle: string | Error | undefined;
+  const timeoutError = (): Error => {
+    if (obstacle instanceof Error) return obstacle;
+    return new StartError(
       obstacle === undefined
         ? `no ${missing} was available within ${timeoutMs} ms`
         : `the replica was not ready within ${timeoutMs} ms: ${obstacle}`,
     );
-  const onWait = (reason: string | undefined): void => {
+  };
+  const onWait = (reason: typeof obstacle): void => {
     obstacle = reason;
   };
   const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };

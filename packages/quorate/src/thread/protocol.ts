@@ -14,8 +14,8 @@ export const threadProtocolVersion = 1;
 export interface ReplicaState {
   /** Undefined until the replica has started. */
   readonly status: ReplicaStatus | undefined;
-  /** What a healthy cluster keeps the startup waiting for. */
-  readonly obstacle: string | undefined;
+  /** What the startup is waiting for. */
+  readonly obstacle: string | ErrorCopy | undefined;
   readonly isConnected: boolean;
   readonly carriesAnyPath: boolean;
   /** Whether a member in the thread serves the calls, which a replica without a seat passes on. */

@@ -19,7 +19,7 @@ export interface HostContext {
   readonly stop: AbortSignal;
   readonly broken: AbortSignal;
   readonly onFatal: (error: unknown) => void;
-  readonly onWait: (obstacle: string | undefined) => void;
+  readonly onWait: (obstacle: string | Error | undefined) => void;
   /** Returns how long the application has failed to respond, in milliseconds. */
   readonly applicationStallMs: () => number;
 }
@@ -49,7 +49,7 @@ export class ThreadHost {
   #replica: Replica | undefined;
   #calls: CallRelay | undefined;
   #received: Batch[] = [];
-  #obstacle: string | undefined;
+  #obstacle: ReplicaState['obstacle'];
   #published: { readonly state: ReplicaState; readonly atMs: number } | undefined;
   /** When the oldest state that the application has not acknowledged was sent. */
   #unreadSinceMs: number | undefined;
@@ -103,7 +103,7 @@ export class ThreadHost {
         broken: this.#broken.signal,
         onFatal: (error) => this.#fail(error),
         onWait: (obstacle) => {
-          this.#obstacle = obstacle;
+          this.#obstacle = typeof obstacle === 'object' ? copyError(obstacle) : obstacle;
         },
         applicationStallMs: () => (this.#unreadSinceMs === undefined ? 0 : clock.nowMs() - this.#unreadSinceMs),
       });

@@ -145,7 +145,7 @@ export class ThreadReplica implements Replica, ThreadListener {
   #update(state: ReplicaState): void {
     const { status, obstacle } = state;
     this.channel.state = state;
-    this.#options.onWait(obstacle);
+    this.#options.onWait(typeof obstacle === 'object' ? restoreError(obstacle) : obstacle);
     if (status === undefined) return;
     // Under Jest, a cloned array is not an instance of the test's Array.
     this.#status = { ...status, clientPorts: [...status.clientPorts], metricsPorts: [...status.metricsPorts] };

@@ -19,6 +19,7 @@ function openReplica(
   clock: ManualClock,
   members: PeerMember[],
   startMember: FleetReplicaOptions['startMember'],
+  onWait?: FleetReplicaOptions['onWait'],
 ): Promise<FleetReplica> {
   const unary = async (): Promise<Buffer> =>
     PeerSeatResponse.encode(PeerSeatResponse.create({ leader: voter.id, members, confirmed: true }));
@@ -33,6 +34,7 @@ function openReplica(
       meter: silentMeter,
       openChannel: () => ({ ...unused, unary }),
       startMember,
+      onWait,
       onFatal: (error) => expect.unreachable(String(error)),
     },
     new AbortController().signal,
@@ -70,13 +72,16 @@ test('a corrupt replica that finds no quorum changes nothing, and fails with the
   const before = disk.contents();
   const peers = { discovery: { probe: () => Promise.reject(new Error('connection refused')) } };
   const failed = vi.fn();
-  openReplica(clock, [voter], async ({ prepare }) => {
+  const onWait = vi.fn();
+  const startMember: FleetReplicaOptions['startMember'] = async ({ prepare }) => {
     await prepare({ clock, disk, peers } as unknown as Runtime);
     throw new CorruptionError('backend', 'row does not match its checksum', {});
-  }).catch(failed);
+  };
+  openReplica(clock, [voter], startMember, onWait).catch(failed);
 
   await clock.run(19_000);
   expect(failed).not.toHaveBeenCalled();
+  expect(onWait).toHaveBeenLastCalledWith(expect.any(CorruptionError));
   await clock.run(2_000);
   expect(failed).toHaveBeenCalledWith(expect.any(CorruptionError));
   expect(String(failed.mock.calls[0])).toMatch(/row does not match its checksum.*When a replica cannot heal/);

@@ -45,7 +45,7 @@ import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
-import { healingAdvice, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
+import { quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
 import {
   holdsNoSeat,
   identityIn,
@@ -273,11 +273,10 @@ export class FleetReplica implements Replica {
     const { notices, onWait } = this.#options;
     const seat = await recoverSeat(this.#runtime.disk, walDirectory);
     if (seat === undefined) throw unhealedError(fault);
-    const reason = fault.error.message;
     notices.warn('the data of this replica must not serve; it is set aside once a quorum can do without it', {
-      reason,
+      reason: fault.error.message,
     });
-    onWait?.(`${reason}; ${healingAdvice}`);
+    onWait?.(unhealedError(fault));
     this.#dispatch({ type: 'halted', seat });
     return searchUntilStopped(this.#runtime, this.#state.cluster, stop, (members) => {
       this.#finder.sighted(members);

@@ -14,8 +14,8 @@ export interface OpeningGateOptions {
   /** Logger for warnings that must always be visible. */
   readonly notices: Logger;
   readonly openChannel: OpenPeerChannel;
-  /** Called with what a healthy cluster keeps the replica waiting for, or undefined. */
-  readonly onWait?: ((obstacle: string | undefined) => void) | undefined;
+  /** Called with what the replica is waiting for, or undefined. An error is what a timeout must report. */
+  readonly onWait?: ((obstacle: string | Error | undefined) => void) | undefined;
 }
 
 export class OpeningGate {

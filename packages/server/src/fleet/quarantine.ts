@@ -10,7 +10,7 @@ import type { Runtime } from '../runtime.ts';
 /** How long a replica waits for its member to stop, and then for a quorum, before it fails. */
 export const quarantineTimeoutMs = 20_000;
 
-export const healingAdvice: string =
+const healingAdvice =
   'nothing was changed, because no quorum of the other voters has confirmed that this data is not needed. Start them, ' +
   'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/fleet.md';
 
