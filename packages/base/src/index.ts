@@ -60,6 +60,7 @@ export {
   type Logger,
   type Meter,
   type MetricSpec,
+  type NestLogger,
   silentLogger,
   silentMeter,
 } from './telemetry.ts';

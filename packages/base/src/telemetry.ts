@@ -18,6 +18,12 @@ export interface Logger {
   with(fields: LogFields): Logger;
 }
 
+/** A logger like that of NestJS, which has `log` instead of `info`. */
+export interface NestLogger extends Pick<Logger, 'debug' | 'warn' | 'error'> {
+  /** Logs a normal event. */
+  log(message: string, fields?: LogFields): void;
+}
+
 export interface Counter {
   add(amount?: number): void;
 }

@@ -3,7 +3,7 @@
  *
  * @module client
  */
-export type { Clock, Logger, Random, Timer } from '@quorate/base';
+export type { Clock, Logger, NestLogger, Random, Timer } from '@quorate/base';
 export { KvError, PermissionType } from '@quorate/proto';
 export { type Access, Auth } from './admin/auth.ts';
 export { Cluster } from './admin/cluster.ts';

@@ -1,7 +1,7 @@
 /**
  * The options of `open`: their defaults, their validation, and the resulting member configuration.
  */
-import type { Clock, Logger, Meter } from '@quorate/base';
+import type { Clock, Logger, Meter, NestLogger } from '@quorate/base';
 import { normalizeOptions, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
 import {
   type AutoCompaction,
@@ -91,7 +91,7 @@ interface CommonOptions extends PortOptions {
    * work. By default, only errors, low space and problems joining the cluster are reported, as
    * process warnings.
    */
-  readonly logger?: Logger | LogTarget | (Omit<Logger, 'with' | 'info'> & { log: Logger['info'] });
+  readonly logger?: Logger | LogTarget | NestLogger;
   /** Collects metrics. Default: a `PromMeter` if the member serves `/metrics`, otherwise none. */
   readonly meter?: Meter;
   /**

@@ -1,5 +1,5 @@
 /** The options of `new Client` and their validation. */
-import type { Clock, Logger, Random } from '@quorate/base';
+import type { Clock, Logger, NestLogger, Random } from '@quorate/base';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { OpenChannel } from '../transport/channel.ts';
 import { type GrpcOptions, transportNames } from '../transport/transport-options.ts';
@@ -28,7 +28,7 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
    * Receives debug messages about failed connections and retries, and a warning when no endpoint is
    * reachable. `console`, pino and NestJS's `Logger` all work.
    */
-  readonly logger?: Omit<Logger, 'with'> | (Omit<Logger, 'with' | 'info'> & { log: Logger['info'] });
+  readonly logger?: Omit<Logger, 'with'> | NestLogger;
   readonly clock?: Clock;
   readonly random?: Random;
   /**
