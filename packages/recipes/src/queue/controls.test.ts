@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { type ActiveJob, JobCanceledError, NoResultError, Queue } from '../queue.ts';
-import { collect, QueueCluster } from './testing/queue-cluster.ts';
+import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const never = (): Promise<never> => new Promise(() => {});
 const aborted = ({ signal }: ActiveJob<string>): Promise<unknown> =>
@@ -100,8 +100,9 @@ describe('a worker', () => {
     expect(await activeAfter(10)).toBe(1 + 5);
     worker.concurrency = 2;
     expect([await activeAfter(10), await activeAfter(1_500)]).toEqual([1 + 5, 1 + 2]);
-    expect(() => Object.assign(worker, { concurrency: 0 })).toThrow('concurrency must be 1 or more');
-    expect(worker.concurrency).toBe(2);
+    const warnings = captureWarnings();
+    worker.concurrency = 0;
+    expect([worker.concurrency, warnings]).toEqual([2, [expect.stringContaining('concurrency must be 1 or more')]]);
   });
 });
 

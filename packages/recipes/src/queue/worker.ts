@@ -4,11 +4,13 @@ import { unlessAborted } from '@quorate/base';
 import { ClosedError, KvError, type Limits } from '@quorate/client';
 import {
   checkArgumentCount,
+  errorText,
   isTransient,
   limitNames,
   parseOptions,
   pause,
   retryDelayMs,
+  warn,
   within,
 } from '@quorate/client/internal';
 import { enforceRetention } from './dead-retention.ts';
@@ -65,8 +67,13 @@ export class Worker<Data> {
     return this.#executor.concurrency;
   }
 
+  /** Takes effect immediately. An invalid value causes a process warning, and changes nothing. */
   set concurrency(value: number) {
-    this.#executor.concurrency = parseWorkOptions({ concurrency: value }).concurrency ?? 1;
+    try {
+      this.#executor.concurrency = parseWorkOptions({ concurrency: value }).concurrency ?? 1;
+    } catch (error) {
+      warn(`a worker of queue ${this.#context.keys.name} keeps its concurrency: ${errorText(error)}`);
+    }
   }
 
   /** True between {@link pause} and {@link resume}. */
