@@ -75,6 +75,16 @@ test.each([
   expect(readdirSync(dataDir).filter((name) => name.startsWith('.'))).toEqual(isKept ? ['.gitignore'] : []);
 });
 
+test('keeps the .gitignore until the socket of a crashed owner is removed', async () => {
+  const { dataDir } = newProject();
+  mkdirSync(join(dataDir, 'socket.tmp'));
+  const leftovers = (): string[] => ['.gitignore', 'socket.tmp'].filter((name) => existsSync(join(dataDir, name)));
+  await (await open({ dataDir })).close();
+  expect(leftovers()).toEqual(['.gitignore', 'socket.tmp']);
+  await (await open({ dataDir, shared: true })).close();
+  expect(leftovers()).toEqual([]);
+});
+
 test.each([false, true])('warns once inside a build output; shared: %s', async (shared) => {
   const logger = new NestLogger();
   const dataDir = join(newProject().project, '.next', 'standalone', 'data');

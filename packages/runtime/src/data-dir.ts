@@ -6,12 +6,13 @@
  *   lock           a human-readable record of the owner
  *   socket.tmp/    the socket through which the owner of a shared directory serves other processes
  *   opened-shared  an empty file that identifies a shared directory while it has no owner
- *   .gitignore     hides the sockets from build tools while the directory is locked
+ *   .gitignore     hides the sockets from build tools for as long as they exist
  *
  * Version 0.1.0 writes `lock.tmp` as a temporary file before renaming it to `lock`, so a directory
  * with that name locks it out, even across containers. After a crash, this lasts until the
  * directory is removed. A 0.1.0 owner is detected by its process or by its open store.
  */
+import { existsSync } from 'node:fs';
 import { realpath, rm, stat, statfs } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { join } from 'node:path';
@@ -193,7 +194,8 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       watch.stop();
       try {
         await pinned.useWhereverItIs(async () => {
-          await removeIgnoreFile(root);
+          // The socket of a crashed owner remains until the directory is shared again.
+          if (!existsSync(join(root, socketDirectoryName))) await removeIgnoreFile(root);
           await rm(lockFile, { force: true });
           await claimed.release();
         });
