@@ -85,6 +85,8 @@ class PubSubAdapter extends ClusterAdapterWithHeartbeat {
     this.#problems = new ProblemReports(`the Socket.IO adapter of ${JSON.stringify(nsp.name)}`, onProblem);
     if (nsp.server.opts?.connectionStateRecovery)
       warnOnce('the Socket.IO adapter does not support connectionStateRecovery, so no session will be recovered');
+    // Socket.IO 4.8.1 and earlier never call it.
+    void this.init();
   }
 
   /** Resolves when the replica receives broadcasts, or is closed. Applications can call it to wait. */
