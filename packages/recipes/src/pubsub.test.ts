@@ -11,7 +11,7 @@ function setUp() {
   /** Waits for the task, and then for its messages to arrive. */
   const run = async <T>(task: Promise<T>): Promise<T> => {
     const result = await cluster.clock.settle(task);
-    await cluster.clock.advance(10);
+    await cluster.clock.run(10);
     return result;
   };
   const listen = async (channel: string, options?: SubscribeOptions): Promise<unknown[]> => {
@@ -95,7 +95,7 @@ describe('publish', () => {
     const calls = [{ timeoutMs: 100 }, { signal: abort.signal }, { timeoutMs: 60_000 }];
     const results = Promise.allSettled(calls.map((options, i) => publish(db, 'a', i, options)));
     abort.abort('enough');
-    await cluster.clock.advance(1_000);
+    await cluster.clock.run(1_000);
     cluster.network.dropsRequest = () => false;
     expect(await run(results)).toMatchObject([
       { reason: { details: 'context deadline exceeded', sent: false } },
@@ -114,9 +114,9 @@ describe('publish', () => {
     );
     expect(errors.slice(0, 32)).toMatchObject(Array(32).fill({ details: 'context deadline exceeded' }));
     expect(errors[32]).toEqual(new KvError('tooManyRequests'));
-    await cluster.clock.advance(20_000);
+    await cluster.clock.run(20_000);
     cluster.network.seen.length = 0;
-    await cluster.clock.advance(60_000);
+    await cluster.clock.run(60_000);
     expect(cluster.network.seen.filter(({ path }) => !path.endsWith('/Status'))).toEqual([]);
   });
 
@@ -141,11 +141,11 @@ describe('subscribe', () => {
     };
     await run(subscribe(db, 'a', handler, { onGap: () => received.push('gap') }));
     for (const message of [1, 2, 3]) await run(publish(db, 'a', message));
-    await cluster.clock.advance(20_000);
+    await cluster.clock.run(20_000);
     expect(received).toEqual([1]);
     cluster.compact();
     gate.resolve();
-    await cluster.clock.advance(1_000);
+    await cluster.clock.run(1_000);
     await run(publish(db, 'a', 4));
     expect(received).toEqual([1, 'gap', 4]);
   });
