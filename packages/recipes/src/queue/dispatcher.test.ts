@@ -133,6 +133,17 @@ describe('a waiting job', () => {
     }
   });
 
+  test('of a burst starts promptly although every handler stalls its worker', async () => {
+    const { clock, queue, starts, workers } = await setUp(6, (_, worker) => {
+      workers[worker]!.kill();
+      return 60_000;
+    });
+    await Promise.all([queue.add(0), clock.run(500)]);
+    await queue.addAll([1, 2, 3, 4, 5]);
+    await clock.run(500);
+    expect(starts.map(({ worker }) => worker).sort()).toEqual(range(6));
+  });
+
   test('is offered to a dead worker only once', async () => {
     const { clock, queue, starts, workers } = await setUp(3, (job) => (job === 0 ? 60_000 : 0));
     workers[2]!.kill();

@@ -3,7 +3,7 @@
  * coordinator: it watches the waiting jobs, and offers them to the others. A worker that finds a
  * neglected job claims it, and takes over. See docs/internals/queue.md.
  */
-import { isNoSpace, isTransient } from '@quorate/client/internal';
+import { isNoSpace, isTransient, pause } from '@quorate/client/internal';
 import { Coordinator } from './coordinator.ts';
 import type { Executor } from './executor.ts';
 import type { Inbox } from './inbox.ts';
@@ -38,6 +38,8 @@ const blockedPauseMs = 100;
 /** How long a job and a free slot must both wait before a takeover, plus a multiple of the latency. */
 const takeoverMs = 250;
 const latencyMaxMs = 250;
+/** How long a new coordinator has to make its offers, plus a multiple of the latency. */
+const firstOffersMs = 50;
 /** An idle worker polls at this interval times its rank, so the total rate is nearly constant. */
 const pollMsPerRank = 1_000;
 /** Polls are more frequent after a takeover, because handlers that block the event loop cause many. */
@@ -191,7 +193,7 @@ export class Dispatcher<Data> {
     if (!waiting.isLoaded || (freeSlots <= 0 && workers.length <= 1)) return never;
     if (waiting.isSortingDueJobs(wallMs, !this.#session.isFull)) return never;
     const own = coordinator.step(waiting.candidates(wallMs), { slots, free: Math.min(freeSlots, slots) }, workers);
-    for (const job of own) this.#claimWatched(job, waiting);
+    for (const job of own) this.#start(this.#claimWatched(job, waiting));
     waiting.readAhead(coordinator.offeredCount);
     return Math.min(coordinator.deadlineMs - nowMs, waiting.dueInMs(wallMs));
   }
@@ -205,7 +207,7 @@ export class Dispatcher<Data> {
       const job = inbox.take();
       if (job === undefined) break;
       this.#idleSinceMs = never;
-      this.#claim(job, (result) => result === 'blocked' && inbox.restore(job));
+      this.#start(this.#claim(job, () => inbox.restore(job)));
     }
     if (executor.freeSlots <= 0) {
       this.#idleSinceMs = never;
@@ -254,35 +256,43 @@ export class Dispatcher<Data> {
   }
 
   #claimNeglected({ job, watched }: Suspect): void {
-    const onResult = (result: ClaimResult<Data>): void => {
-      this.#isChecking = false;
-      if (typeof result === 'object') this.#session.term = this.#registry.highestTerm + 1;
-    };
     this.#isChecking = true;
     this.#polled = undefined;
-    if (watched === undefined) this.#claim(job, onResult);
-    else this.#claimWatched(watched, this.#watching!.waiting, onResult);
+    const claiming = watched === undefined ? this.#claim(job) : this.#claimWatched(watched, this.#watching!.waiting);
+    this.#start(claiming.then((result) => this.#takeOver(result)));
   }
 
-  #claimWatched(job: WaitingJob, waiting: WaitingJobs<Data>, onResult?: (result: ClaimResult<Data>) => void): void {
+  /** Delays the claimed job until the others have their offers: its handler may block the event loop. */
+  async #takeOver(result: ClaimResult<Data>): Promise<ClaimResult<Data>> {
+    this.#isChecking = false;
+    if (typeof result !== 'object') return result;
+    this.#session.term = this.#registry.highestTerm + 1;
+    const delayMs = firstOffersMs + 4 * Math.min(this.#latencyMs, latencyMaxMs);
+    await pause(this.#context.db.clock, delayMs, this.#tasks.signal);
+    return result;
+  }
+
+  #claimWatched(job: WaitingJob, waiting: WaitingJobs<Data>): Promise<ClaimResult<Data>> {
     waiting.remove(job, job.revision);
-    this.#claim(job, (result) => {
-      if (result === 'blocked') waiting.restore(job);
-      onResult?.(result);
-    });
+    return this.#claim(job, () => waiting.restore(job));
   }
 
-  #claim(job: KeyedEntry, onResult: (result: ClaimResult<Data>) => unknown): void {
+  #claim(job: KeyedEntry, onBlocked?: () => void): Promise<ClaimResult<Data>> {
     const { clock } = this.#context.db;
     const startedMs = clock.nowMs();
     const claiming = this.#session.claim(job);
     const settling = claiming.then((result) => {
       this.#latencyMs = clock.nowMs() - startedMs;
-      if (result === 'blocked') this.#blockedUntilMs = clock.nowMs() + blockedPauseMs;
-      onResult(result);
+      if (result !== 'blocked') return;
+      this.#blockedUntilMs = clock.nowMs() + blockedPauseMs;
+      onBlocked?.();
     });
-    this.#executor.start(this.#session, claiming);
     this.#tasks.run(settling);
+    return claiming;
+  }
+
+  #start(claiming: Promise<ClaimResult<Data>>): void {
+    this.#executor.start(this.#session, claiming);
   }
 }
 
