@@ -282,6 +282,8 @@ test('a started member returns cluster information to a peer without an identity
     appliedIndex: 4,
     neededVersion: '0.1.0',
     members: [PeerMember.create({ id: 2n, peerUrls: [b.url], incarnation: 3n })],
+    removedIds: [],
+    epoch: 0,
   });
 });
 
