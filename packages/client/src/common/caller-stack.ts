@@ -6,11 +6,19 @@
 import { KvError } from '@quorate/proto';
 import { ClosedError, RpcError } from './errors.ts';
 
+/** The frames of the client and the event loop, which alone can reach V8's default limit of 10. */
+const ownFramesMax = 10;
+
 /** Captures the current async stack trace in the error. Use it in functions that are awaited. */
 export function withStack<E>(error: E): E {
   // One ClosedError may be shared by many calls.
   const isOurs = error instanceof KvError || (error instanceof RpcError && !(error instanceof ClosedError));
-  if (isOurs) Error.captureStackTrace(error, withStack);
+  if (!isOurs) return error;
+  const limit = Error.stackTraceLimit;
+  // Unlike an assignment, this does not throw if the intrinsics are frozen.
+  if (limit > 0) Reflect.set(Error, 'stackTraceLimit', limit + ownFramesMax);
+  Error.captureStackTrace(error, withStack);
+  Reflect.set(Error, 'stackTraceLimit', limit);
   return error;
 }
 
