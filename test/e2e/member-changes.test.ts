@@ -52,6 +52,11 @@ function filesIn(directory: string): string[] {
   return existsSync(directory) ? readdirSync(directory) : [];
 }
 
+/** The ignore file exists for as long as the lock does. */
+function isLockFile(file: string): boolean {
+  return file.includes('lock') || file === '.gitignore';
+}
+
 describe('a learner', () => {
   test('replicates, serves what etcd learners serve, is promoted once caught up, and then votes', async () => {
     const cluster = await started(1);
@@ -314,7 +319,7 @@ describe('a startup with the wrong flags', () => {
       if (member !== recreated[0]) continue;
       const warning = /cluster ID mismatch.*another --initial-cluster-token/;
       await waitFor('the warning', 30_000, async () => warning.test(member.log()) || undefined);
-      expect(filesIn(member.options.directory).filter((file) => !file.includes('lock'))).toEqual([]);
+      expect(filesIn(member.options.directory).filter((file) => !isLockFile(file))).toEqual([]);
     }
     await Promise.all(recreated.map((member) => member.healthy()));
     expect(await cluster.with(recreated[0]!, (client) => client.everything())).toEqual([]);
