@@ -111,7 +111,7 @@ export class SimPeers implements PeerTransport {
       // Chunks are pipelined, so a slow link delays the stream only once.
       await receiver.later(isEnd ? network.linkDelayMs(from, message.to) : network.delayMs(), () => {});
       if (isEnd) return;
-      if (breaks || !network.reaches(from, message.to) || !sender.alive) throw new Error('snapshot stream broke');
+      if (breaks || !network.reaches(from, message.to) || !sender.alive) throw new Error('the link failed');
     });
     await Promise.race([this.#closedBy(receiver, sender), target.handler.receiveSnapshot(copy, delayed)]);
     await sender.later(network.delayMs(), () => {});
@@ -286,6 +286,9 @@ async function* relay(
       if (next.done === true) return;
       yield Buffer.from(next.value);
     }
+  } catch (error) {
+    // A network carries no error objects, so the receiver must not mistake the sender's for its own.
+    throw new Error(`snapshot stream broke: ${String(error)}`);
   } finally {
     all.return?.(undefined).catch(() => {});
   }
