@@ -51,8 +51,8 @@ export const bugs: readonly PlantedBug[] = [
     fault:
       'A job whose claim was blocked by a pause is not put back into the window, so the worker never claims it after the queue resumes.',
     file: 'packages/recipes/src/queue/dispatcher.ts',
-    from: 'waiting.restore(job);',
-    to: ';',
+    from: '() => waiting.restore(job)',
+    to: 'undefined',
   },
   {
     id: 'schedule-registration-is-unconditional',
