@@ -2,8 +2,8 @@
 import { ClosedError, type ValueSpace } from '@quorate/client';
 import { RangeFollower } from '@quorate/client/internal';
 
-const readTimeoutMs = 30_000;
-const progressIntervalMs = 10_000;
+/** The timing of every range that a worker follows. */
+export const followTiming = { readTimeoutMs: 30_000, progressIntervalMs: 10_000 } as const;
 
 /** Keeps `consumer` current until the signal is aborted. Rejects when a request fails. */
 export async function followRange(
@@ -15,7 +15,7 @@ export async function followRange(
   const onProblem = (error: unknown): void => {
     if (error !== undefined) throw error;
   };
-  const options = { prefix: Buffer.from(prefix), signal, onProblem, readTimeoutMs, progressIntervalMs };
+  const options = { prefix: Buffer.from(prefix), signal, onProblem, ...followTiming };
   await new RangeFollower(db, consumer, options).follow();
   if (!signal.aborted) throw new ClosedError();
 }

@@ -2,11 +2,9 @@
 import { type CallOptions, EventType, type KeyValue, type ResponseHeader, type WatchEvent } from '@quorate/client';
 import { RangeFollower } from '@quorate/client/internal';
 import type { Executor } from './executor.ts';
+import { followTiming } from './follow-range.ts';
 import type { KeyedEntry } from './keys.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
-
-const readTimeoutMs = 30_000;
-const progressIntervalMs = 10_000;
 
 export class Inbox<Data> {
   readonly #context: WorkerContext<Data>;
@@ -42,7 +40,7 @@ export class Inbox<Data> {
       for (const { type, kv } of events) if (type !== EventType.DELETE) this.#receive(kv);
     };
     // The worker's other requests fail too, and are reported.
-    const options = { prefix: Buffer.from(prefix), signal, onProblem() {}, readTimeoutMs, progressIntervalMs };
+    const options = { prefix: Buffer.from(prefix), signal, onProblem() {}, ...followTiming };
     await new RangeFollower(db, { load, apply }, options).follow();
   }
 
