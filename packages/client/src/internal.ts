@@ -26,7 +26,7 @@ export { eagerGenerator } from './common/eager-generator.ts';
 export { isLeaseNotFound, isNoSpace, isRejection, isTooLarge, isTransient } from './common/error-kinds.ts';
 export { deadlineError, deadlineText, errorText, isTimeout, publicError, type RpcFailure } from './common/errors.ts';
 export { callListener, warn, warnOnce } from './common/listener.ts';
-export { type LogMethodLogger, messageFirst } from './common/logger.ts';
+export { messageFirst } from './common/logger.ts';
 export { Mailbox } from './common/mailbox.ts';
 export { pause, retryDelayMs } from './common/pause.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './common/system.ts';

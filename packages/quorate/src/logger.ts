@@ -2,8 +2,8 @@
  * Forwards a member's log to the application's logger, such as `console`. Without one, only errors
  * and problems that need action are reported, as process warnings.
  */
-import type { LogFields, Logger } from '@quorate/base';
-import { type LogMethodLogger, messageFirst } from '@quorate/client/internal';
+import type { LogFields, Logger, NestLogger } from '@quorate/base';
+import { messageFirst } from '@quorate/client/internal';
 import { warningLogger } from '@quorate/runtime';
 
 /**
@@ -27,9 +27,9 @@ export interface MemberLogs {
 }
 
 /** Creates the member's loggers. Throws TypeError if `target` lacks a level. */
-export function logsOf(target: Logger | LogTarget | LogMethodLogger | undefined): MemberLogs {
+export function logsOf(target: Logger | LogTarget | NestLogger | undefined): MemberLogs {
   if (target === undefined) return quietLogs();
-  const methods: Partial<LogTarget & LogMethodLogger> = target;
+  const methods: Partial<LogTarget & NestLogger> = target;
   for (const level of ['debug', 'info', 'warn', 'error'] as const) {
     const method = level === 'info' ? (methods.info ?? methods.log) : methods[level];
     if (typeof method !== 'function')

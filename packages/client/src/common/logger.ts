@@ -1,18 +1,13 @@
 /** Adapts the application's logger. */
-import type { LogFields, Logger } from '@quorate/base';
+import type { LogFields, Logger, NestLogger } from '@quorate/base';
 
 type Levels = Omit<Logger, 'with'>;
-
-/** A logger that calls its info level `log`, as NestJS's does. */
-export interface LogMethodLogger extends Omit<Levels, 'info'> {
-  log(message: string, fields?: LogFields): void;
-}
 
 /**
  * Returns a logger that takes a message and then fields. pino, which is also Fastify's `app.log`,
  * takes the fields first and would drop them otherwise. NestJS's logger lacks `info`.
  */
-export function messageFirst(target: Levels | LogMethodLogger): Levels {
+export function messageFirst(target: Levels | NestLogger): Levels {
   const methods = target as Record<keyof Levels | 'log' | 'child' | 'bindings', (...args: unknown[]) => void>;
   if (typeof methods.child === 'function' && typeof methods.bindings === 'function') {
     const to = (level: keyof Levels) => (message: string, fields?: LogFields) => methods[level](fields ?? {}, message);
@@ -20,7 +15,7 @@ export function messageFirst(target: Levels | LogMethodLogger): Levels {
   }
   if (typeof methods.info === 'function') return target as Levels;
   const to =
-    (method: keyof LogMethodLogger) =>
+    (method: keyof NestLogger) =>
     (...args: unknown[]) =>
       methods[method](...args);
   return { debug: to('debug'), info: to('log'), warn: to('warn'), error: to('error') };
