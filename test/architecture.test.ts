@@ -1,6 +1,6 @@
 /**
  * Tests the rules of the code base: allowed imports, import cycles, purity and leftovers. The
- * allowed imports are read from docs/internals/architecture.md, so that page cannot become
+ * allowed imports are read from docs/internals/packages.md, so that page cannot become
  * outdated.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -30,10 +30,10 @@ interface Rule {
   readonly isPure: boolean;
 }
 
-/** Returns the rows of the table in docs/internals/architecture.md that starts with this line. */
+/** Returns the rows of the table in docs/internals/packages.md that starts with this line. */
 function readRules(): Readonly<Record<string, Rule>> {
   const head = '| package | owns | may import | libraries | pure |';
-  const lines = readFileSync(join(root, 'docs', 'internals', 'architecture.md'), 'utf8').split('\n');
+  const lines = readFileSync(join(root, 'docs', 'internals', 'packages.md'), 'utf8').split('\n');
   const rules: Record<string, Rule> = {};
   for (let i = lines.indexOf(head) + 2; i > 1 && lines[i]?.startsWith('|'); i++) {
     const [name, , imports, libraries, pure] = lines[i]!.split('|')
@@ -209,12 +209,12 @@ describe('import cycles', () => {
 
 describe('layers of the server', () => {
   const src = join(root, 'packages', 'server', 'src');
-  const page = readFileSync(join(root, 'docs', 'internals', 'architecture.md'), 'utf8');
+  const page = readFileSync(join(root, 'docs', 'internals', 'packages.md'), 'utf8');
   const table = page.slice(page.indexOf('| folder or file |')).split('\n\n')[0]!;
   const layers = [...table.matchAll(/^\| `([^`]+)` \|/gm)].map((match) => match[1]!);
   const edges = importGraph(src);
 
-  test('the architecture page lists every folder and top-level file', () => {
+  test('the page lists every folder and top-level file', () => {
     expect([...layers].sort()).toEqual([...new Set(edges.flat().map(topLevelOf))].sort());
   });
 
