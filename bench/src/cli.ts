@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url';
 
 interface Benchmark {
   readonly summary: string;
-  /** Name of the module in this directory. Defaults to the benchmark's name. */
+  /** Path of the module, without an extension. Defaults to `main` in the benchmark's folder. */
   readonly module?: string;
 }
 
 const benchmarks = new Map<string, Benchmark>([
-  ['load', { summary: 'throughput and latency of puts, reads and transactions (default)', module: 'main' }],
+  ['load', { summary: 'throughput and latency of puts, reads and transactions (default)' }],
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
@@ -24,14 +24,14 @@ const benchmarks = new Map<string, Benchmark>([
   ['compare-embedded', { summary: 'the embedded library of this checkout, compared with another build' }],
   ['profile', { summary: 'CPU profile of the main thread, by package' }],
   ['all', { summary: 'measures every published figure, and writes the tables in the documentation' }],
-  ['page', { summary: 'regenerates those tables from the saved results', module: 'write-page' }],
+  ['page', { summary: 'regenerates those tables from the saved results', module: 'all/write-page' }],
 ]);
 
 const [first] = process.argv.slice(2);
 const hasName = first !== undefined && !first.startsWith('-');
 const name = hasName ? first : 'load';
 const benchmark = benchmarks.get(name);
-const moduleName = benchmark?.module ?? name;
+const moduleName = benchmark?.module ?? `${name}/main`;
 
 if (benchmark === undefined) {
   process.stderr.write(`unknown benchmark "${name}"\n\n${overview()}`);

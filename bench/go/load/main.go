@@ -1,6 +1,6 @@
 // A closed-loop load generator that uses etcd's Go client, to show what Go applications will see.
 // Each caller has one request in flight, and callers are spread over connections. It implements the
-// stdin and stdout protocol of bench/src/load/load-process.ts.
+// stdin and stdout protocol of bench/src/generator/load-process.ts.
 package main
 
 import (

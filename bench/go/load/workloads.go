@@ -46,7 +46,7 @@ const (
 
 var ctx = context.Background()
 
-// plainRequests sends the same requests as bench/src/load/requests.ts.
+// plainRequests sends the same requests as bench/src/generator/requests.ts.
 func plainRequests(task task, _ []*clientv3.Client) (factory, error) {
 	value := strings.Repeat("v", task.ValueBytes)
 	var next atomic.Uint64

@@ -1,6 +1,6 @@
 /** Reports the results of the `busy` benchmark. */
-import { count, megabytes, millis, times } from '../format.ts';
-import { markdownTable, median } from '../report.ts';
+import { count, megabytes, millis, times } from '../common/format.ts';
+import { markdownTable, median } from '../common/report.ts';
 
 export const setups = ['redis', 'default', 'thread'] as const;
 export type Setup = (typeof setups)[number];

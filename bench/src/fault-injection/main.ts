@@ -14,8 +14,8 @@ import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'nod
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { currentCommit, describeHardware, resultsDirectory } from '../results.ts';
-import { root } from '../servers.ts';
+import { currentCommit, describeHardware, resultsDirectory } from '../common/results.ts';
+import { root } from '../servers/servers.ts';
 import { pagePath, pageText, type Row, type Rows, rowsPath } from './page.ts';
 import { batchesOf, type PlannedStep, planSteps, positiveInteger } from './plan.ts';
 import { StepResult } from './results.ts';

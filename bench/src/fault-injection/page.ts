@@ -1,5 +1,5 @@
 /** Generates docs/fault-injection.md from the published results. The page shows no figures. */
-import { markdownTable } from '../report.ts';
+import { markdownTable } from '../common/report.ts';
 import type { Verdict } from './results.ts';
 import { steps } from './steps.ts';
 

@@ -1,5 +1,5 @@
 /** Aggregates the result of a step from the output of its batches, and describes it. */
-import { count } from '../format.ts';
+import { count } from '../common/format.ts';
 import type { Condense } from './steps.ts';
 
 export type Verdict = 'passed' | 'passed, with skipped tests' | 'failed';

@@ -1,11 +1,77 @@
-/** Entry point of the load generator process. {@link LoadProcess} describes its protocol. */
-import { createInterface } from 'node:readline';
-import { tuneGarbageCollection } from '@quorate/runtime';
-import { type LoadTask, prepareLoad, type Turn } from './generator.ts';
+/**
+ * The default benchmark. kvd and, if installed, etcd alternate under the same workload on the same
+ * disk. It measures every combination of the listed values, prints medians and ratios, and saves
+ * them as JSON.
+ *
+ *   npm run bench -- [--members 1,3] [--operations put,range] [--callers 1,100,1000] [--over leader]
+ *     [--values 256] [--watchers 0] [--seconds 4] [--rounds 3] [--only kvd] [--users] [--tls] [--cold]
+ *     [--client go] [--directory DIR] [--output DIR]
+ *
+ * docs/internals/benchmarks.md describes each option.
+ */
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { formatTable, type Row, summarize } from '../common/report.ts';
+import { resultsDirectory, writeResults } from '../common/results.ts';
+import { generatorOf } from '../generator/go-generator.ts';
+import type { Operation } from '../generator/requests.ts';
+import type { Kind } from '../servers/servers.ts';
+import { type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
 
-tuneGarbageCollection();
-const takeTurn = await prepareLoad(JSON.parse(process.argv[2] ?? '') as LoadTask);
-for await (const line of createInterface(process.stdin)) {
-  process.stdout.write(`${JSON.stringify(await takeTurn(JSON.parse(line) as Turn))}\n`);
+const { values } = parseArgs({
+  options: {
+    members: { type: 'string', default: '1,3' },
+    operations: { type: 'string', default: 'put,range' },
+    callers: { type: 'string', default: '1,100,1000' },
+    over: { type: 'string', default: 'leader' },
+    values: { type: 'string', default: '256' },
+    watchers: { type: 'string', default: '0' },
+    seconds: { type: 'string', default: '4' },
+    rounds: { type: 'string', default: '3' },
+    only: { type: 'string' },
+    users: { type: 'boolean', default: false },
+    tls: { type: 'boolean', default: false },
+    cold: { type: 'boolean', default: false },
+    client: { type: 'string', default: 'own' },
+    directory: { type: 'string', default: join(tmpdir(), 'quorate-bench') },
+    output: { type: 'string', default: resultsDirectory },
+  },
+});
+
+const numbers = (list: string): number[] => list.split(',').map(Number);
+
+function loads(members: number): Load[] {
+  // With one member, connecting to all members is the same as connecting to the leader.
+  const overs = (members === 1 ? ['leader'] : values.over.split(',')) as Load['over'][];
+  return overs.flatMap((over) =>
+    (values.operations.split(',') as Operation[]).flatMap((operation) =>
+      numbers(values.values).flatMap((valueBytes) =>
+        numbers(values.watchers).flatMap((watchers) =>
+          numbers(values.callers).map((callers) => ({ operation, callers, over, valueBytes, watchers })),
+        ),
+      ),
+    ),
+  );
 }
-process.exit(0);
+
+const settings = {
+  kinds: serversToCompare(values.only),
+  rounds: Number(values.rounds),
+  seconds: Number(values.seconds),
+  directory: values.directory,
+  withUsers: values.users,
+  withTls: values.tls,
+  isCold: values.cold,
+  generator: generatorOf(values.client),
+};
+const versions = new Map<Kind, string>();
+const samples: Sample[] = [];
+for (const members of numbers(values.members)) {
+  samples.push(...(await measurePlan({ members, loads: loads(members) }, settings, versions)));
+}
+const rows: Row[] = summarize(samples);
+const names = [...versions].map(([kind, version]) => `${kind}: ${version}`).join('\n');
+process.stdout.write(`${names}\n\n${formatTable(rows)}\n`);
+const file = writeResults(values.output, { versions: Object.fromEntries(versions), rows, samples });
+process.stdout.write(`\nwritten to ${file}\n`);

@@ -1,6 +1,6 @@
 /** The results of the growth benchmark for operations, and their table. */
-import { count, times } from '../format.ts';
-import { markdownTable } from '../report.ts';
+import { count, times } from '../common/format.ts';
+import { markdownTable } from '../common/report.ts';
 import type { Usage } from './usage.ts';
 
 /** The cost of one operation. */

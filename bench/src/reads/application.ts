@@ -3,7 +3,7 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { type Meter, silentMeter } from '@quorate/base';
 import type { Store as SessionStore } from 'express-session';
-import { Histogram } from '../load/histogram.ts';
+import { Histogram } from '../common/histogram.ts';
 import { block, occupyPool, runTasks } from './application-work.ts';
 import type { Commands, Operation, PacedResult, PacedTurn, Store, Turn, TurnResult } from './protocol.ts';
 import { RedisSessions, serveSessions } from './session-service.ts';

@@ -2,7 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type Cluster, killAll, startRedisServer } from '../services/clusters.ts';
+import { type Cluster, killAll, startRedisServer } from '../servers/clusters.ts';
 import type { Commands, Store } from './protocol.ts';
 
 export interface DeploymentOptions {

@@ -1,6 +1,6 @@
 /** Describes the loads and faults of the `reads` benchmark, and reports its results. */
-import { count, millis, seconds, times } from '../format.ts';
-import { markdownTable, median, medianInterval, medians } from '../report.ts';
+import { count, millis, seconds, times } from '../common/format.ts';
+import { markdownTable, median, medianInterval, medians } from '../common/report.ts';
 import type { Operation } from './protocol.ts';
 
 /** Redis; this checkout by default and with `localReads`; another checkout by default. */

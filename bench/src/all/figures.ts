@@ -1,0 +1,83 @@
+/** The format of the results file from which the tables in the documentation are generated. */
+import type { CallersRow } from '../callers/report.ts';
+import type { Row } from '../common/report.ts';
+import type { GoClientRow } from '../go-client/report.ts';
+import type { MemoryRow } from '../memory/report.ts';
+import type { OperationGrowthRow } from '../operation-growth/report.ts';
+import type { PauseRow } from '../pauses/report.ts';
+import type { ReadsRow } from '../reads/report.ts';
+import type { Restart } from '../restarts/report.ts';
+import { othersShareMax } from './host-load.ts';
+
+/** The row type of each step of `npm run bench -- all`. */
+export interface StepRows {
+  readonly callers: CallersRow;
+  readonly memory: MemoryRow;
+  readonly restarts: Restart;
+  readonly 'go-client': GoClientRow;
+  readonly reads: ReadsRow;
+  readonly 'operation-growth': OperationGrowthRow;
+  readonly load: Row;
+  readonly pauses: PauseRow;
+}
+
+export type StepName = keyof StepRows;
+export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
+
+/** What was measured, and where. All published steps have the same origin. */
+export interface Origin {
+  readonly commit: string;
+  readonly versions: Readonly<Record<'kvd' | 'etcd' | 'redis' | 'node', string>>;
+  readonly hardware: string;
+}
+
+/** The results of one step. */
+export interface Measurement<Result = unknown> {
+  readonly origin: Origin;
+  /** Arguments of `npm run bench`, one string per run. */
+  readonly commands: readonly string[];
+  /** Start time in ISO 8601 format. */
+  readonly takenAt: string;
+  readonly durationSeconds: number;
+  /** Fraction of the host's CPU time that other processes used during the step. */
+  readonly othersShare: number;
+  readonly rows: readonly Result[];
+}
+
+/** Returns the steps of `figures` that were measured at `origin` on an idle host. */
+export function reusableSteps(figures: Figures, origin: Origin): Figures {
+  const steps = Object.entries<Measurement>(figures);
+  return Object.fromEntries(steps.filter(([, step]) => difference(step.origin, origin) === undefined && isIdle(step)));
+}
+
+/** Throws unless all steps have the same origin. */
+export function checkOneOrigin(figures: Figures): void {
+  const steps = Object.entries<Measurement>(figures);
+  for (const [name, { origin }] of steps) {
+    const [firstName, first] = steps[0]!;
+    const found = difference(first.origin, origin);
+    if (found !== undefined) throw new Error(`steps "${firstName}" and "${name}" have different ${found}`);
+  }
+}
+
+/** Throws if the host was busy during a step. */
+export function checkIdleHost(figures: Figures): void {
+  for (const [name, step] of Object.entries<Measurement>(figures)) {
+    if (isIdle(step)) continue;
+    const percent = Math.round(step.othersShare * 100);
+    throw new Error(`other processes used ${percent}% of the CPU during step "${name}"; rerun it on an idle host`);
+  }
+}
+
+function isIdle({ othersShare }: Measurement): boolean {
+  return othersShare <= othersShareMax;
+}
+
+function difference(one: Origin, other: Origin): string | undefined {
+  const fields = { commit: 'commits', versions: 'versions', hardware: 'hardware' } as const;
+  for (const [field, plural] of Object.entries(fields) as [keyof Origin, string][]) {
+    const [first, second] = [JSON.stringify(one[field]), JSON.stringify(other[field])];
+    if (first !== second) return `${plural}: ${first} and ${second}`;
+  }
+  return undefined;
+}

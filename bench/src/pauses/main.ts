@@ -1,0 +1,135 @@
+/**
+ * Measures how background work affects a member: its event loop delay, which also delays
+ * heartbeats, and the latency of fixed-rate puts relative to an idle baseline. All results,
+ * including maximums, are medians over the rounds.
+ *
+ *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--members 1,3] [--while ranges] [--only kvd]
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { resultsDirectory, writeResults } from '../common/results.ts';
+import type { PacedCommand, PacedReport, PacedTask } from '../generator/paced.ts';
+import { serversToCompare } from '../load/side-by-side.ts';
+import type { LoopReport } from '../servers/loop-probe.ts';
+import { type Kind, type Server, startServer } from '../servers/servers.ts';
+import { clusterDisturbances, type Disturbance, fillKeys, grantMany, loneDisturbances, pause } from './disturbances.ts';
+import { type Findings, formatPauses, type PauseSample, summarizePauses } from './report.ts';
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    'per-second': { type: 'string', default: '500' },
+    members: { type: 'string', default: '1,3' },
+    while: { type: 'string', default: '' },
+    only: { type: 'string' },
+    directory: { type: 'string', default: join(tmpdir(), 'quorate-pauses') },
+    output: { type: 'string', default: resultsDirectory },
+  },
+});
+/** Warm-up before the first measurement, to exclude JIT compilation. */
+const warmUpMs = 5_000;
+const basePorts = { kvd: 23_590, etcd: 24_590 } as const;
+
+/** Controls the child process that sends puts at a fixed rate. */
+class Puts {
+  readonly #child: ChildProcess;
+
+  constructor(endpoint: string) {
+    const perSecond = Number(values['per-second']);
+    // Each key is written once per second.
+    const task: PacedTask = { endpoint, perSecond, valueBytes: 256, keyCount: perSecond };
+    const program = join(dirname(fileURLToPath(import.meta.url)), '..', 'generator', 'paced.js');
+    const stdio = ['ignore', 'inherit', 'inherit', 'ipc'] as const;
+    this.#child = spawn(process.execPath, [program, JSON.stringify(task)], { stdio: [...stdio] });
+  }
+
+  send(command: PacedCommand): void {
+    this.#child.send(command);
+  }
+
+  async report(): Promise<PacedReport> {
+    this.send('report');
+    return (await once(this.#child, 'message'))[0] as PacedReport;
+  }
+
+  async end(): Promise<void> {
+    const exited = once(this.#child, 'exit');
+    this.#child.disconnect();
+    await exited;
+  }
+}
+
+async function measure(server: Server, puts: Puts, { name, run }: Disturbance): Promise<PauseSample> {
+  await puts.report();
+  const findings: Findings = { tookMs: 0, loopP99Ms: 0, loopMaxMs: 0, loopWorkMaxMs: 0 };
+  await run(server, async (work) => {
+    await server.queryProbes();
+    puts.send('count');
+    const startedMs = performance.now();
+    await work();
+    puts.send('pass');
+    findings.tookMs += performance.now() - startedMs;
+    for (const { p99Ms, maxMs, workMaxMs } of await server.queryProbes<LoopReport>()) {
+      findings.loopP99Ms = Math.max(findings.loopP99Ms, p99Ms);
+      findings.loopMaxMs = Math.max(findings.loopMaxMs, maxMs);
+      findings.loopWorkMaxMs = Math.max(findings.loopWorkMaxMs, workMaxMs);
+    }
+  });
+  // Wait for puts that were still in flight when recording stopped.
+  await pause(1_000);
+  const { count, failures, p50Ms, p99Ms, maxMs } = await puts.report();
+  return { kind: server.kind, name, ...findings, puts: count, failures, p50Ms, p99Ms, maxMs };
+}
+
+async function measureAll(
+  kind: Kind,
+  members: number,
+  prepare: (endpoint: string) => Promise<void>,
+  disturbances: readonly Disturbance[],
+): Promise<PauseSample[]> {
+  const directory = join(values.directory, kind);
+  const server = await startServer(kind, members, directory, basePorts[kind], { probe: 'loop-probe' });
+  const samples: PauseSample[] = [];
+  try {
+    const endpoint = server.endpoints[0]!;
+    await prepare(endpoint);
+    const puts = new Puts(endpoint);
+    await pause(warmUpMs);
+    for (const disturbance of disturbances.filter(isWanted)) {
+      const sample = await measure(server, puts, disturbance);
+      samples.push(sample);
+      process.stderr.write(`${JSON.stringify(sample)}\n`);
+    }
+    await puts.end();
+  } finally {
+    await server.stop();
+  }
+  return samples;
+}
+
+/** Baseline scenarios always run, because the others are compared with them. */
+function isWanted({ name }: Disturbance): boolean {
+  return name.startsWith('none') || name.includes(values.while);
+}
+
+const samples: PauseSample[] = [];
+const kinds = serversToCompare(values.only);
+const parts = [
+  { members: 1, prepare: fillKeys, disturbances: loneDisturbances },
+  { members: 3, prepare: grantMany, disturbances: clusterDisturbances },
+].filter(
+  ({ members, disturbances }) =>
+    values.members.split(',').includes(String(members)) && disturbances.some(({ name }) => name.includes(values.while)),
+);
+for (let round = 0; round < Number(values.rounds); round++) {
+  for (const { members, prepare, disturbances } of parts) {
+    for (const kind of kinds) samples.push(...(await measureAll(kind, members, prepare, disturbances)));
+  }
+}
+const rows = summarizePauses(samples);
+process.stdout.write(`${formatPauses(rows)}\n`);
+process.stdout.write(`\nwritten to ${writeResults(values.output, { rows, samples })}\n`);

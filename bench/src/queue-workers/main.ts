@@ -1,0 +1,169 @@
+/**
+ * Measures how a queue scales with its workers, compared with BullMQ. Each worker has its own
+ * connection, and its handler sleeps. The libraries alternate in turns, and results are medians.
+ *
+ *   npm run bench -- queue-workers [--cases backlog,light,concurrent] [--members 1,3]
+ *     [--workers 10,100] [--processes 1] [--baseline CHECKOUT] [--job-ms 10] [--turns 3]
+ *     [--seconds 1] [--warm-up 1.5] [--directory DIR] [--output DIR]
+ *
+ *   backlog     adds jobs in bulk, and waits until the workers have processed them
+ *   light       adds 40 jobs/s
+ *   concurrent  a backlog for one worker with a concurrency of 100
+ *
+ * It needs `redis-server`. With three members, a proxy adds 2 ms to each round trip: between
+ * members, and from clients to the members and to Redis. `--processes` spreads the workers over
+ * that many processes. `--baseline` adds the queue of another built checkout, on the same servers.
+ * CPU time is that of the servers and the workers.
+ */
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { choose } from '../common/choose.ts';
+import { count, times } from '../common/format.ts';
+import { cpuMicrosOf } from '../common/rate.ts';
+import { markdownTable, median, medians } from '../common/report.ts';
+import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
+import { findRedis } from '../servers/clusters.ts';
+import { root } from '../servers/servers.ts';
+import { type Stores, startStores } from '../servers/stores.ts';
+import { connect, type QueueConnection, type Target } from './libraries.ts';
+import { WorkerPool } from './worker-pool.ts';
+
+const caseNames = ['backlog', 'light', 'concurrent'] as const;
+const figureNames = ['perSecond', 'cpuMs', 'waitMs', 'watchResponses'] as const;
+
+/** The result of one turn. All figures except `perSecond` are per job. */
+type Figures = Record<(typeof figureNames)[number], number>;
+
+interface Load {
+  readonly name: (typeof caseNames)[number];
+  readonly workers: number;
+  readonly concurrency: number;
+}
+
+/** A library, with its producer and its worker processes. */
+interface Contender {
+  readonly name: 'quorate' | 'BullMQ' | 'baseline';
+  readonly producer: QueueConnection;
+  readonly pool: WorkerPool;
+  readonly serverPids: readonly number[];
+}
+
+const { values } = parseArgs({
+  options: {
+    cases: { type: 'string', default: caseNames.join() },
+    members: { type: 'string', default: '1,3' },
+    workers: { type: 'string', default: '10,100' },
+    processes: { type: 'string', default: '1' },
+    baseline: { type: 'string' },
+    'job-ms': { type: 'string', default: '10' },
+    turns: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '1' },
+    'warm-up': { type: 'string', default: '1.5' },
+    directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-queue-workers') },
+    output: { type: 'string', default: resultsDirectory },
+  },
+});
+const lightJobsPerSecond = 40;
+const jobMs = Number(values['job-ms']);
+const loads = choose('case', values.cases, caseNames).flatMap((name): Load[] =>
+  name === 'concurrent'
+    ? [{ name, workers: 1, concurrency: 100 }]
+    : values.workers.split(',').map((workers) => ({ name, workers: Number(workers), concurrency: 1 })),
+);
+if (findRedis() === undefined) throw new Error('this benchmark needs redis-server: apt-get install redis-server');
+
+const rows: Awaited<ReturnType<typeof measure>> = [];
+for (const members of choose('cluster size', values.members, ['1', '3'])) {
+  const stores = await startStores(Number(members), values.directory);
+  const contenders: Contender[] = [];
+  try {
+    const { kvd, redis } = stores;
+    const add = async (name: Contender['name'], target: Target, serverPids: readonly number[]): Promise<void> => {
+      const producer = await connect(target);
+      contenders.push({ name, producer, pool: new WorkerPool(target, Number(values.processes)), serverPids });
+    };
+    await add('quorate', { queue: 'own', ports: kvd.ports, checkout: root }, kvd.pids);
+    await add('BullMQ', { queue: 'jobs', ports: redis.ports }, redis.pids);
+    if (values.baseline !== undefined)
+      await add('baseline', { queue: 'baseline', ports: kvd.ports, checkout: resolve(values.baseline) }, kvd.pids);
+    process.stderr.write(`${members} members: a round trip to Redis takes ${stores.roundTripMs.toFixed(2)} ms\n`);
+    for (const load of loads) rows.push(...(await measure(stores, contenders, load)));
+  } finally {
+    await Promise.all(contenders.flatMap(({ producer, pool }) => [producer.close(), pool.kill()]));
+    await stores.stop();
+  }
+}
+
+const table = markdownTable(
+  [
+    ...['members', 'case', 'workers', 'library', 'jobs/s', 'against BullMQ'],
+    ...['CPU per job (ms)', 'against BullMQ', 'mean wait (ms)', 'watch responses per job'],
+  ],
+  rows.map(({ members, load, library, figures, rateRatio, cpuRatio }) => [
+    ...[String(members), load.name, String(load.workers), library],
+    ...(load.name === 'light' ? ['–', '–'] : [count(figures.perSecond), times(rateRatio)]),
+    ...[figures.cpuMs.toFixed(2), times(cpuRatio), load.name === 'light' ? figures.waitMs.toFixed(1) : '–'],
+    library === 'BullMQ' ? '–' : figures.watchResponses.toFixed(1),
+  ]),
+);
+const file = writeResults(values.output, { commit: currentCommit(), hardware: describeHardware(), values, rows });
+process.stdout.write(`${table}\n\nwritten to ${file}\n`);
+
+/** Returns one row per library. A ratio is the median of the ratios of the turns. */
+async function measure(stores: Stores, contenders: readonly Contender[], load: Load) {
+  const turns = new Map(contenders.map((contender) => [contender, [] as Figures[]]));
+  // The size of a backlog follows the measured rate, so that a turn takes about `--seconds`.
+  const rates = new Map<Contender, number>();
+  const jobCountOf = (contender: Contender, seconds: number): number =>
+    load.name === 'light'
+      ? Math.ceil(lightJobsPerSecond * seconds)
+      : Math.max(2 * load.workers * load.concurrency, Math.ceil((rates.get(contender) ?? 0) * seconds));
+  const warmUpMs = Number(values['warm-up']) * 1_000;
+  for (const contender of contenders) {
+    await contender.pool.start({ ...load, jobMs });
+    const endMs = performance.now() + warmUpMs;
+    do
+      rates.set(contender, (await runTurn(stores, contender, load, jobCountOf(contender, warmUpMs / 3_000))).perSecond);
+    while (performance.now() < endMs);
+  }
+  const order = [...contenders];
+  for (let i = 0; i < Number(values.turns); i++) {
+    for (const contender of order)
+      turns.get(contender)!.push(await runTurn(stores, contender, load, jobCountOf(contender, Number(values.seconds))));
+    order.reverse();
+  }
+  await Promise.all(contenders.map(({ pool }) => pool.close()));
+  const reference = turns.get(contenders.find(({ name }) => name === 'BullMQ')!)!;
+  return [...turns].map(([{ name }, own]) => {
+    const ratioOf = (field: keyof Figures): number => median(own.map((turn, i) => turn[field] / reference[i]![field]));
+    const { members, roundTripMs } = stores;
+    const ratios = { rateRatio: ratioOf('perSecond'), cpuRatio: ratioOf('cpuMs') };
+    return { members, roundTripMs, load, library: name, figures: medians(own, figureNames)!, ...ratios };
+  });
+}
+
+async function runTurn(stores: Stores, contender: Contender, load: Load, jobCount: number): Promise<Figures> {
+  const { producer, pool, serverPids } = contender;
+  const pids = [...serverPids, ...pool.pids];
+  const responsesBefore = await stores.countWatchResponses();
+  const [cpuBefore, startedMs] = [cpuMicrosOf(pids), Date.now()];
+  if (load.name === 'light') {
+    const additions: Promise<unknown>[] = [];
+    for (let i = 0; i < jobCount; i++) {
+      await sleep(Math.max(0, startedMs + (i * 1_000) / lightJobsPerSecond - Date.now()));
+      additions.push(producer.add({ addedMs: Date.now() }));
+    }
+    await Promise.all(additions);
+  } else {
+    await producer.addAll(Array.from({ length: jobCount }, () => ({ addedMs: startedMs })));
+  }
+  const { lastEndMs, totalWaitMs } = await pool.waitForJobs(jobCount);
+  return {
+    perSecond: (jobCount * 1_000) / (lastEndMs - startedMs),
+    cpuMs: (cpuMicrosOf(pids) - cpuBefore) / 1_000 / jobCount,
+    waitMs: totalWaitMs / jobCount,
+    watchResponses: ((await stores.countWatchResponses()) - responsesBefore) / jobCount,
+  };
+}
