@@ -21,8 +21,8 @@ import type { Rate } from '../common/rate.ts';
 import { medians } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { type Cluster, findRedis, killAll, startEmbedded, startMembers, startRedis } from '../servers/clusters.ts';
+import type { Turn } from './caller-process.ts';
 import { type CallersRow, formatCallers, type Store, stores, type Workload, workloads } from './report.ts';
-import type { Turn } from './turns.ts';
 
 /** A store and the process that calls it. */
 interface Setup {
@@ -82,7 +82,7 @@ async function startStore(store: Store): Promise<Pick<Cluster, 'env' | 'pids' | 
 function startCaller(store: Store, { env, pids }: Pick<Cluster, 'env' | 'pids'>): Setup {
   const library = store === 'redis' ? 'ioredis' : store === 'etcd' ? 'etcd3' : 'quorate';
   const options = { env: { ...process.env, ...env } };
-  const child = fork(new URL('./turns.js', import.meta.url), [library, ...pids.map(String)], options);
+  const child = fork(new URL('./caller-process.js', import.meta.url), [library, ...pids.map(String)], options);
   return { store, child, serverPids: store.startsWith('embedded') ? [child.pid!] : pids };
 }
 

@@ -20,7 +20,7 @@ import { count, times } from '../common/format.ts';
 import { markdownTable, median, medianInterval } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { root } from '../servers/servers.ts';
-import type { EmbeddedSetup, Turn, TurnResult } from './embedded-turns.ts';
+import type { EmbeddedSetup, Turn, TurnResult } from './caller-process.ts';
 
 const { values } = parseArgs({
   options: {
@@ -62,7 +62,7 @@ async function take(child: ChildProcess, turn: Turn): Promise<TurnResult> {
 /** Returns the totals of the baseline and of this checkout. */
 async function measureRound(load: Omit<Turn, 'durationMs'>): Promise<TurnResult[]> {
   rmSync(values.directory, { recursive: true, force: true });
-  const children = setups.map((setup) => fork(new URL('embedded-turns.js', import.meta.url), [JSON.stringify(setup)]));
+  const children = setups.map((setup) => fork(new URL('caller-process.js', import.meta.url), [JSON.stringify(setup)]));
   const exits = children.map((child) => once(child, 'exit'));
   try {
     for (const child of children) await take(child, { ...load, durationMs: warmUpMs });

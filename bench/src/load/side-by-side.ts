@@ -47,7 +47,7 @@ export interface Sample extends LoadResult, Load {
 
 export interface Settings {
   readonly kinds: readonly Kind[];
-  /** Number of repetitions of each workload. Single-caller puts get {@link moreLoneRounds} more. */
+  /** Number of repetitions of each workload. Single-caller puts get {@link extraSequentialRounds} more. */
   readonly rounds: number;
   /** Number of one-second turns per server and workload. */
   readonly seconds: number;
@@ -84,7 +84,7 @@ const settleMs = 20;
 /**
  * Extra rounds for single-caller puts, which vary most because no concurrency hides their waits.
  */
-const moreLoneRounds = 2;
+const extraSequentialRounds = 2;
 const callersPerConnection = 10;
 const keyCount = 10_000;
 export const basePorts = { kvd: 23_790, etcd: 24_790 } as const;
@@ -101,7 +101,9 @@ export function serversToCompare(only: string | undefined): Kind[] {
 export async function measurePlan(plan: Plan, settings: Settings, versions: Map<Kind, string>): Promise<Sample[]> {
   const samples: Sample[] = [];
   for (let round = 0; ; round++) {
-    const loads = plan.loads.filter((load) => round < settings.rounds + (isLonePut(load) ? moreLoneRounds : 0));
+    const loads = plan.loads.filter(
+      (load) => round < settings.rounds + (isSequentialPut(load) ? extraSequentialRounds : 0),
+    );
     if (loads.length === 0) return samples;
     for (const group of settings.isCold === true ? loads.map((load) => [load]) : [loads]) {
       samples.push(...(await measureOnNewServers({ members: plan.members, loads: group }, settings, versions)));
@@ -201,7 +203,7 @@ async function measureOnNewServers(
   return samples;
 }
 
-function isLonePut({ callers, operation }: Load): boolean {
+function isSequentialPut({ callers, operation }: Load): boolean {
   return callers === 1 && operation === 'put';
 }
 

@@ -13,8 +13,8 @@ import {
   services,
   TxnRequest,
 } from '@quorate/proto';
-import { grantLeases } from '../generator/grants.ts';
 import { H2Connection } from '../generator/h2-connection.ts';
+import { grantLeases } from '../generator/leases.ts';
 import { openWatchers } from '../generator/watchers.ts';
 import type { Server } from '../servers/servers.ts';
 
@@ -44,7 +44,7 @@ const { kv, maintenance } = services;
 const allKeys = { key: Buffer.from('filled/'), rangeEnd: Buffer.from('filled0') } as const;
 
 /** Operations for a single member that was populated by {@link fillKeys}. */
-export const loneDisturbances: readonly Disturbance[] = [
+export const singleMemberDisturbances: readonly Disturbance[] = [
   { name: 'none', run: (_server, watched) => watched(() => pause(leastMs)) },
   {
     name: 'ranges of 100,000 keys',

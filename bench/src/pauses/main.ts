@@ -16,7 +16,14 @@ import type { PacedCommand, PacedReport, PacedTask } from '../generator/paced.ts
 import { serversToCompare } from '../load/side-by-side.ts';
 import type { LoopReport } from '../servers/loop-probe.ts';
 import { type Kind, type Server, startServer } from '../servers/servers.ts';
-import { clusterDisturbances, type Disturbance, fillKeys, grantMany, loneDisturbances, pause } from './disturbances.ts';
+import {
+  clusterDisturbances,
+  type Disturbance,
+  fillKeys,
+  grantMany,
+  pause,
+  singleMemberDisturbances,
+} from './disturbances.ts';
 import { type Findings, formatPauses, type PauseSample, summarizePauses } from './report.ts';
 
 const { values } = parseArgs({
@@ -119,7 +126,7 @@ function isWanted({ name }: Disturbance): boolean {
 const samples: PauseSample[] = [];
 const kinds = serversToCompare(values.only);
 const parts = [
-  { members: 1, prepare: fillKeys, disturbances: loneDisturbances },
+  { members: 1, prepare: fillKeys, disturbances: singleMemberDisturbances },
   { members: 3, prepare: grantMany, disturbances: clusterDisturbances },
 ].filter(
   ({ members, disturbances }) =>

@@ -24,7 +24,7 @@ export interface Disk {
   readonly totalBytes: number;
 }
 
-export interface LoneMemberOptions {
+export interface SingleMemberOptions {
   readonly kind: Kind;
   readonly directory: string;
   readonly port: number;
@@ -39,11 +39,11 @@ const statBlockBytes = 512;
 /** A member, and its process while one is running. */
 export class SingleMember {
   readonly endpoint: string;
-  readonly #options: LoneMemberOptions;
+  readonly #options: SingleMemberOptions;
   readonly #agent = new Agent({ keepAlive: true });
   #server: ServerProcess | undefined;
 
-  constructor(options: LoneMemberOptions) {
+  constructor(options: SingleMemberOptions) {
     this.#options = options;
     this.endpoint = `127.0.0.1:${options.port}`;
     mkdirSync(options.directory, { recursive: true });

@@ -2,7 +2,7 @@
  * Child process of the `callers` benchmark. It runs each turn that its parent sends with one
  * library, and responds with the rate.
  *
- *   turns.js ioredis|etcd3|quorate [SERVER_PID...]
+ *   caller-process.js ioredis|etcd3|quorate [SERVER_PID...]
  */
 
 import { type Call, rateOf } from '../common/rate.ts';
