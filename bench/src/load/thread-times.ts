@@ -48,11 +48,6 @@ export class ThreadTimes {
     return { thread: most((path) => path.includes('task')), member: most((path) => !path.includes('task')) };
   }
 
-  /** CPU seconds of the busiest main thread. kvd serves requests on its main thread. */
-  get mainThread(): number {
-    return Math.max(0, ...this.#pids.map((pid) => this.#taken.get(`${pid}/task/${pid}`) ?? 0));
-  }
-
   #read(): Map<string, number> {
     const paths = this.#pids.flatMap((pid) => [
       `${pid}`,

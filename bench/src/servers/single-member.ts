@@ -96,12 +96,6 @@ export class SingleMember {
     return this.#server!.usage().cpuSeconds;
   }
 
-  /** Returns the CPU milliseconds that the main thread has used. */
-  mainThreadMs(): number {
-    const { pid } = this.#server!;
-    return Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, 'latin1').split(' ', 1)[0]) / 1e6;
-  }
-
   disk(): Disk {
     const disk = { storeBytes: 0, totalBytes: 0 };
     addFiles(this.#options.directory, disk);
