@@ -5,14 +5,13 @@
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { runModule } from '../support/kvctl.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 interface Example {
   readonly name: string;
   readonly code: string;

@@ -3,14 +3,15 @@
  * restarted under writes, and compares the events with etcd's.
  */
 import { createServer } from 'node:net';
-import { dirname, join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { Client, CompactedError, LeaseLostError, op, type Watcher, type WatchOptions } from '@quorate/client';
 import { KvError } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { runModule } from '../support/kvctl.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
+import { root } from '../support/root.ts';
 
 const oracle = installedEtcds().at(-1);
 const clients: Client[] = [];
@@ -215,7 +216,6 @@ describe('a program that closes its client', () => {
       const silentPort = await new Promise<number>((resolve) => {
         silent.listen(0, '127.0.0.1', () => resolve((silent.address() as { port: number }).port));
       });
-      const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
       const url = pathToFileURL(join(root, 'packages', 'client', 'dist', 'index.js')).href;
       const dead = '127.0.0.1:19999';
       const program = `

@@ -8,13 +8,12 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { acquireDataDir, nodeClock } from '@quorate/runtime';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { waitFor } from '../support/kvd-process.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const namespaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
 const canRun = spawnSync('unshare', [...namespaces, 'ip', 'link', 'set', 'lo', 'up']).status === 0;
 

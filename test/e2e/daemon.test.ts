@@ -2,8 +2,7 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import { needs } from '@quorate/base/testing';
 import { HealthCheckRequest, services } from '@quorate/proto';
@@ -14,8 +13,9 @@ import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts'
 import { freePorts } from '../support/ports.ts';
 import { otherNodes } from '../support/process-pool.ts';
 import { RawClient } from '../support/raw-client.ts';
+import { root } from '../support/root.ts';
 
-const kvdProgram = join(dirname(dirname(dirname(fileURLToPath(import.meta.url)))), 'packages', 'kvd', 'bin', 'kvd.js');
+const kvdProgram = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
 
 const clusters: KvdCluster[] = [];
 let directory: string;

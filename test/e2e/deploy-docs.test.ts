@@ -2,15 +2,14 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { commandPath } from '../support/command-path.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const page = readFileSync(join(root, 'docs', 'deploy.md'), 'utf8');
 const [certificates, member, firstKey] = [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map((match) => match[1]!);
 

@@ -5,13 +5,12 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { open } from 'quorate';
 import { afterAll, expect, test } from 'vitest';
 import { runBytes } from '../support/byte-command.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 

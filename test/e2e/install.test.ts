@@ -20,7 +20,6 @@ import { get } from 'node:http';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { findProgram, needs } from '@quorate/base/testing';
@@ -30,6 +29,7 @@ import { CommandSession } from '../support/command-session.ts';
 import { type ExampleStage, exampleStories } from '../support/example-checks.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { root } from '../support/root.ts';
 import {
   copyTemplate,
   linkPackages,
@@ -40,7 +40,6 @@ import {
   testTemplate,
 } from '../support/templates.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-install-'));
 const simulationExample = 'outbox.test.mjs';
@@ -582,7 +581,7 @@ const canClone = existsSync(join(root, '.git')) && ['git', 'sed'].every((name) =
 test('the package can be installed from git', { timeout: 600_000, ...needs('git', canClone) }, async () => {
   const app = join(folder, 'from-git');
   mkdirSync(app);
-  await type(`npm init -y\nnpm install git+file://${root.replace(/\/$/, '')}`, app);
+  await type(`npm init -y\nnpm install git+file://${root}`, app);
   await followReadme(app);
   expectThreadToRun(app);
 });

@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { Client, KvError, op, type ValueSpace } from '@quorate/client';
 import { type Job, type JobFailure, Queue } from '@quorate/recipes/queue';
@@ -16,9 +15,9 @@ import { EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { releasedBuild } from '../support/released.ts';
+import { root } from '../support/root.ts';
 import { leaderOf } from '../support/storm.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
 const released = releasedBuild('514571d9');
 const needsRelease = needs('the git history of version 0.9.0', released !== undefined);
 

@@ -15,7 +15,6 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { findProgram, needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
@@ -23,8 +22,8 @@ import { commandPath } from '../support/command-path.ts';
 import { CommandSession } from '../support/command-session.ts';
 import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { root } from '../support/root.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 
 function blocks(page: string, language: string): string[] {

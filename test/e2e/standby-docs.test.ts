@@ -3,8 +3,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { StandbyAdmin, standbyDefaults } from '@quorate/standby';
@@ -13,8 +12,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { commandPath } from '../support/command-path.ts';
 import { calm, KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const page = readFileSync(join(root, 'docs', 'standby.md'), 'utf8');
 
 function sectionOf(heading: string): string {

@@ -6,11 +6,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { root } from './root.ts';
 
-const packages = join(dirname(dirname(dirname(fileURLToPath(import.meta.url)))), 'packages');
+const packages = join(root, 'packages');
 const program = join(packages, 'quorate', 'dist', 'testing', 'long-run-child.js');
 
 /** Totals and peak resource usage of a run. */

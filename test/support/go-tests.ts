@@ -6,16 +6,16 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, createWriteStream, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { env } from 'node:process';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { quickDirectory } from './quick-directory.ts';
+import { root } from './root.ts';
 
-const modules = dirname(dirname(fileURLToPath(import.meta.url)));
+const modules = join(root, 'test');
 /** Build cache, which checkouts share if `XDG_CACHE_HOME` is set. Each binary is up to 60 MB. */
-const caches = join(env['XDG_CACHE_HOME'] ?? join(modules, '..', 'node_modules', '.cache'), 'quorate');
+const caches = join(env['XDG_CACHE_HOME'] ?? join(root, 'node_modules', '.cache'), 'quorate');
 
 export type Result = 'pass' | 'fail' | 'skip';
 

@@ -3,14 +3,13 @@
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { type ExitStatus, isHealthy, killServers, memberFlags, ServerProcess } from './launcher.ts';
 import { clusterLocations, type MemberLocation } from './ports.ts';
+import { root } from './root.ts';
 
 export { waitFor } from './launcher.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 export const kvdProgram: string = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
 export const kvctlProgram: string = join(root, 'packages', 'kvctl', 'bin', 'kvctl.js');
 

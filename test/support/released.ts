@@ -15,15 +15,14 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import type * as quorate from 'quorate';
 import { build } from 'rolldown';
+import { root } from './root.ts';
 
 /** The part of the API that the tests use is the same in all versions. */
 type Library = typeof quorate;
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const cache = join(root, 'node_modules', '.cache', 'released');
 /** The build scripts treat every path below `node_modules` as a third-party library. */
 const buildCache = join(root, 'test', 'dist', 'released-builds');

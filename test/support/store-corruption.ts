@@ -6,10 +6,9 @@
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
+import { root } from './root.ts';
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const child = join(root, 'packages/server/dist/testing/store-corruption-child.js');
 /** A child that prints nothing for this long is considered hung. */
 const silenceMs = 60_000;
