@@ -15,9 +15,9 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import './packages/proto/scripts/generate.mjs';
-import { LongestFirst } from './test/support/longest-first.ts';
-import { otherNodes, processPool } from './test/support/process-pool.ts';
 import { quickDirectory } from './test/support/quick-directory.ts';
+import { LongestFirst } from './test/support/vitest/longest-first.ts';
+import { otherNodes, processPool } from './test/support/vitest/process-pool.ts';
 
 type Suite = 'quick' | 'full';
 
@@ -35,7 +35,12 @@ const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: 
   'sim-sample': { suite: 'quick', except: [] },
   sim: { suite: 'full', except: ['test/sim/crash-replay.test.ts'] },
   crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },
-  e2e: { suite: 'full', except: ['test/e2e/{backup-restore,client-watch,cluster,daemon,embedded,queue,tls}.test.ts'] },
+  e2e: {
+    suite: 'full',
+    except: [
+      'test/e2e/{backup/backup-restore,client/client-watch,cluster/cluster,operations/daemon,embedded/embedded,recipes/queue,security/tls}.test.ts',
+    ],
+  },
 };
 
 // Node.js 20 spends 40 ms loading this file at every startup. Only the test that downloads packages
@@ -72,13 +77,13 @@ const compileCache = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modul
 const simulator = {
   isolate: false,
   execArgv: ['--initial-old-space-size=512'],
-  setupFiles: ['test/support/simulator-setup.ts'],
+  setupFiles: ['test/support/vitest/simulator-setup.ts'],
 };
 
 const simulatorSample = 'test/sim/sample.test.ts';
-const faults = 'test/e2e/faults.test.ts';
-/** Run by `test/e2e/install.test.ts` against the installed package. */
-const integrations = 'test/e2e/integrations.test.ts';
+const faults = 'test/faults/faults.test.ts';
+/** Run by `test/e2e/package/install.test.ts` against the installed package. */
+const integrations = 'test/e2e/recipes/integrations.test.ts';
 /** These share workers only with each other, because the simulator rejects leftover real timers. */
 const simulatorUnitTests = 'packages/sim/src/**/*.test.ts';
 /** `quorate/testing` replaces globals and must work on the oldest supported Node.js. */
@@ -121,7 +126,7 @@ export default defineConfig(({ mode }) => ({
     experimental: { fsModuleCache: true },
     reporters: ['default', ...(reportDirectory === undefined ? [] : ['json']), './scripts/summary-reporter.mjs'],
     outputFile: reportDirectory === undefined ? {} : { json: join(reportDirectory, `${mode}.json`) },
-    setupFiles: 'test/support/byte-equality.ts',
+    setupFiles: 'test/support/vitest/byte-equality.ts',
     sequence: { sequencer: LongestFirst },
     projects: projects(mode).flatMap((project) => {
       const files = filesInSuite(mode, project.test);
@@ -182,7 +187,7 @@ function projects(mode: string) {
         pool: processPool('e2e', serverNode),
         env: { ...built.env, ...(downloadCertificates === undefined ? {} : { downloadCertificates }) },
         include: ['test/e2e/**/*.test.ts'],
-        exclude: [faults, integrations],
+        exclude: [integrations],
         testTimeout: 120_000,
       },
     },

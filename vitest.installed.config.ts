@@ -1,6 +1,6 @@
 /**
  * Tests the adapters for Keyv, unstorage, and Express and Fastify sessions against those libraries.
- * `test/e2e/install.test.ts` uses this configuration on the package that it installs:
+ * `test/e2e/package/install.test.ts` uses this configuration on the package that it installs:
  *
  *   QUORATE_INSTALLED=my-app npx --no -- vitest run --config vitest.installed.config.ts
  *
@@ -28,7 +28,7 @@ export default defineConfig({
   plugins: [installed],
   test: {
     pool: 'forks',
-    include: ['test/e2e/integrations.test.ts'],
+    include: ['test/e2e/recipes/integrations.test.ts'],
     globalSetup: folder === undefined ? 'test/build.ts' : [],
     server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
     testTimeout: 120_000,

@@ -10,8 +10,8 @@ import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { headingsOf } from './support/markdown.ts';
-import { unknownMetrics } from './support/metrics-reference.ts';
+import { headingsOf } from './support/code-base/markdown.ts';
+import { unknownMetrics } from './support/code-base/metrics-reference.ts';
 
 interface Rule {
   readonly alert: string;

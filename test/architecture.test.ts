@@ -7,7 +7,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { cyclesOf, importGraph, topLevelOf } from './support/import-graph.ts';
+import { cyclesOf, importGraph, topLevelOf } from './support/code-base/import-graph.ts';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /**

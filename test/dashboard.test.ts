@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { stringify } from 'yaml';
-import { unknownMetrics } from './support/metrics-reference.ts';
+import { unknownMetrics } from './support/code-base/metrics-reference.ts';
 
 interface Panel {
   readonly title: string;

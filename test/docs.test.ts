@@ -13,7 +13,7 @@ import { type AnyMethod, InternalRaftRequest, type KvErrorCode, kvErrors, Status
 import { flagNames as flagsOfKvctl } from 'kvctl';
 import { environmentName, type FlagSpec, flagTable, ignoredFlagNames, oldNames } from 'kvd';
 import { describe, expect, test } from 'vitest';
-import { headingsOf } from './support/markdown.ts';
+import { headingsOf } from './support/code-base/markdown.ts';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 

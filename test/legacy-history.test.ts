@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type DurableOptions, open, type Quorate } from 'quorate';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { freePorts } from './support/ports.ts';
-import { releasedBuild, releasedOpen } from './support/released.ts';
+import { releasedBuild, releasedOpen } from './support/upgrades/released.ts';
 
 const open010 = await releasedOpen('bbf8609');
 const open045 = await releasedOpen('4c43b7d');

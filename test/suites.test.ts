@@ -52,6 +52,6 @@ test('every test file that vitest.config.ts names exists', () => {
     const [prefix, names = '', suffix = ''] = pattern.split(/[{}]/);
     return names.split(',').map((name) => `${prefix}${name}${suffix}`);
   });
-  expect(paths).toContain('test/e2e/cluster.test.ts');
+  expect(paths).toContain('test/e2e/cluster/cluster.test.ts');
   expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });

@@ -5,12 +5,12 @@
  */
 import { type CrashPointName, SeededRandom } from '@quorate/base';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { crashPointsAt } from '../support/crash-table.ts';
-import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
-import { Ledger } from '../support/ledger.ts';
-import { load } from '../support/load.ts';
-import { RawClient } from '../support/raw-client.ts';
-import { leaderOf } from '../support/storm.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { crashPointsAt } from '../support/cluster/crash-table.ts';
+import { leaderOf } from '../support/cluster/storm.ts';
+import { KvdCluster, type KvdProcess, waitFor } from '../support/servers/kvd-process.ts';
+import { Ledger } from '../support/workloads/ledger.ts';
+import { load } from '../support/workloads/load.ts';
 
 const seed = Number(process.env['QUORATE_CRASH_SEED'] ?? 1);
 const random = new SeededRandom(seed);

@@ -7,11 +7,11 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CrashPointName, SeededRandom } from '@quorate/base';
 import { afterEach, describe, expect, test } from 'vitest';
-import { crashPointsAt, crashSites } from '../support/crash-table.ts';
-import { KvdCluster, type KvdProcess } from '../support/kvd-process.ts';
-import { Ledger } from '../support/ledger.ts';
-import { load } from '../support/load.ts';
-import { RawClient } from '../support/raw-client.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { crashPointsAt, crashSites } from '../support/cluster/crash-table.ts';
+import { KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
+import { Ledger } from '../support/workloads/ledger.ts';
+import { load } from '../support/workloads/load.ts';
 
 const rounds = Number(process.env['QUORATE_CRASH_ROUNDS'] ?? 1);
 const seed = Number(process.env['QUORATE_CRASH_SEED'] ?? 1);

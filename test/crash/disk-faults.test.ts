@@ -4,8 +4,8 @@
  * `QUORATE_POWER_SEED` their timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
-import { DiskFaultScenario } from '../support/disk-fault-scenario.ts';
-import { needsMounts } from '../support/mounted-disk.ts';
+import { DiskFaultScenario } from '../support/storage/disk-fault-scenario.ts';
+import { needsMounts } from '../support/storage/mounted-disk.ts';
 import { tally } from '../support/tally.ts';
 
 const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 3);

@@ -4,9 +4,9 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, expect, test } from 'vitest';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
-import { RawClient } from '../support/raw-client.ts';
-import { leaderOf } from '../support/storm.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { leaderOf } from '../support/cluster/storm.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 
 const kills = Number(process.env['QUORATE_KILLS'] ?? 30);

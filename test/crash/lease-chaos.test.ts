@@ -7,12 +7,12 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type ObservedEvent, WatchLog } from '@quorate/checker';
 import { LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, services } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
-import { ChaosStream } from '../support/chaos-stream.ts';
-import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
-import { countingSince, HeldLease, LeaseHolder, logsCounting } from '../support/lease-holders.ts';
-import { RawClient } from '../support/raw-client.ts';
-import { freshRandom, leaderOf, storm } from '../support/storm.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { freshRandom, leaderOf, storm } from '../support/cluster/storm.ts';
+import { KvdCluster, type KvdProcess, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
+import { ChaosStream } from '../support/workloads/chaos-stream.ts';
+import { countingSince, HeldLease, LeaseHolder, logsCounting } from '../support/workloads/lease-holders.ts';
 
 const durationMs = Number(process.env['QUORATE_LEASE_CHAOS_MS'] ?? 20_000);
 /** The run continues until more than this many leaders were killed. */

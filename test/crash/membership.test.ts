@@ -4,7 +4,7 @@
  * twenty times.
  */
 import { afterEach, test } from 'vitest';
-import { MembershipScenario } from '../support/membership-scenario.ts';
+import { MembershipScenario } from '../support/cluster/membership-scenario.ts';
 import { tally } from '../support/tally.ts';
 
 const seed = Number(process.env['QUORATE_MEMBER_SEED'] ?? Date.now() % 1_000_000);

@@ -6,10 +6,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, KvError } from '@quorate/client';
 import { afterAll, expect, test } from 'vitest';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
-import { freshRandom } from '../support/storm.ts';
+import { freshRandom } from '../support/cluster/storm.ts';
+import { enableUsers } from '../support/security/users.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
-import { enableUsers } from '../support/users.ts';
 
 const durationMs = Number(process.env['QUORATE_USERS_CHAOS_MS'] ?? 10_000);
 const users = ['a', 'b', 'c', 'd'];

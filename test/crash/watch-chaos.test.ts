@@ -8,11 +8,11 @@ import type { Random } from '@quorate/base';
 import { checkWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/checker';
 import { DeleteRangeRequest, PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
-import { ChaosStream, padded } from '../support/chaos-stream.ts';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
-import { RawClient } from '../support/raw-client.ts';
-import { type Death, freshRandom, storm } from '../support/storm.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { type Death, freshRandom, storm } from '../support/cluster/storm.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
+import { ChaosStream, padded } from '../support/workloads/chaos-stream.ts';
 
 const durationMs = Number(process.env['QUORATE_WATCH_CHAOS_MS'] ?? 40_000);
 /** The run continues until more than this many members were killed. */

@@ -16,8 +16,8 @@ import {
   WatchCreateRequest,
 } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { KvdCluster } from '../support/kvd-process.ts';
+import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts';
+import { KvdCluster } from '../support/servers/kvd-process.ts';
 import { bytesOf as b } from './requests.ts';
 import { type Names, textOf } from './text.ts';
 import { exceptionsFor } from './version-exceptions.ts';

@@ -14,10 +14,10 @@ import { needs } from '@quorate/base/testing';
 import { Client, type ClientOptions, grpcTransport } from '@quorate/client';
 import { type CertificateLayout, certificateLayouts, issueLeaf } from '@quorate/rpc/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { runKvctlHere } from '../support/kvctl.ts';
-import { KvdProcess } from '../support/kvd-process.ts';
+import { runKvctlHere } from '../support/cli/kvctl.ts';
 import { freePorts } from '../support/ports.ts';
+import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts';
+import { KvdProcess } from '../support/servers/kvd-process.ts';
 
 const installation = installedEtcds().find(({ minor }) => minor === '3.7');
 const { layouts, crl } = certificateLayouts();

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ServiceError } from '@grpc/grpc-js';
 import { MemberAddRequest, MemberListRequest, services } from '@quorate/proto';
-import { type EtcdInstallation, EtcdProcess } from '../support/etcd-process.ts';
-import { calm, KvdProcess, waitFor } from '../support/kvd-process.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
 import { freePorts } from '../support/ports.ts';
-import { RawClient } from '../support/raw-client.ts';
+import { type EtcdInstallation, EtcdProcess } from '../support/servers/etcd-process.ts';
+import { calm, KvdProcess, waitFor } from '../support/servers/kvd-process.ts';
 
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = services.cluster.methods;
 

@@ -5,7 +5,7 @@
  */
 import { needs } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
-import { installedEtcds } from '../support/etcd-process.ts';
+import { installedEtcds } from '../support/servers/etcd-process.ts';
 import { type Change, changes, MembershipCluster } from './membership-cluster.ts';
 
 /** Earlier versions reject every addition while any member is down. */

@@ -1,6 +1,6 @@
 /** A kvd and an etcd that receive the same requests in the same order. */
-import { type EtcdInstallation, EtcdProcess } from '../support/etcd-process.ts';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
+import { type EtcdInstallation, EtcdProcess } from '../support/servers/etcd-process.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { requestBytesMax, type Sequence, txnOpsMax } from './operations.ts';
 import { ServerSide, type Transcript } from './server-side.ts';
 import { exceptionsFor, withGrpcJs } from './version-exceptions.ts';

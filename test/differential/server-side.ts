@@ -28,7 +28,7 @@ import {
   StatusResponse,
   services,
 } from '@quorate/proto';
-import { withEvenAlarms } from '../support/paired-clusters.ts';
+import { withEvenAlarms } from '../support/servers/paired-clusters.ts';
 import {
   type LeaseRef,
   namedLeases,

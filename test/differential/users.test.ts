@@ -25,8 +25,8 @@ import {
 import { type CallListener, connectH2, type RpcCallOptions, type RpcConnection } from '@quorate/rpc/client';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { KvdCluster } from '../support/kvd-process.ts';
+import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts';
+import { KvdCluster } from '../support/servers/kvd-process.ts';
 import type { Result } from './wire.ts';
 
 const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_200);

@@ -3,7 +3,7 @@
  * version that kvd follows (3.7). Each is documented in docs/internals/differences.md.
  */
 import { AlarmRequestAlarmAction, AlarmType } from '@quorate/proto';
-import type { EtcdInstallation } from '../support/etcd-process.ts';
+import type { EtcdInstallation } from '../support/servers/etcd-process.ts';
 import type { InnerOp, Operation } from './operations.ts';
 
 /** Exceptions to the comparison for one etcd version. */

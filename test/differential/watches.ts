@@ -14,8 +14,8 @@ import {
   WatchRequest,
   WatchResponse,
 } from '@quorate/proto';
-import { httpRequest } from '../support/http-request.ts';
-import { waitFor } from '../support/kvd-process.ts';
+import { httpRequest } from '../support/clients/http-request.ts';
+import { waitFor } from '../support/servers/kvd-process.ts';
 import { type Names, textOf } from './text.ts';
 import type { Wire, WireStream } from './wire.ts';
 

@@ -35,7 +35,7 @@ const vitest = await createVitest(
     pool: 'forks',
     reporters: [{}],
     include: ['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'],
-    setupFiles: 'test/support/byte-equality.ts',
+    setupFiles: 'test/support/vitest/byte-equality.ts',
     testTimeout: 600_000,
     hookTimeout: 600_000,
   },

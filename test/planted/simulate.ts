@@ -5,7 +5,7 @@
 import { Worker } from 'node:worker_threads';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster } from '@quorate/sim';
-import { tuneSimulatorHeap } from '../support/simulator-heap.ts';
+import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { reportProgress } from './progress.ts';
 
 const [first = 0, count = 0] = process.argv.slice(2).map(Number);

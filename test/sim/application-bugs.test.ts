@@ -1,7 +1,7 @@
 /** The bug that needs a fault aimed at a watcher. The soak test of this name has the others. */
 import { simulate } from '@quorate/sim';
 import { expect, test } from 'vitest';
-import { applicationBugs } from '../support/simulated-applications.ts';
+import { applicationBugs } from '../support/simulator/simulated-applications.ts';
 
 test('finds a cache that skips compacted events', async () => {
   const { options, symptom } = applicationBugs.find(({ name }) => name === 'cache: skips compacted events')!;

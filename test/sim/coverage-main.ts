@@ -13,7 +13,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { build } from 'rolldown';
 import { positiveInteger } from '../mutants/runner.ts';
-import { tuneSimulatorHeap } from '../support/simulator-heap.ts';
+import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { executedOffsets, type Unit, unitsOf } from './code-coverage.ts';
 
 /** A unit of the bundle, with its line in the source file. */

@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { SimulatedCrash } from '@quorate/base';
 import { runSeed, SeedFailure, type SimCluster, SometimesTotals, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { cpuSeconds } from '../support/cpu-time.ts';
-import { tuneSimulatorHeap } from '../support/simulator-heap.ts';
+import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { tally } from '../support/tally.ts';
 import { startHangWatchdog } from './hang-watchdog.ts';
 

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { simulate } from '@quorate/sim';
 import { expect, test } from 'vitest';
-import { applicationBugs, correctApplications } from '../support/simulated-applications.ts';
+import { applicationBugs, correctApplications } from '../support/simulator/simulated-applications.ts';
 
 test.each(applicationBugs)('finds the bug in $name', async ({ options, symptom }) => {
   await expect(simulate(options)).rejects.toMatchObject({ cause: { message: expect.stringMatching(symptom) } });

@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
 import { Client } from '@quorate/client';
 import { afterEach, expect, test } from 'vitest';
-import { tryBackup } from '../support/etcd-after-restore.ts';
-import { installedEtcds, needsEtcd } from '../support/etcd-process.ts';
-import { KvdCluster } from '../support/kvd-process.ts';
+import { tryBackup } from '../support/backup/etcd-after-restore.ts';
 import { quickDirectory } from '../support/quick-directory.ts';
+import { installedEtcds, needsEtcd } from '../support/servers/etcd-process.ts';
+import { KvdCluster } from '../support/servers/kvd-process.ts';
 
 const rounds = Number(process.env['QUORATE_BACKUP_ROUNDS'] ?? 500);
 const seed = Number(process.env['QUORATE_BACKUP_SEED'] ?? Date.now() % 1_000_000);

@@ -8,10 +8,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
 import { afterEach, expect, test } from 'vitest';
-import { expectState, History, kvctl, restoreCluster, revisionOf, Writers } from '../support/backup-scenario.ts';
-import { runKvctlHere } from '../support/kvctl.ts';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
-import { RawClient } from '../support/raw-client.ts';
+import { expectState, History, kvctl, restoreCluster, revisionOf, Writers } from '../support/backup/backup-scenario.ts';
+import { runKvctlHere } from '../support/cli/kvctl.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 
 const rounds = Number(process.env['QUORATE_BACKUP_ROUNDS'] ?? 20);
 const seed = Number(process.env['QUORATE_BACKUP_SEED'] ?? Date.now() % 1_000_000);

@@ -6,10 +6,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { HashKVRequest, services } from '@quorate/proto';
 import { afterEach, expect, test } from 'vitest';
-import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
-import { OpenLoad, quantile } from '../support/open-load.ts';
-import { RawClient } from '../support/raw-client.ts';
-import { leaderOf } from '../support/storm.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { leaderOf } from '../support/cluster/storm.ts';
+import { KvdCluster, type KvdProcess, waitFor } from '../support/servers/kvd-process.ts';
+import { OpenLoad, quantile } from '../support/workloads/open-load.ts';
 
 const writes = Number(process.env['QUORATE_CATCH_UP_WRITES'] ?? 100_000);
 const valueBytes = 2_000;

@@ -8,10 +8,10 @@ import { readFileSync } from 'node:fs';
 import type { IStatefulSet } from 'kubernetes-models/apps/v1/StatefulSet';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
-import { ContainerMember, composeMembers, docker, needsDocker } from '../support/docker.ts';
-import { needsKubernetes, StatefulSetMembers } from '../support/kubernetes.ts';
-import { loseDisks, lossLimitMs, underWrites, whole } from '../support/lost-disks.ts';
-import { Pods } from '../support/pods.ts';
+import { loseDisks, lossLimitMs, underWrites, whole } from '../support/cluster/lost-disks.ts';
+import { ContainerMember, composeMembers, docker, needsDocker } from '../support/deploy/docker.ts';
+import { needsKubernetes, StatefulSetMembers } from '../support/deploy/kubernetes.ts';
+import { Pods } from '../support/deploy/pods.ts';
 import { freePorts } from '../support/ports.ts';
 
 const rounds = Number(process.env['QUORATE_LOST_DISKS'] ?? 20);

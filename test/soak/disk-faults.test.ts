@@ -4,8 +4,8 @@
  * `QUORATE_POWER_SEED` the timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
-import { type DiskFaultOptions, DiskFaultScenario } from '../support/disk-fault-scenario.ts';
-import { type FileSystem, needsMounts } from '../support/mounted-disk.ts';
+import { type DiskFaultOptions, DiskFaultScenario } from '../support/storage/disk-fault-scenario.ts';
+import { type FileSystem, needsMounts } from '../support/storage/mounted-disk.ts';
 
 const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 200);
 const seed = Number(process.env['QUORATE_POWER_SEED'] ?? Date.now() % 1_000_000);

@@ -3,7 +3,7 @@
  * `QUORATE_LIFE_UPDATES` overrides the number.
  */
 import { expect, test } from 'vitest';
-import { live } from '../support/embedded-long-run.ts';
+import { live } from '../support/embedded/embedded-long-run.ts';
 
 const updates = Number(process.env['QUORATE_LIFE_UPDATES'] ?? 50_000_000);
 const minutesPerWeek = 10_080;

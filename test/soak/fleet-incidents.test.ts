@@ -4,11 +4,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { ProcessFleet, votersIn } from '../support/fleet-processes.ts';
-import { corruptStore } from '../support/page-corruption.ts';
+import { ProcessFleet, votersIn } from '../support/fleet/fleet-processes.ts';
 import { freePorts } from '../support/ports.ts';
-import { releasedBuild } from '../support/released.ts';
+import { corruptStore } from '../support/storage/page-corruption.ts';
 import { tally } from '../support/tally.ts';
+import { releasedBuild } from '../support/upgrades/released.ts';
 
 const zones = 'aabbcc';
 const six = [0, 1, 2, 3, 4, 5];

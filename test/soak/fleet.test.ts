@@ -15,13 +15,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '@quorate/base';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { NetworkHosts, needsNetworkHosts } from '../support/network-hosts.ts';
-import { runPorcupine } from '../support/porcupine.ts';
+import { NetworkHosts, needsNetworkHosts } from '../support/network/network-hosts.ts';
 import { tally } from '../support/tally.ts';
+import { runPorcupine } from '../support/workloads/porcupine.ts';
 
 const durationMs = 1_000 * Number(process.env['QUORATE_FLEET_SECONDS'] ?? 1_200);
 const seed = Number(process.env['QUORATE_FLEET_SEED'] ?? Date.now() % 1_000_000);
-const program = fileURLToPath(new URL('../support/fleet-worker.mjs', import.meta.url));
+const program = fileURLToPath(new URL('../support/fleet/fleet-worker.mjs', import.meta.url));
 const hostNames = ['h1', 'h2', 'h3', 'h4', 'h5', 'h6'];
 const processCount = 12;
 const voters = 3;

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type DurableOptions, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test } from 'vitest';
-import { enforceLimit, limitedEnv } from '../support/emulated-limit.ts';
 import { freePorts } from '../support/ports.ts';
+import { enforceLimit, limitedEnv } from '../support/servers/emulated-limit.ts';
 
 const holder = `import { open } from 'quorate';
 await open(JSON.parse(process.argv[1]));

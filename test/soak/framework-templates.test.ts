@@ -8,9 +8,9 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, test } from 'vitest';
-import { waitFor } from '../support/kvd-process.ts';
+import { type frameworkTemplates, recentNode } from '../support/deploy/templates.ts';
 import { freePorts } from '../support/ports.ts';
-import { type frameworkTemplates, recentNode } from '../support/templates.ts';
+import { waitFor } from '../support/servers/kvd-process.ts';
 
 interface Framework {
   /** The source file of the job handler and the schedule. */

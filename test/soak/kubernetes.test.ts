@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findProgram, needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { installedEtcds } from '../support/etcd-process.ts';
-import { GoModule, type Result, type Servers, type TestProgram } from '../support/go-tests.ts';
-import { kvdProgram } from '../support/kvd-process.ts';
+import { installedEtcds } from '../support/servers/etcd-process.ts';
+import { kvdProgram } from '../support/servers/kvd-process.ts';
+import { GoModule, type Result, type Servers, type TestProgram } from '../support/third-party/go-tests.ts';
 
 const packages: readonly string[] = [
   'k8s.io/apiserver/pkg/storage/etcd3',

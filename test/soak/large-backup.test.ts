@@ -10,9 +10,9 @@ import { dirname, join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { Client, op } from '@quorate/client';
 import { afterEach, expect, test } from 'vitest';
-import { restoredEtcd } from '../support/etcd-after-restore.ts';
-import { type EtcdInstallation, installedEtcds } from '../support/etcd-process.ts';
-import { KvdCluster, kvctlProgram } from '../support/kvd-process.ts';
+import { restoredEtcd } from '../support/backup/etcd-after-restore.ts';
+import { type EtcdInstallation, installedEtcds } from '../support/servers/etcd-process.ts';
+import { KvdCluster, kvctlProgram } from '../support/servers/kvd-process.ts';
 
 const totalMb = Number(process.env['QUORATE_BACKUP_MB'] ?? 1_000);
 const valueBytes = 4_000;

@@ -6,11 +6,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import { FaultyCluster, memberNames } from '../support/faulty-cluster.ts';
-import { waitFor } from '../support/kvd-process.ts';
-import { porcupineProgram, runPorcupine } from '../support/porcupine.ts';
-import { historyOf, readMostlyProgram as program } from '../support/read-mostly.ts';
-import { freshRandom } from '../support/storm.ts';
+import { FaultyCluster, memberNames } from '../support/cluster/faulty-cluster.ts';
+import { freshRandom } from '../support/cluster/storm.ts';
+import { waitFor } from '../support/servers/kvd-process.ts';
+import { porcupineProgram, runPorcupine } from '../support/workloads/porcupine.ts';
+import { historyOf, readMostlyProgram as program } from '../support/workloads/read-mostly.ts';
 
 type Result = 'local' | 'fallback';
 

@@ -4,7 +4,7 @@
  * the number, and `QUORATE_MEMBER_SEED` the first seed.
  */
 import { afterEach, expect, test } from 'vitest';
-import { MembershipScenario } from '../support/membership-scenario.ts';
+import { MembershipScenario } from '../support/cluster/membership-scenario.ts';
 
 const rounds = Number(process.env['QUORATE_MEMBER_ROUNDS'] ?? 20);
 const seed = Number(process.env['QUORATE_MEMBER_SEED'] ?? Date.now() % 1_000_000);

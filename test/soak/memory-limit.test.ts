@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { Client } from '@quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { calm, KvdCluster, type KvdProcess } from '../support/kvd-process.ts';
+import { calm, KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
 
 const seconds = Number(process.env['QUORATE_MEMORY_SECONDS'] ?? 30);
 const limitBytes = 256_000_000;

@@ -11,8 +11,8 @@ import { Client, CompactedError, op, Session } from '@quorate/client';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { enforceLimit, limitedEnv as env } from '../support/emulated-limit.ts';
-import { KvdCluster, type KvdProcess } from '../support/kvd-process.ts';
+import { enforceLimit, limitedEnv as env } from '../support/servers/emulated-limit.ts';
+import { KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
 
 const seconds = Number(process.env['QUORATE_OVERLOAD_SECONDS'] ?? 60);
 const megabyte = Buffer.alloc(1_000_000, 'v');

@@ -7,9 +7,9 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import { waitFor } from '../support/kvd-process.ts';
+import { recentNode } from '../support/deploy/templates.ts';
 import { freePorts } from '../support/ports.ts';
-import { recentNode } from '../support/templates.ts';
+import { waitFor } from '../support/servers/kvd-process.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 

@@ -12,10 +12,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { findProgram, needs } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
-import { GoModule } from '../support/go-tests.ts';
-import { KvdCluster, kvdProgram, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts';
+import { KvdCluster, kvdProgram, waitFor } from '../support/servers/kvd-process.ts';
+import { GoModule } from '../support/third-party/go-tests.ts';
 
 const etcd = installedEtcds().at(-1);
 const needsGoAndEtcd = needs('go and etcd', findProgram('go') !== undefined && etcd !== undefined);

@@ -6,9 +6,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterEach, expect, test } from 'vitest';
-import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
-import { KvdCluster } from '../support/kvd-process.ts';
-import { quantile } from '../support/open-load.ts';
 import {
   type AnyMember,
   type Away,
@@ -17,7 +14,10 @@ import {
   kvdMember,
   ReadersAndWriters,
   type Return,
-} from '../support/returning-member.ts';
+} from '../support/cluster/returning-member.ts';
+import { EtcdProcess, installedEtcds, needsEtcd } from '../support/servers/etcd-process.ts';
+import { KvdCluster } from '../support/servers/kvd-process.ts';
+import { quantile } from '../support/workloads/open-load.ts';
 
 const [restarts, pauses] = (process.env['QUORATE_RETURNS'] ?? '50,20').split(',').map(Number);
 const busyCpus = 2;

@@ -4,7 +4,7 @@
  */
 import { setTimeout } from 'node:timers/promises';
 import { test } from 'vitest';
-import { SharedDirScenario } from '../support/shared-dir-scenario.ts';
+import { SharedDirScenario } from '../support/embedded/shared-dir-scenario.ts';
 import { summarize, tally } from '../support/tally.ts';
 
 const durationMs = 1_000 * Number(process.env['QUORATE_SHARED_SECONDS'] ?? 300);

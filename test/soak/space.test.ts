@@ -8,11 +8,11 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
-import { KvdCluster, waitFor } from '../support/kvd-process.ts';
-import { Ledger } from '../support/ledger.ts';
-import { load } from '../support/load.ts';
-import { quantile } from '../support/open-load.ts';
-import { RawClient } from '../support/raw-client.ts';
+import { RawClient } from '../support/clients/raw-client.ts';
+import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
+import { Ledger } from '../support/workloads/ledger.ts';
+import { load } from '../support/workloads/load.ts';
+import { quantile } from '../support/workloads/open-load.ts';
 
 const sizeBytes = Number(process.env['QUORATE_SPACE_MB'] ?? 1_000) * 1_000_000;
 const valueBytes = 4_000;

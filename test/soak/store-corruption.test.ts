@@ -1,9 +1,9 @@
 /**
- * Runs the corruption test of e2e/store-corruption.test.ts on thousands of stores.
+ * Runs the corruption test of test/e2e/storage/store-corruption.test.ts on thousands of stores.
  * `QUORATE_STORE_DAMAGE` sets the number, and `QUORATE_STORE_DAMAGE_SEED` the first seed.
  */
 import { expect, test } from 'vitest';
-import { type CorruptionTotals, openCorrupted } from '../support/store-corruption.ts';
+import { type CorruptionTotals, openCorrupted } from '../support/storage/store-corruption.ts';
 
 const copies = Number(process.env['QUORATE_STORE_DAMAGE'] ?? 5_000);
 const seed = Number(process.env['QUORATE_STORE_DAMAGE_SEED'] ?? Date.now() % 1_000_000);

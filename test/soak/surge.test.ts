@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { needsNetworkHosts } from '../support/network-hosts.ts';
+import { copyTemplate, runInContainers } from '../support/deploy/templates.ts';
+import { needsNetworkHosts } from '../support/network/network-hosts.ts';
 import { tally } from '../support/tally.ts';
-import { copyTemplate, runInContainers } from '../support/templates.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const rollouts = 5;

@@ -27,8 +27,8 @@ import {
 import { Port, type ServerStream, serveDefaults, serveH2, serviceHandlers } from '@quorate/rpc';
 import { nodeClock } from '@quorate/runtime';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
-import { pythonWith } from '../support/python.ts';
+import { etcdsToCompare, needsEtcd } from '../support/servers/etcd-process.ts';
+import { pythonWith } from '../support/third-party/python.ts';
 
 const snapshotBytes = 20 * 1024 * 1024;
 const header = { clusterId: 1n, memberId: 1n, revision: 1, raftTerm: 1 };

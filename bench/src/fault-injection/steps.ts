@@ -173,7 +173,7 @@ export const steps: readonly Step[] = [
     unit: 'faults',
     size: 9,
     runs: 'serial',
-    command: ({ size }) => `QUORATE_STANDBY_ROUNDS=${size} ${tests('e2e', 'test/e2e/standby-faults')}`,
+    command: ({ size }) => `QUORATE_STANDBY_ROUNDS=${size} ${tests('e2e', 'test/e2e/standby/standby-faults')}`,
   },
 ];
 

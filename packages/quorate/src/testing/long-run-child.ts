@@ -24,7 +24,7 @@ const leapMinutes = 5;
 const minuteMs = 60_000;
 const minutesPerDay = 1_440;
 
-/** Measurements by name, as described in test/support/embedded-long-run.ts. */
+/** Measurements by name, as described in test/support/embedded/embedded-long-run.ts. */
 type Report = Readonly<Record<string, number>>;
 
 /** The system clock with support for jumps, as after the host was suspended. */

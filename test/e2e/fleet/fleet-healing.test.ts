@@ -1,0 +1,186 @@
+/** Replicas whose data is corrupt, rolled back or superseded, and the repairs that the manual gives. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, cpSync, existsSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { CorruptionError, type LogTarget, open, type Quorate } from 'quorate';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
+import { freePorts } from '../../support/ports.ts';
+import { kvdProgram } from '../../support/servers/kvd-process.ts';
+
+const marker = 'MARKER'.repeat(20);
+
+/** Returns a fleet whose `join` lists the first `listed` of its addresses. */
+async function fleetOf(addresses: number, listed = addresses): Promise<Fleet> {
+  const ports = await freePorts(addresses);
+  return new Fleet(ports, { voters: 3, join: ports.slice(0, listed).map((port) => `127.0.0.1:${port}`) });
+}
+
+function startAll(fleet: Fleet, replicas: readonly number[], options?: ReplicaOptions): Promise<Quorate[]> {
+  return Promise.all(replicas.map((i) => fleet.start(i, options)));
+}
+
+function recordingLogger(): { logger: LogTarget; logged: (text: string) => Promise<void> } {
+  const lines: string[] = [];
+  const warn: LogTarget['warn'] = (message, fields) =>
+    void lines.push([message, ...Object.values(fields ?? {})].join(' '));
+  return {
+    logger: { ...silent, warn, error: warn },
+    logged: (text) => vi.waitFor(() => expect(lines.join('\n')).toContain(text), eventually),
+  };
+}
+
+/** Overwrites only the marker, so that it also works on a store that is in use. */
+function corruptStore(dataDir: string): void {
+  const file = openSync(join(dataDir, 'db'), 'r+');
+  const offsets = [...readFileSync(file, 'latin1').matchAll(/MARKER/g)].map(({ index }) => index);
+  for (const offset of offsets) writeSync(file, 'X', offset);
+  closeSync(file);
+  expect(offsets).not.toEqual([]);
+}
+
+function restore(copy: string, dataDir: string): void {
+  rmSync(dataDir, { recursive: true });
+  cpSync(copy, dataDir, { recursive: true });
+}
+
+/** Runs kvd on a directory until it is ready. */
+async function runKvd(dataDir: string, flag: string): Promise<void> {
+  const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
+  const ports = ['--listen-client-urls', client, '--advertise-client-urls', client, '--listen-peer-urls', peer];
+  const kvd = spawn(process.execPath, [kvdProgram, '--data-dir', dataDir, flag, ...ports], {
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
+  onTestFinished(() => void kvd.kill('SIGKILL'));
+  for await (const line of createInterface(kvd.stderr)) if (line.includes('ready to serve client requests')) break;
+  kvd.stderr.resume();
+  kvd.kill('SIGINT');
+  expect(await once(kvd, 'exit')).toEqual([0, null]);
+}
+
+test('voters that return after a forced recovery stop, keep their data and join the recovered cluster', async () => {
+  const fleet = await fleetOf(3);
+  await startAll(fleet, [0, 1, 2]);
+  await fleet.stop(2);
+  await runKvd(fleet.dataDir(2), '--force-new-cluster');
+  await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  const [old, recovered] = [recordingLogger(), recordingLogger()];
+  const lost = await startAll(fleet, [0, 1], { logger: old.logger });
+  await lost[0]!.text.put('order', 'open');
+
+  await (await fleet.start(2, { logger: recovered.logger })).text.put('order', 'paid');
+  await old.logged('a forced recovery has superseded the cluster');
+  await recovered.logged('a replica is setting its data aside');
+  for (const db of lost) await vi.waitFor(async () => expect(await db.text.get('order')).toBe('paid'), eventually);
+  await fleet.settled(3);
+  expect([0, 1].map((i) => existsSync(join(fleet.dataDir(i), 'db.superseded')))).toEqual([true, true]);
+});
+
+test('a forced copy whose join names the fleet gains none of its replicas', async () => {
+  const fleet = await fleetOf(5, 4);
+  await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
+  await fleet.start(3);
+  await Promise.all([0, 1, 2, 3].map((i) => fleet.stop(i)));
+  cpSync(fleet.dataDir(2), fleet.dataDir(4), { recursive: true });
+  await runKvd(fleet.dataDir(4), '--force-new-cluster');
+  await (await fleet.start(4)).text.put('order', 'from the copy');
+
+  const { logger, logged } = recordingLogger();
+  const spare = fleet.start(3, { logger });
+  await logged('may be a forced copy');
+  await logged(`r1 (${fleet.urls[1]})`);
+  const voters = await startAll(fleet, [0, 1, 2]);
+  expect(await Promise.all([...voters, await spare].map((db) => db.text.get('order')))).toEqual(
+    Array(4).fill(undefined),
+  );
+});
+
+test('a voter whose store becomes corrupt while it runs heals in the same process', async () => {
+  const fleet = await fleetOf(3);
+  const onFatal = vi.fn();
+  const [db] = (await startAll(fleet, [0, 1, 2], { onFatal })) as [Quorate];
+  const { memberId } = db;
+  await db.text.put('k', marker);
+  await vi.waitFor(() => corruptStore(fleet.dataDir(0)), eventually);
+
+  await vi.waitFor(async () => {
+    expect(await db.text.get('k')).toBe(marker);
+    expect([0n, memberId]).not.toContain(db.memberId);
+  }, eventually);
+  expect([existsSync(join(fleet.dataDir(0), 'db.replaced')), onFatal.mock.calls]).toEqual([true, []]);
+});
+
+test('a voter with a corrupt store changes nothing until a quorum runs without it', async () => {
+  const fleet = await fleetOf(3);
+  const [db] = await startAll(fleet, [0, 1, 2]);
+  await db!.text.put('k', marker);
+  await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  corruptStore(fleet.dataDir(0));
+  const store = readFileSync(join(fleet.dataDir(0), 'db'));
+
+  const stop = new AbortController();
+  const { logger, logged } = recordingLogger();
+  const opening = fleet.openHandle(0, { logger, signal: stop.signal });
+  await logged('row does not match its checksum');
+  stop.abort(new Error('still waiting'));
+  await expect(opening).rejects.toThrow('still waiting');
+  expect(readFileSync(join(fleet.dataDir(0), 'db')).equals(store)).toBe(true);
+
+  const [healed] = await startAll(fleet, [0, 1]);
+  expect(await healed!.text.get('k')).toBe(marker);
+});
+
+test('a volume from before one member grew to three does not serve alone', async () => {
+  const fleet = await fleetOf(3);
+  await (await open({ dataDir: fleet.dataDir(0), logger: silent })).close();
+  cpSync(fleet.dataDir(0), fleet.dataDir(9), { recursive: true });
+  const [, other] = await startAll(fleet, [0, 1, 2]);
+  await fleet.settled(3);
+  await fleet.stop(0);
+  await other!.text.put('order', 'paid');
+
+  restore(fleet.dataDir(9), fleet.dataDir(0));
+  expect(await (await fleet.start(0)).text.get('order')).toBe('paid');
+});
+
+test('a voter that has forgotten acknowledged writes sets its volume aside', async () => {
+  const fleet = await fleetOf(3);
+  const follower = (await startAll(fleet, [0, 1, 2])).findIndex((db) => db.leader !== db.memberId);
+  await fleet.stop(follower);
+  cpSync(fleet.dataDir(follower), fleet.dataDir(9), { recursive: true });
+  await (await fleet.start(follower)).text.put('order', 'paid');
+  await fleet.stop(follower);
+
+  restore(fleet.dataDir(9), fleet.dataDir(follower));
+  const { logger, logged } = recordingLogger();
+  expect(await (await fleet.start(follower, { logger })).text.get('order')).toBe('paid');
+  await logged('restored from an older copy');
+});
+
+test('a member outside a fleet is repaired as its errors say', async () => {
+  const ports = await freePorts(3);
+  const fleet = new Fleet(ports, { bootstrapExpect: 3, join: ports.map((port) => `127.0.0.1:${port}`) });
+  const [db] = await startAll(fleet, [0, 1, 2]);
+  await db!.text.put('k', marker);
+  await fleet.stop(0);
+  corruptStore(fleet.dataDir(0));
+  const failure = fleet.start(0);
+  await expect(failure).rejects.toBeInstanceOf(CorruptionError);
+  await expect(failure).rejects.toThrow(
+    'move the data directory aside and open with cluster.rejoinAfterDataLoss: true',
+  );
+  renameSync(fleet.dataDir(0), fleet.dataDir(8));
+  expect(await (await fleet.start(0, { cluster: { rejoinAfterDataLoss: true } })).text.get('k')).toBe(marker);
+
+  const standalone = { dataDir: fleet.dataDir(9), logger: silent };
+  const before = await open(standalone);
+  await before.text.put('k', marker);
+  await before.close();
+  corruptStore(standalone.dataDir);
+  await expect(open(standalone)).rejects.toThrow('kvd --data-dir <dataDir> --rebuild-store=yes');
+  await runKvd(standalone.dataDir, '--rebuild-store=yes');
+  const after = await open(standalone);
+  expect(await after.text.get('k').finally(() => after.close())).toBe(marker);
+});

@@ -1,0 +1,41 @@
+/**
+ * Runs the regression scripts in test/faults. Each starts real members in its own namespaces, so
+ * several can run concurrently, and ends by printing `right`, `wrong: …` or `skipped: …`.
+ */
+import { execFile } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { needs } from '@quorate/base/testing';
+import { describe, type TestContext, test } from 'vitest';
+
+const directory = fileURLToPath(new URL('./', import.meta.url));
+/** The scripts time out on their own slightly earlier. */
+const deadlineMs = 120_000;
+/** This script saturates the CPUs for half a minute, so it starts first. */
+const longest = 'delete-250000-keys.sh';
+/** This script counts terms, so it runs alone: members that are starved of CPU split their votes. */
+const exclusive = 'paused-leader.sh';
+
+/** The last line that a script prints, which is its verdict. */
+function verdictOf(script: string): Promise<string> {
+  return new Promise((done) => {
+    execFile(join(directory, script), { timeout: deadlineMs }, (error, stdout) => {
+      done(stdout.trim().split('\n').at(-1) || `wrong: ${error?.message ?? 'it prints nothing'}`);
+    });
+  });
+}
+
+async function run(script: string, { expect, skip }: TestContext): Promise<void> {
+  const verdict = await verdictOf(script);
+  skip(verdict.startsWith('skipped: '), verdict.replace('skipped: ', ''));
+  expect(verdict).toBe('right');
+}
+
+// The scripts mostly wait for elections, timeouts and exits. One that misses a deadline on a busy
+// host is retried once.
+describe('what users do', { timeout: 2 * deadlineMs, retry: 1, ...needs('bash') }, () => {
+  const others = readdirSync(directory).filter((name) => name.endsWith('.sh') && ![longest, exclusive].includes(name));
+  test.concurrent.for([longest, ...others])('%s', run);
+  test.for([exclusive])('%s', run);
+});

@@ -1,4 +1,0 @@
-/** Prepares a vitest worker that runs the simulator. */
-import { tuneSimulatorHeap } from './simulator-heap.ts';
-
-tuneSimulatorHeap();
