@@ -10,7 +10,7 @@ import { describe, expect, test } from 'vitest';
 import { AlarmGuard } from './alarm-guard.ts';
 import type { Applier, Outcome } from './applier.ts';
 import { knownLeases } from './testing/arbitraries.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
 
 const alarm = { memberID: 5n, alarm: AlarmType.NOSPACE };
@@ -32,8 +32,8 @@ const requests: Record<string, Partial<InternalRaftRequest>> = {
 
 const done: Outcome = { op: 'done', revision: 1 };
 const lets: Applier = { apply: () => done };
-const standing = (...types: number[]): Machine['alarms'] =>
-  ({ any: (type: number) => types.includes(type) }) as unknown as Machine['alarms'];
+const standing = (...types: number[]): TestStateMachine['alarms'] =>
+  ({ any: (type: number) => types.includes(type) }) as unknown as TestStateMachine['alarms'];
 
 function verdict(applier: Applier, fields: Partial<InternalRaftRequest>): string {
   try {
@@ -64,7 +64,7 @@ test('a put fails with corrupt when both alarms are active', () => {
 });
 
 test('an alarm from any member applies from the entry that raises it until it is disarmed', async () => {
-  const machine = await Machine.open();
+  const machine = await TestStateMachine.open();
   const deactivate = AlarmRequest.create({ ...alarm, action: AlarmRequestAlarmAction.DEACTIVATE });
   machine.do({ put: put('a') });
   machine.do({ alarm: activate });
@@ -77,7 +77,7 @@ test('an alarm from any member applies from the entry that raises it until it is
 });
 
 test('the alarm error takes precedence over other put errors, as in etcd', async () => {
-  const machine = await Machine.open({ leases: knownLeases });
+  const machine = await TestStateMachine.open({ leases: knownLeases });
   machine.do({ alarm: activate });
   expect(machine.propose({ put: put('missing', '', { ignoreValue: true, lease: 99n }) })).toEqual(
     new KvError('noSpace'),
@@ -85,8 +85,8 @@ test('the alarm error takes precedence over other put errors, as in etcd', async
 });
 
 test('a member’s database size does not affect what it applies', async () => {
-  const small = await Machine.open();
-  const large = await Machine.open({ memberId: 1n });
+  const small = await TestStateMachine.open();
+  const large = await TestStateMachine.open({ memberId: 1n });
   large.backend.sizeInUseBytes = () => 2 ** 50;
   large.backend.sizeBytes = () => 2 ** 50;
   for (const machine of [small, large]) machine.do({ put: put('a', heavy) });
@@ -95,10 +95,10 @@ test('a member’s database size does not affect what it applies', async () => {
 });
 
 test('a NOSPACE alarm still rejects requests after a restart', async () => {
-  const machine = await Machine.open();
+  const machine = await TestStateMachine.open();
   machine.do({ alarm: activate });
   machine.backend.commit();
-  const restarted = await Machine.open({ backend: machine.backend.afterCrash() });
+  const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
   expect(restarted.propose({ put: put('a') })).toEqual(new KvError('noSpace'));
   expect(restarted.do({ range: get('a', bytes('\0').toString()) }).revision).toBe(1);
 });

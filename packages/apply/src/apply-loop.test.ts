@@ -21,7 +21,7 @@ import {
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readConsistentIndex } from './consistent-index.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, op, put, txn } from './testing/requests.ts';
 
 const request = (fields: Partial<InternalRaftRequest>, header: Partial<RequestHeader> = {}): Buffer =>
@@ -119,7 +119,7 @@ const later: Record<string, { readonly type?: number; readonly data: Buffer; rea
 
 describe('an entry from a newer version stops the member before it is applied', () => {
   test.each(Object.keys(later))('%s', async (name) => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     machine.do({ put: put('before') });
     machine.backend.commit();
     const { type, data, said } = later[name]!;
@@ -129,7 +129,7 @@ describe('an entry from a newer version stops the member before it is applied', 
     expect(machine.loop.appliedIndex).toBe(1);
     expect(() => machine.backend.commit()).toThrow(FatalError);
 
-    const restarted = await Machine.open({ backend: machine.backend.afterCrash() });
+    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
     const text = `written by a later version: ${said}; install a version that knows it`;
     expect(() => restarted.loop.apply([unknown])).toThrow(text);
     expect(restarted.loop.appliedIndex).toBe(1);
@@ -138,7 +138,7 @@ describe('an entry from a newer version stops the member before it is applied', 
 
 describe('every entry kind advances the consistent index by exactly one', () => {
   test.each(Object.keys(kinds))('%s', async (name) => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     machine.do({ put: put('before') });
     const { type, data } = kinds[name]!;
     machine.loop.apply([entry(2, data, type, 5)]);
@@ -149,7 +149,7 @@ describe('every entry kind advances the consistent index by exactly one', () => 
   test('advances the consistent index by exactly one per entry, in any order', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(fc.constantFrom(...Object.values(kinds))), async (log) => {
-        const machine = await Machine.open();
+        const machine = await TestStateMachine.open();
         machine.loop.apply(log.map(({ type, data }, i) => entry(i + 1, data, type)));
         expect(machine.loop.appliedIndex).toBe(log.length);
         expect(readConsistentIndex(machine.backend).index).toBe(log.length);
@@ -160,7 +160,7 @@ describe('every entry kind advances the consistent index by exactly one', () => 
 
 describe('order', () => {
   test('skips entries that are already applied', async () => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     const log = ['a', 'b', 'c'].map((key, i) => entry(i + 1, request({ put: put(key) })));
     machine.loop.apply(log.slice(0, 2));
     machine.loop.apply(log);
@@ -170,12 +170,12 @@ describe('order', () => {
   });
 
   test('a gap is an error', async () => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     expect(() => machine.loop.apply([entry(2, request({ put: put('a') }))])).toThrow(FatalError);
   });
 
   test('a decreasing term is an error', async () => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     machine.loop.apply([entry(1, Buffer.alloc(0), ENTRY_NORMAL, 4)]);
     expect(() => machine.loop.apply([entry(2, Buffer.alloc(0), ENTRY_NORMAL, 3)])).toThrow(FatalError);
   });
@@ -183,7 +183,7 @@ describe('order', () => {
 
 describe('answers', () => {
   test('responds only to local proposals, by request id, in order and with the local header', async () => {
-    const machine = await Machine.open({ memberId: 1n });
+    const machine = await TestStateMachine.open({ memberId: 1n });
     machine.loop.apply([
       entry(1, request({ put: put('a') }, { id: 11, proposer: 2n })),
       entry(2, request({ put: put('a') }, { id: 12, proposer: 1n })),
@@ -203,7 +203,7 @@ describe('answers', () => {
   });
 
   test('an entry is fully staged before its caller gets the response', async () => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     const set = machine.results.set.bind(machine.results);
     machine.results.set = (id, result) => {
       machine.backend.commit();
@@ -215,12 +215,12 @@ describe('answers', () => {
 });
 
 describe('configuration changes', () => {
-  const open = async (): Promise<Machine> => {
-    const machine = await Machine.open();
+  const open = async (): Promise<TestStateMachine> => {
+    const machine = await TestStateMachine.open();
     for (const id of [1n, 2n]) change(machine, CONF_CHANGE_ADD_NODE, id, { peerUrls: [`http://m${id}`] });
     return machine;
   };
-  const change = (machine: Machine, type: number, id: bigint, record: Partial<MemberRecord> = {}): void =>
+  const change = (machine: TestStateMachine, type: number, id: bigint, record: Partial<MemberRecord> = {}): void =>
     void machine.loop.apply([machine.nextEntry(confChange(type, id, record), ENTRY_CONF_CHANGE)]);
 
   test('update the member list, then Raft, and store the configuration with the index', async () => {
@@ -233,7 +233,7 @@ describe('configuration changes', () => {
   });
 
   test('return their result to the proposer once per application', async () => {
-    const machine = await Machine.open({ memberId: 1n });
+    const machine = await TestStateMachine.open({ memberId: 1n });
     const added = (index: number, id: bigint, change: { requestId: number; proposer: bigint }): Entry => {
       const record = MemberRecord.create({ id, proposer: change.proposer, peerUrls: [`http://m${id}`] });
       const context = MemberRecord.encode(record);
@@ -320,7 +320,7 @@ describe('configuration changes', () => {
 describe('an unexpected error is fatal and commits nothing of the entry', () => {
   const putEntry = entry(2, request({ txn: txn(op.put('a'), op.put('b')) }, { id: 5, proposer: 1n }));
 
-  test.each<[string, (machine: Machine) => void]>([
+  test.each<[string, (machine: TestStateMachine) => void]>([
     ['an error before the first write', (machine) => breakOnce(machine, 'read', new TypeError('boom'))],
     ['an error in the middle of a transaction', (machine) => breakWrite(machine, 2, new TypeError('boom'))],
     ['a KvError in the middle of a transaction', (machine) => breakWrite(machine, 2, new KvError('compacted'))],
@@ -329,7 +329,7 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
       (machine) => breakOnce(machine, 'read', new CorruptionError('backend', 'bad row', {})),
     ],
   ])('%s', async (_name, sabotage) => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     machine.do({ put: put('a') });
     machine.backend.commit();
     const before = machine.backend.dump();
@@ -340,14 +340,14 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
     expect(() => machine.backend.commit()).toThrow(FatalError);
     expect(() => machine.loop.apply([putEntry])).toThrow(FatalError);
 
-    const restarted = await Machine.open({ backend: machine.backend.afterCrash() });
+    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
     restarted.loop.apply([putEntry]);
     expect(restarted.store.currentRevision).toBe(3);
     expect(restarted.results.get(5)).toMatchObject({ revision: 3 });
   });
 
   test('an error identifies the entry and keeps its cause', async () => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     const cause = new TypeError('boom');
     breakOnce(machine, 'read', cause);
     const torn = entry(1, request({ txn: txn(op.get('a')) }));
@@ -359,7 +359,7 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
     ['a configuration change', ENTRY_CONF_CHANGE],
     ['a V2 configuration change', ENTRY_CONF_CHANGE_V2],
   ])('reports bytes that do not decode as %s as corruption', async (_name, type) => {
-    const machine = await Machine.open();
+    const machine = await TestStateMachine.open();
     expect(() => machine.loop.apply([entry(1, Buffer.from([0xff, 0xff]), type)])).toThrow(CorruptionError);
     expect(machine.backend.dump()).toBe('');
   });
@@ -369,7 +369,7 @@ test.each([
   ['in its term', 5, undefined],
   ['but not in a later one', 6, new KvError('leaderChanged')],
 ])('a request tied to a leader term is valid %s', async (_name, term, rejection) => {
-  const machine = await Machine.open({ leases: [7n] });
+  const machine = await TestStateMachine.open({ leases: [7n] });
   const data = request({ leaseRevoke: { id: 7n } }, { id: 77, proposer: 1n, leaderTerm: 5 });
   machine.loop.apply([entry(1, data, ENTRY_NORMAL, term)]);
   if (rejection === undefined) expect(machine.results.get(77)).not.toBeInstanceOf(KvError);
@@ -380,7 +380,7 @@ test.each([
 
 test('crash points are hit in order between the steps', async () => {
   const hits: CrashPointName[] = [];
-  const machine = await Machine.open({ crash: { hit: (name) => hits.push(name) } });
+  const machine = await TestStateMachine.open({ crash: { hit: (name) => hits.push(name) } });
   const own = request({ put: put('a') }, { id: 1, proposer: 1n });
   machine.loop.apply([entry(1, own), entry(2, Buffer.alloc(0))]);
   const start = ['applyBeforeEntry', 'applyAfterDataBeforeIndex', 'applyAfterEntry'];
@@ -388,7 +388,7 @@ test('crash points are hit in order between the steps', async () => {
 });
 
 test('a simulated crash propagates unchanged', async () => {
-  const machine = await Machine.open({
+  const machine = await TestStateMachine.open({
     crash: {
       hit: (name) => {
         if (name === 'applyAfterDataBeforeIndex') throw new SimulatedCrash(name);
@@ -399,7 +399,7 @@ test('a simulated crash propagates unchanged', async () => {
 });
 
 /** Makes the next call to a store method throw. */
-function breakOnce(machine: Machine, method: 'read', error: Error): void {
+function breakOnce(machine: TestStateMachine, method: 'read', error: Error): void {
   const { store } = machine;
   const original = store[method].bind(store);
   store[method] = () => {
@@ -409,7 +409,7 @@ function breakOnce(machine: Machine, method: 'read', error: Error): void {
 }
 
 /** Makes the `count`th put of the next write transaction throw. */
-function breakWrite(machine: Machine, count: number, error: Error): void {
+function breakWrite(machine: TestStateMachine, count: number, error: Error): void {
   const { store } = machine;
   const write = store.write.bind(store);
   store.write = () => {

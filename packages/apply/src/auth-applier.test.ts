@@ -14,11 +14,11 @@ import {
   TxnRequest,
 } from '@quorate/proto';
 import { beforeEach, expect, test } from 'vitest';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
-let machine: Machine;
+let machine: TestStateMachine;
 beforeEach(async () => {
-  machine = await Machine.open({ leases: [7n], keysOf: () => ['z'] });
+  machine = await TestStateMachine.open({ leases: [7n], keysOf: () => ['z'] });
 });
 
 const key = Buffer.from('a');

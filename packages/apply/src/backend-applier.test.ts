@@ -17,12 +17,12 @@ import {
 } from '@quorate/proto';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, op, put, txn } from './testing/requests.ts';
 
-let machine: Machine;
+let machine: TestStateMachine;
 beforeEach(async () => {
-  machine = await Machine.open({ leases: knownLeases });
+  machine = await TestStateMachine.open({ leases: knownLeases });
 });
 
 const header = (revision: number): unknown => ({ clusterId: 1n, memberId: 2n, raftTerm: 3, revision });
@@ -51,7 +51,7 @@ const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftReques
 test.each(Object.entries(examples))('applies %s unless an alarm forbids it', async (kind, example) => {
   const [request, ...rejections] = example;
   const outcomeUnder = async (alarm: number): Promise<string> => {
-    const machine = await Machine.open({ leases: knownLeases });
+    const machine = await TestStateMachine.open({ leases: knownLeases });
     const member = MemberRecord.create({ id: 1n, peerUrls: ['http://m'] });
     machine.members.apply({ kind: 'add', member, learnersMax: 0 });
     if (alarm !== AlarmType.NONE) machine.alarms.activate(5n, alarm);
@@ -165,7 +165,7 @@ describe('alarms', () => {
 });
 
 test('revoking a lease deletes its keys in one revision and in byte order, regardless of attach order', async () => {
-  machine = await Machine.open({ leases: [7n], leaseKeys: ['b', 'c', 'a'] });
+  machine = await TestStateMachine.open({ leases: [7n], leaseKeys: ['b', 'c', 'a'] });
   for (const key of ['a', 'b', 'c']) machine.do({ put: put(key, '1') });
   machine.do({ leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) });
   const { changes } = machine.store.changesFrom(5, { rowsMax: 10, sizeBytes: 1_000 });

@@ -9,11 +9,11 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
-import { Machine, type MachineOptions } from './testing/machine.ts';
+import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 import { TestBackend } from './testing/test-backend.ts';
 
-function open<Behind extends Backend = TestBackend>(options: MachineOptions<Behind>): Promise<Machine<Behind>> {
-  return Machine.open({ leases: knownLeases, ...options });
+function open<Behind extends Backend = TestBackend>(options: TestStateMachineOptions<Behind>): Promise<TestStateMachine<Behind>> {
+  return TestStateMachine.open({ leases: knownLeases, ...options });
 }
 
 /** Returns the state after each prefix of the log, starting with the empty one. */

@@ -19,15 +19,15 @@ import {
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { ApplyResult } from './response.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, op, put, txn } from './testing/requests.ts';
 import { sessionBytes, slotBytes } from './write-sessions.ts';
 
 type Request = Partial<InternalRaftRequest>;
 
-let machine: Machine;
+let machine: TestStateMachine;
 beforeEach(async () => {
-  machine = await Machine.open({ leases: [7n] });
+  machine = await TestStateMachine.open({ leases: [7n] });
 });
 
 /** Opens a session, and returns the ID of its first write. */
@@ -44,7 +44,7 @@ const send = (requestId: RequestId, request: Request): string => codeOf(machine.
 
 async function restart(): Promise<void> {
   machine.backend.commit();
-  machine = await Machine.open({ backend: machine.backend.afterCrash(), leases: [7n] });
+  machine = await TestStateMachine.open({ backend: machine.backend.afterCrash(), leases: [7n] });
 }
 
 function putIfAbsent(key: string): Request {
@@ -79,7 +79,7 @@ describe.for([
 });
 
 test('a member without the caller stores the result of a write that takes several steps', async () => {
-  machine = await Machine.open({ slice: { ms: 0, keys: 1 } });
+  machine = await TestStateMachine.open({ slice: { ms: 0, keys: 1 } });
   for (const key of 'abc') machine.do({ put: put(key) });
   const requestId = open();
   const request = { deleteRange: del('a', 'z', { prevKv: true }), requestId };
@@ -95,7 +95,7 @@ test('a crash loses a write together with its record', async () => {
   const id = open();
   machine.backend.commit();
   send(id, { put: put('a') });
-  machine = await Machine.open({ backend: machine.backend.afterCrash() });
+  machine = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
   expect([send(retryOf(id), { put: put('a') }), machine.store.currentRevision]).toEqual(['ok', 2]);
 });
 
@@ -199,7 +199,7 @@ describe('limits', () => {
       steps: readonly (typeof step extends fc.Arbitrary<infer T> ? T : never)[],
       restarts: boolean,
     ) => {
-      machine = await Machine.open();
+      machine = await TestStateMachine.open();
       const ids = new Map<number, RequestId>();
       const applied = new Set<string>();
       for (const [attempt, { client, slot, sequence, ...rest }] of steps.entries()) {

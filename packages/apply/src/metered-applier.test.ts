@@ -3,7 +3,7 @@ import { InternalRaftRequest, KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import type { Applier } from './applier.ts';
 import { MeteredApplier } from './metered-applier.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, put } from './testing/requests.ts';
 
 test('records durations by operation and success, creating series lazily', async () => {
@@ -17,7 +17,7 @@ test('records durations by operation and success, creating series lazily', async
       return { observe: () => observed.push(series) };
     },
   };
-  const machine = await Machine.open({ meter });
+  const machine = await TestStateMachine.open({ meter });
   expect(made).toEqual([]);
   machine.do({ put: put('a') });
   machine.do({ put: put('b') });

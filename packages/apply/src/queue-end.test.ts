@@ -1,7 +1,7 @@
 import type { RangeRequest } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
 import { rangeParts } from './range.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, put } from './testing/requests.ts';
 
 const [create, ascend, descend] = [2, 1, 2];
@@ -13,7 +13,7 @@ test.each<Partial<RangeRequest>>([
   { sortOrder: descend, limit: 2, maxCreateRevision: 4 },
   { sortOrder: descend, limit: 1, maxCreateRevision: -1 },
 ])('reads the end of a long queue without a scan, with the result of one: %o', async (options) => {
-  const machine = await Machine.open();
+  const machine = await TestStateMachine.open();
   const request = get('q/', 'q0', { sortTarget: create, ...options });
   for (let i = 50; i > 0; i--) machine.do({ put: put(`q/${i}`, 'owner') });
   rangeParts(machine.store.read(), request);

@@ -1,14 +1,14 @@
 import { KvError, type RangeParts, type RangeRequest, readKeyValueKey, readKeyValueValue } from '@quorate/proto';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { RangeScan, rangeParts } from './range.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, put } from './testing/requests.ts';
 
-let machine: Machine;
+let machine: TestStateMachine;
 
 /** Keys a to e. Revisions: a 2 and 7, b 3, c 4, d 5, e 6. Values sort in reverse key order. */
 beforeAll(async () => {
-  machine = await Machine.open();
+  machine = await TestStateMachine.open();
   for (const [key, value] of ['a9', 'b8', 'c7', 'd6', 'e5', 'a1'].map((pair) => [...pair])) {
     machine.do({ put: put(key!, value!) });
   }
@@ -101,7 +101,7 @@ test('an end at or below the key is an empty range, but the revision is still va
 });
 
 test('rejects revisions below the compact revision, but not that revision or negative ones', async () => {
-  const compacted = await Machine.open();
+  const compacted = await TestStateMachine.open();
   for (const value of ['1', '2', '3']) compacted.do({ put: put('a', value) });
   compacted.do({ compaction: { revision: 3, physical: false } });
   const view = compacted.store.read();
@@ -137,7 +137,7 @@ describe('scanning one row per step gives the same response for any order and li
 });
 
 test('a scan overtaken by a compaction fails with compacted', async () => {
-  const other = await Machine.open();
+  const other = await TestStateMachine.open();
   for (const key of ['a', 'b', 'c']) other.do({ put: put(key) });
   const scan = new RangeScan(other.store.read(), get('a', 'z'));
   expect(scan.step({ sizeBytesMax: 1 })).toBe(false);
@@ -147,7 +147,7 @@ test('a scan overtaken by a compaction fails with compacted', async () => {
 });
 
 test('each step visits a bounded number of live or deleted keys, and the steps add up to the full response', async () => {
-  const other = await Machine.open();
+  const other = await TestStateMachine.open();
   for (const key of ['a', 'm', 'z']) other.do({ put: put(key) });
   const revision = other.store.currentRevision;
   for (let i = 0; i < 300; i++) other.do({ put: put(`n${i}`) });
@@ -169,7 +169,7 @@ describe('paginated reads', () => {
    * Returns the total number of steps for all pages, with concurrent writes across the key space.
    */
   async function stepsFor(keyCount: number, more: Partial<RangeRequest>): Promise<number> {
-    const { store } = await Machine.open();
+    const { store } = await TestStateMachine.open();
     const write = (keys: readonly number[]): void => {
       const txn = store.write();
       for (const i of keys) txn.put(name(i), Buffer.from('value'), 0n);

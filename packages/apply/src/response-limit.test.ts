@@ -16,7 +16,7 @@ import { describe, expect, test, vi } from 'vitest';
 import { RangeScan, rangeParts } from './range.ts';
 import { RowSorter } from './row-sorter.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
-import { Machine, type MachineOptions } from './testing/machine.ts';
+import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
 
 type Request = Partial<InternalRaftRequest>;
@@ -27,21 +27,21 @@ const { CREATE, MOD, VERSION, VALUE } = RangeRequestSortTarget;
 const { DESCEND } = RangeRequestSortOrder;
 const name = (i: number): string => `k${String(i).padStart(3, '0')}`;
 
-async function filled(options: MachineOptions = {}): Promise<Machine> {
-  const machine = await Machine.open(options);
+async function filled(options: TestStateMachineOptions = {}): Promise<TestStateMachine> {
+  const machine = await TestStateMachine.open(options);
   for (let i = 0; i < keyCount; i++) machine.propose({ put: put(name(i), 'v'.repeat(valueBytes)) });
   return machine;
 }
 
 /** Returns the number of key-value rows that `action` reads. */
-function rowsReadBy({ backend }: Machine, action: () => void): number {
+function rowsReadBy({ backend }: TestStateMachine, action: () => void): number {
   const spy = vi.spyOn(backend, 'get');
   action();
   return spy.mock.calls.filter(([bucket]) => bucket === buckets.key).length;
 }
 
 /** Opens a session, and returns the ID of its first write. */
-function openSession(machine: Machine, bytesMax: number): RequestId {
+function openSession(machine: TestStateMachine, bytesMax: number): RequestId {
   machine.propose({ sessionOpen: SessionRecord.create({ secret: 42, bytesMax }) });
   return RequestId.create({ session: machine.loop.appliedIndex, secret: 42, sequence: 1 });
 }
@@ -90,7 +90,7 @@ test('members store the same results whether they build a whole response or stop
     fc.asyncProperty(requests, fc.integer({ min: 60, max: 260 }), async (history, resultBytesMax) => {
       const states: string[] = [];
       for (const options of [{}, { memberId: 2n }, { responseBytesMax: 100 }]) {
-        const machine = await Machine.open({ ...options, leases: knownLeases });
+        const machine = await TestStateMachine.open({ ...options, leases: knownLeases });
         for (const key of ['a', 'b', 'ab']) machine.propose({ put: put(key, key.repeat(20)) });
         const id = openSession(machine, 16 * resultBytesMax);
         for (const [slot, request] of history.entries()) machine.propose({ txn: request, requestId: { ...id, slot } });

@@ -1,14 +1,14 @@
 import { Compare, CompareCompareResult, InternalRaftRequest, RangeRequestSortTarget, TxnRequest } from '@quorate/proto';
 import { beforeEach, expect, test } from 'vitest';
 import { responseSizeOf } from './response-size.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, op, put, txn } from './testing/requests.ts';
 
 const valueBytes = 10_000;
-let machine: Machine;
+let machine: TestStateMachine;
 
 beforeEach(async () => {
-  machine = await Machine.open();
+  machine = await TestStateMachine.open();
   for (let i = 0; i < 10; i++) machine.do({ put: put(`k${i}`, 'v'.repeat(valueBytes)) });
 });
 

@@ -23,14 +23,14 @@ import {
 import { RangeScan, rangeParts, rangeResponse } from './range.ts';
 import type { ApplyResult } from './response.ts';
 import { type KvRequest, knownLeases, kvRequests, rangeRequests } from './testing/arbitraries.ts';
-import { Machine, testPrefix } from './testing/machine.ts';
+import { TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
 import { Reference, Rejected } from './testing/reference.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
 type Result = { readonly rejected: string } | { header: ResponseHeader | undefined };
 
 /** Runs a request through the server's path: validation, then the log or a read view. */
-function actual(machine: Machine, { kind, request }: KvRequest): Result {
+function actual(machine: TestStateMachine, { kind, request }: KvRequest): Result {
   try {
     switch (kind) {
       case 'range':
@@ -95,7 +95,7 @@ test('matches the reference model for any history of requests', async () => {
   const histories = fc.array(kvRequests, { minLength: 5, maxLength: 30 });
   await fc.assert(
     fc.asyncProperty(histories, fc.boolean(), async (history, compactAtOnce) => {
-      const machine = await Machine.open({ leases: knownLeases });
+      const machine = await TestStateMachine.open({ leases: knownLeases });
       const reference = new Reference(knownLeases);
       for (const item of history) {
         expect(withoutMember(actual(machine, item))).toEqual(expected(reference, item));
@@ -118,7 +118,7 @@ test('an incremental range scan matches a one-step read despite concurrent write
       rangeRequests,
       fc.integer({ min: 1, max: 60 }),
       async (history, request, sliceBytes) => {
-        const machine = await Machine.open({ leases: knownLeases });
+        const machine = await TestStateMachine.open({ leases: knownLeases });
         for (const item of history) if (item.kind !== 'compact') actual(machine, item);
         const view = machine.store.read();
         const whole = outcomeOf(() => rangeParts(view, request));

@@ -4,15 +4,15 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, op, put, txn } from './testing/requests.ts';
 
 /** Two keys per step and one step per slice. */
 const slice = { ms: 0, keys: 2 };
 const keys = Array.from({ length: 12 }, (_, i) => `k${String(i).padStart(2, '0')}`);
 
-async function filled(): Promise<Machine> {
-  const machine = await Machine.open({ slice });
+async function filled(): Promise<TestStateMachine> {
+  const machine = await TestStateMachine.open({ slice });
   for (const key of keys) machine.do({ put: put(key, key) });
   machine.backend.commit();
   return machine;
@@ -46,14 +46,14 @@ test.each([
     expect(machine.loop.isWithinEntry).toBe(true);
     expect(machine.describe()).toBe(before);
     machine.backend.commit();
-    const restarted = await Machine.open({ backend: machine.backend.afterCrash() });
+    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
     expect(restarted.describe()).toBe(before);
   }
   expect(slices).toBeGreaterThan(8);
   expect(machine.loop).toMatchObject({ appliedIndex: 14, isWithinEntry: false });
   expect([...machine.results.keys()].slice(-2)).toEqual([50, 51]);
 
-  const atOnce = await Machine.open({ backend: machine.backend.afterCrash() });
+  const atOnce = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
   atOnce.loop.apply(entries);
   expect(machine.describe()).toBe(atOnce.describe());
   expect(machine.backend.dump()).toBe(atOnce.backend.dump());
@@ -84,8 +84,8 @@ test('the store may be compacted between slices', async () => {
 test('incremental and one-step apply produce the same state and responses for any log', async () => {
   await fc.assert(
     fc.asyncProperty(logs(20), fc.integer({ min: 1, max: 3 }), async (log, keysMax) => {
-      const atOnce = await Machine.open({ leases: knownLeases });
-      const sliced = await Machine.open({ leases: knownLeases, slice: { ms: 0, keys: keysMax } });
+      const atOnce = await TestStateMachine.open({ leases: knownLeases });
+      const sliced = await TestStateMachine.open({ leases: knownLeases, slice: { ms: 0, keys: keysMax } });
       atOnce.loop.apply(log);
       while (!sliced.loop.apply(log));
       expect(sliced.backend.dump()).toBe(atOnce.backend.dump());
@@ -96,7 +96,7 @@ test('incremental and one-step apply produce the same state and responses for an
 });
 
 test('a call stops between entries once it has staged many bytes, and the next one continues', async () => {
-  const machine = await Machine.open();
+  const machine = await TestStateMachine.open();
   const value = 'v'.repeat(3 * 1024 * 1024);
   const entries = [1, 2, 3, 4].map((index) => entry(index, index, { put: put('k', value) }));
   const call = () => [machine.loop.apply(entries), machine.loop.appliedIndex, machine.store.currentRevision];

@@ -16,15 +16,15 @@ import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { BackendApplier } from './backend-applier.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
-import { Machine, TestLeases, testPrefix } from './testing/machine.ts';
+import { TestStateMachine, TestLeases, testPrefix } from './testing/test-state-machine.ts';
 import { bytes, nestedTxn, op, put, txn } from './testing/requests.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
-let machine: Machine;
+let machine: TestStateMachine;
 
 /** Key a at revision 2 and 3 (version 2, value 2), b at 4 with lease 7. */
 beforeEach(async () => {
-  machine = await Machine.open({ leases: knownLeases });
+  machine = await TestStateMachine.open({ leases: knownLeases });
   machine.do({ put: put('a', '1') });
   machine.do({ put: put('a', '2') });
   machine.do({ put: put('b', 'x', { lease: 7n }) });
@@ -225,7 +225,7 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
       const outcomes: string[][] = [];
       const states: string[] = [];
       for (const responseBytesMax of [Number.POSITIVE_INFINITY, 0]) {
-        const one = await Machine.open({ leases: knownLeases });
+        const one = await TestStateMachine.open({ leases: knownLeases });
         for (const key of ['a', 'b', 'ab']) one.do({ put: put(key, key) });
         if (compactTo > 0) one.do({ compaction: { revision: compactTo, physical: false } });
         const applier = new BackendApplier({ ...one, leases: new TestLeases(knownLeases) });

@@ -1,6 +1,6 @@
 import { InternalRaftRequest } from '@quorate/proto';
 import { beforeAll, expect, test } from 'vitest';
-import { Machine } from './testing/machine.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, op, put, txn } from './testing/requests.ts';
 import { type LeaseKeys, type WriteCost, writeCostOf } from './write-cost.ts';
 
@@ -9,10 +9,10 @@ const leases: LeaseKeys = {
   leaseOf: (key) => (key === 'attached' ? 1n : 0n),
   totalsOf: (lease) => (lease === 1n ? { keyCount: 10_000, keyBytes: 400_000 } : { keyCount: 0, keyBytes: 0 }),
 };
-let machine: Machine;
+let machine: TestStateMachine;
 
 beforeAll(async () => {
-  machine = await Machine.open();
+  machine = await TestStateMachine.open();
   for (const [prefix, length] of Object.entries({ a: 4, b: 200, c: 1_000 }))
     for (let i = 0; i < 100; i++) machine.do({ put: put(`${prefix}${i}`.padEnd(length, '.')) });
   machine.do({ put: put('value', 'v'.repeat(10_000)) });

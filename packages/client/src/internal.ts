@@ -7,7 +7,7 @@ export { isRead, reachMaxMs } from './calls/call-retry.ts';
 export type { BidiCall, Caller } from './calls/caller.ts';
 export { callerAccess } from './calls/caller-access.ts';
 export { Calls, embeddedEndpoint } from './calls/calls.ts';
-export { Turns, turnMsMax } from './calls/conflict-turns.ts';
+export { ConflictQueues, turnMsMax } from './calls/conflict-queues.ts';
 export { hotRunMs } from './calls/starvation-guard.ts';
 export { stubsOf } from './calls/stubs.ts';
 export { checkTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';

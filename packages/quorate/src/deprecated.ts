@@ -34,7 +34,7 @@ export {
   /** @deprecated Internal to the client. */ stubsOf,
   /** @deprecated Internal to the client. */ systemClock,
   /** @deprecated Internal to the client. */ systemRandom,
-  /** @deprecated Internal to the client. */ Turns,
+  /** @deprecated Internal to the client. */ ConflictQueues as Turns,
   /** @deprecated Internal to the client. */ toBuffer,
   /** @deprecated Internal to the client. */ Watches,
   /** @deprecated Internal to the client. */ Watches as WatchHub,

@@ -51,7 +51,7 @@ const roundingMs = 1e-3;
 const updatesByDb = new WeakMap<ValueSpace, ValueUpdates<unknown>>();
 
 /** Aborts an update, so that a rejected call writes nothing. */
-class Refusal extends Error {
+class LimitExceeded extends Error {
   readonly fullAtMs: number;
 
   constructor(fullAtMs: number) {
@@ -112,14 +112,14 @@ export class RateLimiter {
       const fullAtMs = this.#corrected(before);
       limit = this.#limitOf(fullAtMs, points);
       if (limit.isAllowed) return Math.max(fullAtMs, this.#db.clock.wallMs()) + this.#timeOf(points);
-      if (fullAtMs === before) throw new Refusal(before);
+      if (fullAtMs === before) throw new LimitExceeded(before);
       return fullAtMs;
     };
     try {
       await this.#update(stored, take, limits);
       this.#refused.delete(stored);
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
+      if (!(error instanceof LimitExceeded)) throw error;
       this.#remember(stored, error.fullAtMs);
     }
     return limit!;

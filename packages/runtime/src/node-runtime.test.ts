@@ -79,7 +79,7 @@ test('defragmentation, snapshot installation and unlocking leave a replaced data
   await expect(backends.open('db.next')).rejects.toThrow(reason);
   await expect(backends.replace('db.next', 'db')).rejects.toThrow(reason);
   await expect(backends.remove('db.next')).rejects.toThrow(reason);
-  runtime.pastRevisions!.keep('other');
+  runtime.pastRevisions!.save('other');
   await release();
   expect(contents()).toEqual(before);
 });

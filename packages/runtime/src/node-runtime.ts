@@ -6,7 +6,7 @@ import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
 import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import {
   type MemberMemory,
-  type NoteKeeper,
+  type PersistentText,
   type PeerTransport,
   type Runtime,
   type StartError,
@@ -90,7 +90,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
 }
 
 /** Persists the mapping from times to revisions across restarts, in the `revisions` file. */
-function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'>): NoteKeeper {
+function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'>): PersistentText {
   const fileName = 'revisions';
   return {
     load: () => {
@@ -101,7 +101,7 @@ function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'
         return undefined;
       }
     },
-    keep: (text) => {
+    save: (text) => {
       try {
         dataDir.useSync((root) => {
           const path = join(root, fileName);

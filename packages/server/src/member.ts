@@ -317,7 +317,7 @@ export class Member implements MemberServices {
     this.#corruptionMonitor = new CorruptionMonitor(layers);
     this.#past = new PastRevisions(meter, runtime.pastRevisions);
     consensus.onTick(() => {
-      if (live.isServing) this.#past.note(clock.wallMs(), live.state.store.currentRevision);
+      if (live.isServing) this.#past.sample(clock.wallMs(), live.state.store.currentRevision);
     });
   }
 
@@ -338,7 +338,7 @@ export class Member implements MemberServices {
 
   /** Samples of the current revision over time, oldest first. */
   get pastRevisions(): readonly RevisionSample[] {
-    return this.#past.notes;
+    return this.#past.samples;
   }
 
   /** The state machine. Throws KvError unless {@link isServing}. */

@@ -53,11 +53,11 @@ export interface ListThreads {
   close(): Promise<void>;
 }
 
-/** Persists a small piece of text across restarts. */
-export interface NoteKeeper {
+/** A small piece of text that survives restarts. */
+export interface PersistentText {
   /** Returns the last saved text, or undefined if there is none. */
   load(): string | undefined;
-  keep(text: string): void;
+  save(text: string): void;
 }
 
 /** Advice for a full store, phrased for the application that runs the member. */
@@ -114,7 +114,7 @@ export interface Runtime {
   /** Writes one newline-terminated audit log line. If undefined, audit logging is disabled. */
   readonly writeAudit?: ((line: string) => void) | undefined;
   /** Persists the timestamps of past revisions. Default: they are lost on restart. */
-  readonly pastRevisions?: NoteKeeper;
+  readonly pastRevisions?: PersistentText;
   /** Logger and advice for low-space warnings. Default: {@link logger} and advice for kvd. */
   readonly spaceNotices?: { readonly logger: Logger; readonly advice: SpaceAdvice };
   /**

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { StandbyAdmin } from './admin.ts';
 import { StandbyMember } from './member.ts';
 import type { StandbyMemberOptions } from './member-options.ts';
-import { aborted } from './testing/machine.ts';
+import { aborted } from './testing/simulated-host.ts';
 import { World } from './testing/world.ts';
 
 /** Starts members on one client, with programs that stop when asked. */

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { StandbyAdmin } from './admin.ts';
 import { StandbyFleet } from './fleet.ts';
 import { StandbyMember } from './member.ts';
-import { aborted } from './testing/machine.ts';
+import { aborted } from './testing/simulated-host.ts';
 import { World } from './testing/world.ts';
 
 /** Groups with one member per host, whose programs take a second to start and to stop. */

@@ -3,7 +3,7 @@ import { StandbyAdmin } from './admin.ts';
 import { StandbyFleet, type StandbyMove } from './fleet.ts';
 import { StandbyMember } from './member.ts';
 import type { StandbyMemberOptions } from './member-options.ts';
-import { aborted } from './testing/machine.ts';
+import { aborted } from './testing/simulated-host.ts';
 import { World } from './testing/world.ts';
 
 /** Starts members by group, with programs that stop when asked. The first member becomes active. */

@@ -70,7 +70,7 @@ export class StandbyFleet {
     const { onMove, ...limits } = parseOptions('a call', options, callNames, undefined, { onMove: true });
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
-      const isActive = ({ view }: GroupNow): boolean => view.slotHeldBy(machine) !== undefined;
+      const isActive = ({ view }: CurrentGroup): boolean => view.slotHeldBy(machine) !== undefined;
       const active = targetsFirst(own.filter(isActive));
       const moves: StandbyMove[] = [];
       for (const group of [...own.filter((one) => !isActive(one)), ...active]) {
@@ -92,7 +92,7 @@ export class StandbyFleet {
     return drained.map(({ keys: { group } }) => moveOf(group, machine, 'resumed'));
   }
 
-  async #groupsOf(machine: string, limits: Limits): Promise<GroupNow[]> {
+  async #groupsOf(machine: string, limits: Limits): Promise<CurrentGroup[]> {
     const all = await this.#read(limits);
     const own = all.filter(({ view }) => view.has(machine));
     if (own.length > 0) return own;
@@ -102,9 +102,9 @@ export class StandbyFleet {
     );
   }
 
-  async #read(limits: Limits): Promise<GroupNow[]> {
+  async #read(limits: Limits): Promise<CurrentGroup[]> {
     const groups = await this.groups(limits);
-    const found: GroupNow[] = [];
+    const found: CurrentGroup[] = [];
     // Sequential reads keep a thousand groups from overloading the cluster.
     for (const group of groups) {
       const keys = new GroupKeys(group);
@@ -115,7 +115,7 @@ export class StandbyFleet {
   }
 }
 
-interface GroupNow {
+interface CurrentGroup {
   readonly keys: GroupKeys;
   readonly access: GroupAccess;
   readonly view: GroupView;
@@ -124,10 +124,10 @@ interface GroupNow {
 /**
  * Sorts each group before those that are colocated with it, because they follow it when it moves.
  */
-function targetsFirst(groups: readonly GroupNow[]): GroupNow[] {
-  const seen = new Set<GroupNow>();
-  const ordered: GroupNow[] = [];
-  const add = (group: GroupNow): void => {
+function targetsFirst(groups: readonly CurrentGroup[]): CurrentGroup[] {
+  const seen = new Set<CurrentGroup>();
+  const ordered: CurrentGroup[] = [];
+  const add = (group: CurrentGroup): void => {
     if (seen.has(group)) return;
     seen.add(group);
     groups.filter((one) => isColocatedWith(group, one)).forEach(add);
@@ -137,20 +137,20 @@ function targetsFirst(groups: readonly GroupNow[]): GroupNow[] {
   return ordered;
 }
 
-function isColocatedWith({ view }: GroupNow, { keys }: GroupNow): boolean {
+function isColocatedWith({ view }: CurrentGroup, { keys }: CurrentGroup): boolean {
   return view.settings?.colocation.includes(keys.group) === true;
 }
 
 /** Explains why colocation keeps a group on the host; undefined if the group can move. */
 function colocationObstacle(
-  group: GroupNow,
+  group: CurrentGroup,
   {
     active,
     moves,
     machine,
-  }: { readonly active: readonly GroupNow[]; readonly moves: readonly StandbyMove[]; readonly machine: string },
+  }: { readonly active: readonly CurrentGroup[]; readonly moves: readonly StandbyMove[]; readonly machine: string },
 ): string | undefined {
-  const stays = ({ keys }: GroupNow): boolean =>
+  const stays = ({ keys }: CurrentGroup): boolean =>
     moves.some((move) => move.group === keys.group && move.outcome === 'stays');
   const leader = active.find((one) => isColocatedWith(group, one) && stays(one));
   if (leader !== undefined) return `it is colocated with ${leader.keys.group}`;
@@ -164,7 +164,7 @@ function colocationObstacle(
 }
 
 async function drainGroup(
-  { access, view: before }: GroupNow,
+  { access, view: before }: CurrentGroup,
   {
     machine,
     obstacle,

@@ -7,28 +7,28 @@ import { StandbyStop } from './held-role.ts';
 import { StandbyMember } from './member.ts';
 import type { StandbyMemberOptions } from './member-options.ts';
 import { RoleLostError } from './state-writer.ts';
-import { aborted, Machine } from './testing/machine.ts';
+import { aborted, SimulatedHost } from './testing/simulated-host.ts';
 import { World } from './testing/world.ts';
 
 async function setup(count: number, options: readonly Partial<StandbyMemberOptions>[] = []) {
   const world = new World();
-  const machines: Machine[] = [];
+  const hosts: SimulatedHost[] = [];
   for (const name of ['a', 'b', 'c'].slice(0, count)) {
-    machines.push(new Machine(world, name, options[machines.length]));
+    hosts.push(new SimulatedHost(world, name, options[hosts.length]));
     await world.clock.run(200);
   }
-  const active = (): string => machines.flatMap(({ name, role }) => (role === undefined ? [] : [name])).join();
+  const active = (): string => hosts.flatMap(({ name, role }) => (role === undefined ? [] : [name])).join();
   const admin = new StandbyAdmin(world.line().client, 'g');
-  return { world, clock: world.clock, machines, active, admin };
+  return { world, clock: world.clock, hosts, active, admin };
 }
 
 describe('StandbyGroup', () => {
   test('fails over only after a partitioned host has stopped its program', async () => {
-    const { clock, machines, active } = await setup(3);
+    const { clock, hosts, active } = await setup(3);
     expect(active()).toBe('a');
     await clock.run(60_000);
     expect(active()).toBe('a');
-    const [a, b] = machines as [Machine, Machine];
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     const first = a.role!;
     a.line.cut();
     const cutMs = clock.nowMs();
@@ -46,8 +46,8 @@ describe('StandbyGroup', () => {
   });
 
   test('rejects writes with a stale token, and passes the saved state to the successor', async () => {
-    const { world, clock, machines } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     const old = a.role!;
     expect(old.state).toBeUndefined();
     await old.saveState('page 7');
@@ -65,8 +65,8 @@ describe('StandbyGroup', () => {
   });
 
   test('fails over immediately when the program throws, and reports the error', async () => {
-    const { world, clock, machines, active, admin } = await setup(2);
-    const [a] = machines as [Machine];
+    const { world, clock, hosts, active, admin } = await setup(2);
+    const [a] = hosts as [SimulatedHost];
     a.failure.reject(new Error('no disk'));
     await clock.run(100);
     expect(active()).toBe('b');
@@ -82,8 +82,8 @@ describe('StandbyGroup', () => {
   });
 
   test('resolves to the result of the program, or rejects after an abort once it has stopped', async () => {
-    const { world, clock, machines, active, admin } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, active, admin } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     b.work = () => Promise.resolve();
     a.stop.abort(new Error('shut down'));
     await clock.run(100);
@@ -98,8 +98,8 @@ describe('StandbyGroup', () => {
 
 describe('StandbyMember', () => {
   test('keeps its role when the failover delay changes, and fails over after the new delay', async () => {
-    const { world, clock, machines, active, admin } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, active, admin } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     const { token } = a.role!;
     await world.during(admin.set({ failoverDelay: 3 }));
     await clock.run(60_000);
@@ -116,8 +116,8 @@ describe('StandbyMember', () => {
   });
 
   test('keeps its role when the failover delay drops below its time to stop', async () => {
-    const { world, clock, machines, admin } = await setup(2);
-    const role = machines[0]!.role!;
+    const { world, clock, hosts, admin } = await setup(2);
+    const role = hosts[0]!.role!;
     await world.during(admin.set({ failoverDelay: 2 }));
     await clock.run(5_000);
     expect(role.signal.aborted).toBe(false);
@@ -127,8 +127,8 @@ describe('StandbyMember', () => {
     ['its lease is about to expire', {}, 2_500],
     ['it was drained in the meantime', { drained: ['b'] }, 300],
   ])('does not start its function after a late response if %s', async (_what, settings, delayMs) => {
-    const { world, clock, machines, admin } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, admin } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     const { kv } = b.line.client;
     await world.during(admin.set({ failoverDelay: 3 }));
     await clock.run(500);
@@ -147,8 +147,8 @@ describe('StandbyMember', () => {
   });
 
   test('stops in time when it is unknown which of two leases holds its role', async () => {
-    const { world, clock, machines, active, admin } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, active, admin } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     a.line.cutAfterWrite();
     await world.during(admin.set({ failoverDelay: 2 }));
     await clock.run(a.deadlineMs + 1_000 - clock.nowMs());
@@ -159,8 +159,8 @@ describe('StandbyMember', () => {
   test.each([0, 3_000, 8_500])(
     'keeps others from starting before an earlier deadline, %i ms after the failover delay was shortened',
     async (afterMs) => {
-      const { world, clock, machines, active, admin } = await setup(2);
-      const [a, b] = machines as [Machine, Machine];
+      const { world, clock, hosts, active, admin } = await setup(2);
+      const [a, b] = hosts as [SimulatedHost, SimulatedHost];
       const promisedMs = a.deadlineMs;
       await world.during(admin.set({ failoverDelay: 2 }));
       await clock.run(afterMs);
@@ -173,20 +173,20 @@ describe('StandbyMember', () => {
   );
 
   test('keeps its lease when a shorter failover delay is reverted before it applies', async () => {
-    const { world, clock, machines, admin } = await setup(1);
+    const { world, clock, hosts, admin } = await setup(1);
     const leases = [...world.cluster.leases];
     await world.during(admin.set({ failoverDelay: 2 }));
     await world.during(admin.set({ failoverDelay: 10 }));
     await clock.run(20_000);
     expect([...world.cluster.leases]).toEqual(leases);
-    expect(machines[0]!.role!.signal.aborted).toBe(false);
+    expect(hosts[0]!.role!.signal.aborted).toBe(false);
   });
 
   test('takes over although another client has deleted its key', async () => {
-    const { world, clock, machines, active } = await setup(2);
+    const { world, clock, hosts, active } = await setup(2);
     await world.during(world.line().client.kv.delete('standby/g/members/b'));
     await clock.run(1_000);
-    machines[0]!.stop.abort();
+    hosts[0]!.stop.abort();
     await clock.run(1_000);
     expect(active()).toBe('b');
   });
@@ -222,8 +222,8 @@ describe('StandbyMember', () => {
   });
 
   test('is not affected by any of its writes being applied again later', async () => {
-    const { world, clock, machines, admin } = await setup(1, [{ reportsReady: true }]);
-    const [a] = machines as [Machine];
+    const { world, clock, hosts, admin } = await setup(1, [{ reportsReady: true }]);
+    const [a] = hosts as [SimulatedHost];
     const { kv } = world.line().client;
     const sent = vi.spyOn(a.line.client.kv, 'txn');
     // Old leases outlive a TTL change for as long as their revocation is delayed.
@@ -258,8 +258,8 @@ describe('StandbyMember', () => {
   });
 
   test('stops its program before a successor starts when its lease is revoked early', async () => {
-    const { world, clock, machines, active, admin } = await setup(3);
-    const [a, b, c] = machines as [Machine, Machine, Machine];
+    const { world, clock, hosts, active, admin } = await setup(3);
+    const [a, b, c] = hosts as [SimulatedHost, SimulatedHost, SimulatedHost];
     const endLease = async (): Promise<void> => {
       const { kvs } = await world.during(world.line().client.kv.get('standby/g/active/0'));
       world.cluster.endLease(kvs[0]!.lease);
@@ -289,8 +289,8 @@ describe('StandbyMember', () => {
     ['tells the others, who wait for its new deadline', undefined],
     ['keeps its old deadline when it cannot tell the others', 'noSpace'],
   ] as const)('a member that renews in the last second %s', async (_, rejection) => {
-    const { world, clock, machines, active } = await setup(2, [{ stopMs: 50 }]);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, active } = await setup(2, [{ stopMs: 50 }]);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     const oldMs = a.deadlineMs;
     a.line.refuse(rejection);
     world.holdRenewals(oldMs - 350);
@@ -304,11 +304,11 @@ describe('StandbyMember', () => {
   });
 
   test('waits after joining if a vacant role may still have a running holder', async () => {
-    const { world, clock, machines, active } = await setup(1);
-    const [a] = machines as [Machine];
+    const { world, clock, hosts, active } = await setup(1);
+    const [a] = hosts as [SimulatedHost];
     a.line.cut();
     world.endAllLeases();
-    const b = new Machine(world, 'b');
+    const b = new SimulatedHost(world, 'b');
     await clock.run(9_000);
     expect(active()).toBe('');
     await clock.run(2_000);
@@ -316,8 +316,8 @@ describe('StandbyMember', () => {
   });
 
   test('holds a role that it acquired even if the response was lost', async () => {
-    const { clock, machines, active } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
+    const { clock, hosts, active } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     b.line.cutAfterWrite();
     a.stop.abort();
     await clock.run(6_000);
@@ -329,8 +329,8 @@ describe('StandbyMember', () => {
   });
 
   test('retries a lost write', async () => {
-    const { world, clock, machines, active, admin } = await setup(2);
-    const [a] = machines as [Machine];
+    const { world, clock, hosts, active, admin } = await setup(2);
+    const [a] = hosts as [SimulatedHost];
     a.failure.reject(new Error('no disk'));
     await clock.run(500);
     a.line.loseWrite();
@@ -353,25 +353,25 @@ describe('StandbyMember', () => {
   });
 
   test('keeps its role through compaction, dropped connections and short outages', async () => {
-    const { world, clock, machines, active, admin } = await setup(3);
-    const { token } = machines[0]!.role!;
+    const { world, clock, hosts, active, admin } = await setup(3);
+    const { token } = hosts[0]!.role!;
     for (let i = 0; i < 5; i += 1) {
-      for (const { line } of machines) line.cut();
+      for (const { line } of hosts) line.cut();
       world.cluster.put('other', String(i));
       world.cluster.compact();
       await clock.run(1_000);
-      for (const { line } of machines) line.reconnect();
+      for (const { line } of hosts) line.reconnect();
       await clock.run(20_000);
     }
     expect(active()).toBe('a');
-    expect(machines[0]!.role!.token).toBe(token);
+    expect(hosts[0]!.role!.token).toBe(token);
     await world.during(admin.switch('c'));
     expect(active()).toBe('c');
   });
 
   test('stays active with a rejected login while its lease is renewed, and shows it in the status', async () => {
-    const { world, clock, machines, active, admin } = await setup(3);
-    const [a, b] = machines as [Machine, Machine];
+    const { world, clock, hosts, active, admin } = await setup(3);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
     a.line.refuse('authFailed');
     b.line.refuse('authFailed');
     await clock.run(200_000);
@@ -390,12 +390,12 @@ describe('StandbyMember', () => {
   });
 
   test('waits while another process holds its name', async () => {
-    const { world, clock, machines, active } = await setup(1);
-    const second = new Machine(world, 'a');
+    const { world, clock, hosts, active } = await setup(1);
+    const second = new SimulatedHost(world, 'a');
     await clock.run(5_000);
     expect(second.role).toBeUndefined();
     expect(second.problems.at(-1)).toContain('the name a is in use by another process at a:80');
-    machines[0]!.stop.abort();
+    hosts[0]!.stop.abort();
     await clock.run(100);
     expect(active()).toBe('');
     expect(second.role).toBeDefined();
@@ -403,21 +403,21 @@ describe('StandbyMember', () => {
   });
 
   test('rejoins promptly after an outage longer than its lease', async () => {
-    const { world, clock, machines, active } = await setup(2);
+    const { world, clock, hosts, active } = await setup(2);
     world.isLeaderless = true;
-    for (const { line } of machines) line.cut();
+    for (const { line } of hosts) line.cut();
     await clock.run(20_000);
     expect(active()).toBe('');
     world.isLeaderless = false;
-    for (const { line } of machines) line.reconnect();
+    for (const { line } of hosts) line.reconnect();
     await clock.run(3_000);
     expect(active()).not.toBe('');
   });
 
   test('leaves within seconds when the cluster is unresponsive', async () => {
-    const { clock, machines } = await setup(2);
-    const [a, b] = machines as [Machine, Machine];
-    for (const { line, stop } of machines) {
+    const { clock, hosts } = await setup(2);
+    const [a, b] = hosts as [SimulatedHost, SimulatedHost];
+    for (const { line, stop } of hosts) {
       line.cut();
       stop.abort(new Error('shut down'));
     }
@@ -439,8 +439,8 @@ describe('StandbyMember', () => {
   });
 
   test('stops when its client is closed', async () => {
-    const { clock, machines } = await setup(1);
-    const [a] = machines as [Machine];
+    const { clock, hosts } = await setup(1);
+    const [a] = hosts as [SimulatedHost];
     a.line.client.close();
     await clock.run(100);
     expect(await a.ended).toMatchObject({ name: 'ClosedError' });

@@ -2,7 +2,7 @@
 import type { Clock } from '@quorate/base';
 import type { KvError, MethodInfo } from '@quorate/proto';
 import type { CallOptions } from './call-options.ts';
-import type { Turns } from './conflict-turns.ts';
+import type { ConflictQueues } from './conflict-queues.ts';
 import type { SharedLeases } from './ttl-leases.ts';
 
 /** A bidirectional streaming call to one member. */
@@ -35,7 +35,7 @@ export interface Caller {
   /** The endpoints across which calls are balanced. */
   readonly endpoints: readonly string[];
   /** Conflict queues shared by all transactions of this caller. Default: one set per `Kv`. */
-  readonly turns?: Turns;
+  readonly turns?: ConflictQueues;
   /** Leases shared by keys with a TTL. Default: one set per `Lease`. */
   readonly sharedLeases?: SharedLeases;
   /** True if responses are known to have no size limit below gRPC's. Default: false. */

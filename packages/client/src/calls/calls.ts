@@ -33,7 +33,7 @@ import { type CallOptions, parseCallOptions } from './call-options.ts';
 import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, reachMaxMs } from './call-retry.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import type { ClientOptions } from './client-options.ts';
-import { Turns } from './conflict-turns.ts';
+import { ConflictQueues } from './conflict-queues.ts';
 import { EndpointPool, type Slot } from './endpoint-pool.ts';
 import { type Authenticate, anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
@@ -64,7 +64,7 @@ const memberStatus = services.maintenance.methods.status;
 /** Runs the calls of one client or embedded handle. */
 export class Calls implements Caller {
   readonly clock: Clock;
-  readonly turns: Turns = new Turns();
+  readonly turns: ConflictQueues = new ConflictQueues();
   readonly sharedLeases: SharedLeases;
   readonly acceptsLargeResponses: boolean;
   /** The only channel of an embedded handle. Undefined for a Client. */

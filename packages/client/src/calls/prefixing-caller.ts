@@ -8,12 +8,12 @@ import { withStack } from '../common/caller-stack.ts';
 import type { CallOptions } from './call-options.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import type { Scope } from './caller-access.ts';
-import { Turns } from './conflict-turns.ts';
+import { ConflictQueues } from './conflict-queues.ts';
 import { Prefix, translationOf } from './prefixing.ts';
 import { SharedLeases } from './ttl-leases.ts';
 
 export class PrefixingCaller implements Caller {
-  readonly turns: Turns;
+  readonly turns: ConflictQueues;
   readonly scope: Scope;
   readonly sharedLeases: SharedLeases;
   readonly #caller: Caller;
@@ -25,7 +25,7 @@ export class PrefixingCaller implements Caller {
     this.#caller = caller;
     this.#prefix = new Prefix(prefix);
     this.sharedLeases = caller.sharedLeases ?? new SharedLeases(caller.clock);
-    this.turns = (caller.turns ?? new Turns()).under(keyFromBytes(prefix));
+    this.turns = (caller.turns ?? new ConflictQueues()).under(keyFromBytes(prefix));
   }
 
   get clock(): Clock {

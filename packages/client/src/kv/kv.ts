@@ -11,7 +11,7 @@ import {
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
 import { type CallOptions, parseCallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
-import { Turns } from '../calls/conflict-turns.ts';
+import { ConflictQueues } from '../calls/conflict-queues.ts';
 import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, checkNumber, requestOf, toInt64 } from '../common/check-options.ts';
 import { eagerGenerator } from '../common/eager-generator.ts';
@@ -45,13 +45,13 @@ const { range, put, deleteRange, txn, compact } = kvService.methods;
  */
 export class Kv {
   /** @internal Queues for transactions that have conflicted. */
-  readonly turns: Turns;
+  readonly turns: ConflictQueues;
   readonly #caller: Caller;
 
   /** @internal */
   constructor(caller: Caller) {
     this.#caller = caller;
-    this.turns = caller.turns ?? new Turns();
+    this.turns = caller.turns ?? new ConflictQueues();
   }
 
   /** Reads a key or a range of keys. */

@@ -7,7 +7,7 @@ import { type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base
 import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
 import type { RetryMode } from '../calls/call-retry.ts';
-import type { Turn } from '../calls/conflict-turns.ts';
+import type { Turn } from '../calls/conflict-queues.ts';
 import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';

@@ -8,7 +8,7 @@ import { type Found, offlineRevision } from './entry.ts';
 const overheadBytes = 200;
 
 /** The lookups of one key that are in flight. */
-interface Finds {
+interface PendingLookups {
   count: number;
   /** Revision of the newest change seen since they started. */
   changedAt: number;
@@ -18,7 +18,7 @@ export class LocalCopies<Value> {
   readonly #bytesMax: number;
   /** Ordered from least to most recently used. */
   readonly #copies = new Map<string, Found<Value>>();
-  readonly #finds = new Map<string, Finds>();
+  readonly #finds = new Map<string, PendingLookups>();
   /** The keys of the copies that were loaded during an outage. */
   readonly #offline = new Set<string>();
   #bytes = 0;

@@ -66,10 +66,10 @@ export async function discover(config: MemberConfig, runtime: Runtime, fleet?: F
   if (peers.discovery === undefined || config.discovery === undefined) throw new StartError('this member has no peers');
   const stored = await readDiscoveryFile(disk);
   const isFleet = config.discovery.fleet !== undefined;
-  const note = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
+  const record = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
   // The incarnation must be durable before peers see it.
-  await writeDiscoveryFile(disk, note);
-  const outcome = await new Discovery(config, config.discovery, runtime, peers.discovery, note, fleet).run();
+  await writeDiscoveryFile(disk, record);
+  const outcome = await new Discovery(config, config.discovery, runtime, peers.discovery, record, fleet).run();
   return outcome === 'renewed' ? discover(config, runtime, fleet) : outcome;
 }
 
@@ -127,7 +127,7 @@ class Discovery {
     settings: DiscoverySettings,
     runtime: Runtime,
     peers: DiscoveryPeers,
-    note: DiscoveryRecord,
+    record: DiscoveryRecord,
     fleet: FleetHost | undefined,
   ) {
     this.#config = config;
@@ -136,12 +136,12 @@ class Discovery {
     this.#fleet = fleet;
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
-    this.#record = note;
-    this.#own = ownPeerOf(config, note.incarnation);
+    this.#record = record;
+    this.#own = ownPeerOf(config, record.incarnation);
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
-    this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock, note.met);
+    this.#initialVoters = settings.fleet && new InitialVoters(runtime.clock, record.met);
   }
 
   async run(): Promise<Outcome> {
@@ -153,13 +153,13 @@ class Discovery {
     });
     for (;;) {
       startSignal?.throwIfAborted();
-      const sighting = await this.#search.look(
+      const found = await this.#search.look(
         [...(this.#record.promised?.founding.founders ?? []), { peerUrls: [...(this.#fleet?.voterUrls() ?? [])] }],
         this.#initialVoters?.recentlySeen,
       );
       startSignal?.throwIfAborted();
-      const { running } = sighting;
-      const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(sighting);
+      const { running } = found;
+      const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(found);
       if (start !== undefined) return start;
       const pause = sleep(clock, backoffDelayMs(roundBackoff, this.#retries));
       await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
@@ -459,9 +459,9 @@ class Discovery {
     const { incarnation } = this.#own;
     const identity = { clusterId, memberId, incarnation };
     const initialMembers = this.#record.promised?.founding.founders;
-    const isFounded = initialMembers?.every((one) => members.some((member) => member.incarnation === one.incarnation));
+    const hasAllInitialMembers = initialMembers?.every((one) => members.some((member) => member.incarnation === one.incarnation));
     const { initialClusterToken: token } = this.#config;
-    if (initialMembers !== undefined && isFounded && isBootstrappedBy(clusterId, initialMembers, token)) {
+    if (initialMembers !== undefined && hasAllInitialMembers && isBootstrappedBy(clusterId, initialMembers, token)) {
       return { identity, founders: initialMembers };
     }
     // Clear the promise, or a restart would mistake the empty log for an interrupted bootstrap.
@@ -471,9 +471,9 @@ class Discovery {
     return { identity, founders: undefined };
   }
 
-  async #write(note: DiscoveryRecord & { readonly promised?: Promised | undefined }): Promise<void> {
-    await writeDiscoveryFile(this.#runtime.disk, note);
-    this.#record = note;
+  async #write(record: DiscoveryRecord & { readonly promised?: Promised | undefined }): Promise<void> {
+    await writeDiscoveryFile(this.#runtime.disk, record);
+    this.#record = record;
   }
 }
 

@@ -20,12 +20,12 @@ export interface DiscoveryRecord {
   readonly knownMembers?: readonly PeerMember[] | undefined;
   readonly epoch?: number | undefined;
   /** The replicas met during a fleet's first startup, which may have bootstrapped since. */
-  readonly met?: readonly MetReplica[] | undefined;
+  readonly met?: readonly KnownReplica[] | undefined;
   /** What remains to be done with the data of the removed member that used this directory. */
   readonly retiredData?: RetiredData | undefined;
 }
 
-export type MetReplica = Pick<BootstrapPeer, 'name' | 'peerUrls'>;
+export type KnownReplica = Pick<BootstrapPeer, 'name' | 'peerUrls'>;
 
 /** `superseded` data is kept separately, because it may have writes that the cluster lacks. */
 export type RetiredData = 'delete' | 'keep' | 'superseded';
@@ -163,7 +163,7 @@ interface StoredRecord {
   readonly knownMembers?: readonly StoredMember[];
   readonly epoch?: number;
   readonly peerUrls?: readonly string[];
-  readonly met?: readonly MetReplica[];
+  readonly met?: readonly KnownReplica[];
   readonly retiredData?: RetiredData;
   readonly isSuperseded?: boolean;
 }

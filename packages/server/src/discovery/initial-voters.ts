@@ -14,7 +14,7 @@
 import type { Clock } from '@quorate/base';
 import type { BootstrapPeer, BootstrapProposal, BootstrapState } from '@quorate/proto';
 import { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
-import type { MetReplica } from './discovery-file.ts';
+import type { KnownReplica } from './discovery-file.ts';
 import { leastRepresented } from './zone-spread.ts';
 
 /** How long a replica that became unreachable prevents a proposal, if `join` does not list it. */
@@ -23,15 +23,15 @@ const rememberMs = 30_000;
 export class InitialVoters {
   readonly #clock: Clock;
   /** The replicas seen within {@link rememberMs}, by their URLs. */
-  readonly #seen = new Map<string, { readonly replica: MetReplica; readonly atMs: number }>();
+  readonly #seen = new Map<string, { readonly replica: KnownReplica; readonly atMs: number }>();
 
   /** `met` lists the replicas that were seen before a restart. */
-  constructor(clock: Clock, met: readonly MetReplica[] = []) {
+  constructor(clock: Clock, met: readonly KnownReplica[] = []) {
     this.#clock = clock;
     for (const replica of met) this.#seen.set(replica.peerUrls.join(), { replica, atMs: clock.nowMs() });
   }
 
-  get recentlySeen(): MetReplica[] {
+  get recentlySeen(): KnownReplica[] {
     return [...this.#seen.values()].map(({ replica }) => replica);
   }
 

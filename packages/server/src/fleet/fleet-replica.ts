@@ -279,7 +279,7 @@ export class FleetReplica implements Replica {
     onWait?.(unhealedError(fault));
     this.#dispatch({ type: 'halted', seat });
     return searchUntilStopped(this.#runtime, this.#state.cluster, stop, (members) => {
-      this.#finder.sighted(members);
+      this.#finder.addSearchResults(members);
       this.#wakeup.resolve();
     });
   }
@@ -343,7 +343,7 @@ export class FleetReplica implements Replica {
       confirmedCluster: () => (this.#state.isConfirmed ? this.#state.cluster : undefined),
       voterUrls: () => this.#finder.memberUrls,
       found: (members, own, cluster) => {
-        this.#finder.sighted(members);
+        this.#finder.addSearchResults(members);
         report({ type: 'found', own, cluster });
       },
       nextSeat: () => this.#nextSeat.promise,
@@ -408,7 +408,7 @@ export class FleetReplica implements Replica {
       if (failures >= failuresBeforeSearch) {
         this.#departure.lostLeader(memberIn(this.#state.phase)?.isConnectedToQuorum === true);
         // The members that this one knows may all have been replaced, or have moved.
-        this.#finder.sighted((await memberIn(this.#state.phase)?.search()) ?? []);
+        this.#finder.addSearchResults((await memberIn(this.#state.phase)?.search()) ?? []);
       }
       this.#route();
       this.#tryToOpen(undefined);

@@ -38,14 +38,14 @@ export class LeaderFinder {
     return [...[...this.#members.values()].flatMap(({ peerUrls }) => peerUrls), ...this.#found.values()];
   }
 
-  /** Takes note of a member's view of the cluster, which may be outdated. */
+  /** Records a member's view of the cluster, which may be outdated. */
   learn({ leader, members }: { readonly leader: MemberId; readonly members: readonly PeerMember[] }): void {
     for (const member of members) this.#members.set(member.id, member);
     if (leader !== noMember) this.#leader = leader;
   }
 
-  /** Takes note of the members that a search has found. Later ones take precedence. */
-  sighted(members: readonly FoundReplica[]): void {
+  /** Records the members that a search has found. Later ones take precedence. */
+  addSearchResults(members: readonly FoundReplica[]): void {
     for (const member of members) {
       this.learn(member);
       this.#found.set(member.memberId, member.url);

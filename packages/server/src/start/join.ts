@@ -91,8 +91,8 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
     const record = info.members.find((member) => member.id === own.memberId);
     if (record !== undefined && record.incarnation !== 0n)
       throw rejectedMemberError(own.memberId, PeerRejection.otherIncarnation, names);
-    const isFounded = info.appliedIndex > config.initialCluster.length;
-    if (record === undefined && isFounded) throw rejectedMemberError(own.memberId, PeerRejection.removed, names);
+    const isBootstrapped = info.appliedIndex > config.initialCluster.length;
+    if (record === undefined && isBootstrapped) throw rejectedMemberError(own.memberId, PeerRejection.removed, names);
   }
 }
 

@@ -1,6 +1,6 @@
 import { type Meter, silentMeter } from '@quorate/base';
 import { expect, test } from 'vitest';
-import type { NoteKeeper } from '../runtime.ts';
+import type { PersistentText } from '../runtime.ts';
 import { PastRevisions } from './past-revisions.ts';
 
 test('reports the revision that was current at a past time', () => {
@@ -8,7 +8,7 @@ test('reports the revision that was current at a past time', () => {
   const observedGauge: Meter['observedGauge'] = ({ labels }, read) => void gauges.set(labels!['seconds_ago']!, read);
   const past = new PastRevisions({ ...silentMeter, observedGauge });
   const minuteMs = 60_000;
-  for (let minute = 0; minute <= 180; minute += 0.5) past.note(minute * minuteMs, Math.floor(minute / 10));
+  for (let minute = 0; minute <= 180; minute += 0.5) past.sample(minute * minuteMs, Math.floor(minute / 10));
   expect(past.before(0)).toBe(18);
   expect(past.before(3_600)).toBe(12);
   expect(past.before(4 * 3_600)).toBeUndefined();
@@ -26,48 +26,48 @@ test('reports the revision that was current at a past time', () => {
 
 const dayMs = 86_400_000;
 
-function keeperOf(before: string | undefined): NoteKeeper & { text: string | undefined } {
-  const keeper = {
+function fileWith(before: string | undefined): PersistentText & { text: string | undefined } {
+  const file = {
     text: before,
-    load: () => keeper.text,
-    keep: (text: string) => {
-      keeper.text = text;
+    load: () => file.text,
+    save: (text: string) => {
+      file.text = text;
     },
   };
-  return keeper;
+  return file;
 }
 
 test('keeps one week of samples, sparser with age', () => {
-  const keeper = keeperOf(undefined);
-  const past = new PastRevisions(silentMeter, keeper);
+  const file = fileWith(undefined);
+  const past = new PastRevisions(silentMeter, file);
   const minutes = 8 * 1_440;
-  for (let minute = 0; minute <= minutes; minute += 5) past.note((minute * dayMs) / 1_440, minute);
+  for (let minute = 0; minute <= minutes; minute += 5) past.sample((minute * dayMs) / 1_440, minute);
   for (const daysAgo of [1 / 24, 1, 7]) {
     const right = minutes - daysAgo * 1_440;
     expect(past.before(daysAgo * 86_400)).toBeLessThanOrEqual(right);
     expect(past.before(daysAgo * 86_400)).toBeGreaterThanOrEqual(right - Math.max(5, daysAgo * 14.4) - 5);
   }
   expect(past.before(9 * 86_400)).toBeUndefined();
-  expect(keeper.text!.length).toBeLessThan(50_000);
-  expect(JSON.stringify(past.notes)).toBe(keeper.text);
-  expect(past.notes.at(-1)).toEqual([8 * dayMs, minutes]);
+  expect(file.text!.length).toBeLessThan(50_000);
+  expect(JSON.stringify(past.samples)).toBe(file.text);
+  expect(past.samples.at(-1)).toEqual([8 * dayMs, minutes]);
 });
 
 test('keeps samples across a restart, but drops them if the clock or revision goes backward', () => {
-  const keeper = keeperOf(undefined);
-  const first = new PastRevisions(silentMeter, keeper);
-  for (let hour = 0; hour <= 30; hour++) first.note((hour * dayMs) / 24, hour);
+  const file = fileWith(undefined);
+  const first = new PastRevisions(silentMeter, file);
+  for (let hour = 0; hour <= 30; hour++) first.sample((hour * dayMs) / 24, hour);
   const gauges: string[] = [];
   const observedGauge: Meter['observedGauge'] = ({ labels }) => void gauges.push(labels!['seconds_ago']!);
-  const next = new PastRevisions({ ...silentMeter, observedGauge }, keeper);
-  next.note((31 * dayMs) / 24, 50);
+  const next = new PastRevisions({ ...silentMeter, observedGauge }, file);
+  next.sample((31 * dayMs) / 24, 50);
   expect([next.before(0), next.before(86_400)]).toEqual([50, 7]);
   expect(gauges).toContain('86400');
-  next.note((20 * dayMs) / 24, 10);
+  next.sample((20 * dayMs) / 24, 10);
   expect([next.before(0), next.before(12 * 3_600)]).toEqual([10, 8]);
   for (const corrupted of ['[[1', '{}', '[["a",1]]']) {
-    const fresh = new PastRevisions(silentMeter, keeperOf(corrupted));
-    fresh.note(dayMs, 3);
+    const fresh = new PastRevisions(silentMeter, fileWith(corrupted));
+    fresh.sample(dayMs, 3);
     expect(fresh.before(0)).toBe(3);
   }
 });

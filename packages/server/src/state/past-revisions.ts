@@ -5,7 +5,7 @@
  */
 
 import type { Meter } from '@quorate/base';
-import type { NoteKeeper } from '../runtime.ts';
+import type { PersistentText } from '../runtime.ts';
 
 const secondMs = 1_000;
 const minuteS = 60;
@@ -18,8 +18,8 @@ const ages: readonly number[] = [
   ...[1, 2, 4, 8, 12, 18].map((hours) => hours * hourS),
   ...[1, 1.5, 2, 3, 5, 7].map((days) => days * dayS),
 ];
-const noteEveryMs = 30 * secondMs;
-const keepEveryMs = 5 * minuteS * secondMs;
+const sampleIntervalMs = 30 * secondMs;
+const saveIntervalMs = 5 * minuteS * secondMs;
 /** Minimum gap between samples, as a fraction of their age. */
 const spacing = 1 / 100;
 
@@ -28,56 +28,56 @@ export type RevisionSample = readonly [atMs: number, revision: number];
 
 export class PastRevisions {
   readonly #meter: Meter;
-  readonly #keeper: NoteKeeper | undefined;
+  readonly #file: PersistentText | undefined;
   /** Samples, oldest first. */
-  #notes: RevisionSample[] = [];
+  #samples: RevisionSample[] = [];
   #isLoaded = false;
-  #notedMs = Number.NEGATIVE_INFINITY;
-  #keptMs = Number.NEGATIVE_INFINITY;
+  #sampledMs = Number.NEGATIVE_INFINITY;
+  #savedMs = Number.NEGATIVE_INFINITY;
   #nowMs = 0;
   /** Number of ages whose metric has been registered. */
   #metricCount = 0;
 
-  constructor(meter: Meter, keeper?: NoteKeeper) {
+  constructor(meter: Meter, file?: PersistentText) {
     this.#meter = meter;
-    this.#keeper = keeper;
+    this.#file = file;
   }
 
   /** Takes a sample if one is due. Called on every tick with the wall-clock time and revision. */
-  note(nowMs: number, revision: number): void {
+  sample(nowMs: number, revision: number): void {
     this.#nowMs = nowMs;
     // The clock may have been set back.
-    if (Math.abs(nowMs - this.#notedMs) < noteEveryMs) return;
-    this.#notedMs = nowMs;
+    if (Math.abs(nowMs - this.#sampledMs) < sampleIntervalMs) return;
+    this.#sampledMs = nowMs;
     if (!this.#isLoaded) this.#load();
-    const valid = this.#notes.filter(([atMs, noted]) => atMs < nowMs && noted <= revision);
-    this.#notes = [...thinned(valid, nowMs), [nowMs, revision]];
+    const valid = this.#samples.filter(([atMs, sampled]) => atMs < nowMs && sampled <= revision);
+    this.#samples = [...thinned(valid, nowMs), [nowMs, revision]];
     this.#registerMetrics();
-    if (Math.abs(nowMs - this.#keptMs) < keepEveryMs) return;
-    this.#keptMs = nowMs;
-    this.#keeper?.keep(JSON.stringify(this.#notes));
+    if (Math.abs(nowMs - this.#savedMs) < saveIntervalMs) return;
+    this.#savedMs = nowMs;
+    this.#file?.save(JSON.stringify(this.#samples));
   }
 
   /** All retained samples, oldest first. */
-  get notes(): readonly RevisionSample[] {
-    return this.#notes;
+  get samples(): readonly RevisionSample[] {
+    return this.#samples;
   }
 
   /** Returns the last revision sampled at least `seconds` ago, or undefined if there is none. */
   before(seconds: number): number | undefined {
     const until = this.#nowMs - seconds * secondMs;
-    return this.#notes.findLast(([atMs]) => atMs <= until)?.[1];
+    return this.#samples.findLast(([atMs]) => atMs <= until)?.[1];
   }
 
   #load(): void {
     this.#isLoaded = true;
-    const text = this.#keeper?.load();
-    if (text !== undefined) this.#notes = notesIn(text);
+    const text = this.#file?.load();
+    if (text !== undefined) this.#samples = parseSamples(text);
   }
 
   /** Registers the metric for each age once a sample that old exists. */
   #registerMetrics(): void {
-    const sinceMs = this.#nowMs - this.#notes[0]![0];
+    const sinceMs = this.#nowMs - this.#samples[0]![0];
     for (
       let age = ages[this.#metricCount];
       age !== undefined && age * secondMs <= sinceMs;
@@ -92,24 +92,24 @@ export class PastRevisions {
 }
 
 /** Drops samples that are too close together or older than the maximum age. */
-function thinned(notes: readonly RevisionSample[], nowMs: number): RevisionSample[] {
+function thinned(samples: readonly RevisionSample[], nowMs: number): RevisionSample[] {
   const kept: RevisionSample[] = [];
-  for (const [i, note] of notes.entries()) {
-    const [nextMs] = notes[i + 1] ?? [nowMs];
+  for (const [i, sample] of samples.entries()) {
+    const [nextMs] = samples[i + 1] ?? [nowMs];
     if (nextMs < nowMs - ages.at(-1)! * secondMs) continue;
     const [lastMs] = kept.at(-1) ?? [Number.NEGATIVE_INFINITY];
-    if (nextMs - lastMs >= (nowMs - note[0]) * spacing) kept.push(note);
+    if (nextMs - lastMs >= (nowMs - sample[0]) * spacing) kept.push(sample);
   }
   return kept;
 }
 
 /** Parses saved samples. Returns none if the text is truncated or otherwise invalid. */
-function notesIn(text: string): RevisionSample[] {
+function parseSamples(text: string): RevisionSample[] {
   try {
-    const notes: unknown = JSON.parse(text);
-    const isNote = (one: unknown): boolean =>
+    const samples: unknown = JSON.parse(text);
+    const isSample = (one: unknown): boolean =>
       Array.isArray(one) && one.length === 2 && one.every((number) => Number.isSafeInteger(number));
-    return Array.isArray(notes) && notes.every(isNote) ? (notes as RevisionSample[]) : [];
+    return Array.isArray(samples) && samples.every(isSample) ? (samples as RevisionSample[]) : [];
   } catch {
     return [];
   }

@@ -6,7 +6,7 @@ import type { Launch } from './running-command.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** Behavior of a fake command. */
-interface Behaviour {
+interface Behavior {
   /** Time from its start until it exits on its own. */
   readonly lastsMs?: number;
   readonly code?: number;
@@ -19,21 +19,21 @@ interface Behaviour {
 const ended = (code = 0): ChildEnd => ({ at: 'exit', code });
 
 /** Runs fake commands, and records timestamped `events`. */
-class Machine {
+class FakeHost {
   readonly clock = new ManualClock(0);
   readonly events: string[] = [];
   readonly reported: FromGuard[] = [];
   readonly alive = new Set<string>();
   /** The undo commands that are pending if the supervisor dies now. */
   pendingUndos: readonly string[] = [];
-  readonly #behaviours: Readonly<Record<string, Behaviour>>;
+  readonly #behaviors: Readonly<Record<string, Behavior>>;
 
-  constructor(behaviours: Readonly<Record<string, Behaviour>> = {}) {
-    this.#behaviours = behaviours;
+  constructor(behaviors: Readonly<Record<string, Behavior>> = {}) {
+    this.#behaviors = behaviors;
   }
 
   readonly launch: Launch = ([name], onEnd) => {
-    const { lastsMs, code, stopsAfterMs, leavesForMs = 0 } = this.#behaviours[name] ?? { stopsAfterMs: 10 };
+    const { lastsMs, code, stopsAfterMs, leavesForMs = 0 } = this.#behaviors[name] ?? { stopsAfterMs: 10 };
     let hasEnded = false;
     const end = (how: ChildEnd): void => {
       if (hasEnded) return;
@@ -93,29 +93,29 @@ const lease = (atMs: number): LeaseLimits => ({
 
 describe('starting', () => {
   test('stops a monitor whose first success is handled after the deadline', async () => {
-    const machine = new Machine({ check: { lastsMs: 10 } });
+    const host = new FakeHost({ check: { lastsMs: 10 } });
     const monitor = { command: ['check'], intervalMs: 100, timeoutMs: 1_000, attempts: 1 } as const;
-    machine.supervise({ steps: [{ ...service('db'), monitor }, service('program')] });
+    host.supervise({ steps: [{ ...service('db'), monitor }, service('program')] });
     // As after a pause, the exit is handled before the overdue timer.
-    vi.spyOn(machine.clock, 'nowMs').mockReturnValue(8_000);
-    await machine.clock.run(1_000);
-    expect(machine.events.filter((event) => event.endsWith('starts'))).toEqual(['0 db starts', '0 check starts']);
-    expect(machine.hasStopped).toBe(true);
+    vi.spyOn(host.clock, 'nowMs').mockReturnValue(8_000);
+    await host.clock.run(1_000);
+    expect(host.events.filter((event) => event.endsWith('starts'))).toEqual(['0 db starts', '0 check starts']);
+    expect(host.hasStopped).toBe(true);
   });
 
   test('starts no step if the lease is already expiring', async () => {
-    const machine = new Machine();
-    machine.supervise({}, lease(-8_000));
-    await machine.clock.run(100);
-    expect(machine.events).toEqual([]);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
+    const host = new FakeHost();
+    host.supervise({}, lease(-8_000));
+    await host.clock.run(100);
+    expect(host.events).toEqual([]);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
   });
 
   test('starts a step after the previous one exits, or immediately after a long-running one', async () => {
-    const machine = new Machine({ disk: { lastsMs: 30 }, ip: { lastsMs: 20 } });
-    machine.supervise({ steps: [task('disk'), service('db'), task('ip'), service('program')] });
-    await machine.clock.run(100);
-    expect(machine.events).toEqual([
+    const host = new FakeHost({ disk: { lastsMs: 30 }, ip: { lastsMs: 20 } });
+    host.supervise({ steps: [task('disk'), service('db'), task('ip'), service('program')] });
+    await host.clock.run(100);
+    expect(host.events).toEqual([
       '0 disk starts',
       '30 disk ends',
       '30 db starts',
@@ -123,80 +123,80 @@ describe('starting', () => {
       '50 ip ends',
       '50 program starts',
     ]);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'running' });
+    expect(host.reported.at(-1)).toEqual({ kind: 'running' });
   });
 
   test('stops and undoes all started steps when one fails', async () => {
-    const behaviours = {
+    const behaviors = {
       a: { lastsMs: 1 },
       b: { lastsMs: 1, code: 3 },
       'undo-a': { lastsMs: 1 },
       'undo-b': { lastsMs: 1 },
     };
-    const machine = new Machine(behaviours);
-    machine.supervise({ steps: [task('a', 'undo-a'), task('b', 'undo-b'), service('program')] });
-    await machine.clock.run(100);
-    expect(machine.events.filter((event) => event.endsWith('starts'))).toEqual([
+    const host = new FakeHost(behaviors);
+    host.supervise({ steps: [task('a', 'undo-a'), task('b', 'undo-b'), service('program')] });
+    await host.clock.run(100);
+    expect(host.events.filter((event) => event.endsWith('starts'))).toEqual([
       '0 a starts',
       '1 b starts',
       '2 undo-b starts',
       '3 undo-a starts',
     ]);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'b', end: ended(3) } });
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'b', end: ended(3) } });
   });
 
   test('reports a step that blocks the next one', async () => {
-    const machine = new Machine({ db: {} });
-    machine.supervise({ steps: [task('db'), service('program')] }, lease(5_000));
-    await machine.clock.run(10_000);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'waiting', step: 'db' });
+    const host = new FakeHost({ db: {} });
+    host.supervise({ steps: [task('db'), service('program')] }, lease(5_000));
+    await host.clock.run(10_000);
+    expect(host.reported.at(-1)).toEqual({ kind: 'waiting', step: 'db' });
   });
 });
 
 describe('stopping', () => {
   test('stops steps one at a time in reverse order', async () => {
-    const machine = new Machine({ disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 5 }, db: { stopsAfterMs: 20 } });
-    const supervisor = machine.supervise({ steps: [task('disk', 'undo-disk'), service('db'), service('program')] });
-    await machine.clock.run(100);
-    machine.events.length = 0;
+    const host = new FakeHost({ disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 5 }, db: { stopsAfterMs: 20 } });
+    const supervisor = host.supervise({ steps: [task('disk', 'undo-disk'), service('db'), service('program')] });
+    await host.clock.run(100);
+    host.events.length = 0;
     supervisor.stop({ why: 'order' });
     supervisor.stop({ why: 'orphan' });
-    await machine.clock.run(100);
-    expect(machine.events).toEqual(['110 program ends', '130 db ends', '130 undo-disk starts', '135 undo-disk ends']);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
-    expect(machine.clock.timerCount).toBe(0);
+    await host.clock.run(100);
+    expect(host.events).toEqual(['110 program ends', '130 db ends', '130 undo-disk starts', '135 undo-disk ends']);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
+    expect(host.clock.timerCount).toBe(0);
   });
 
   test('kills a step that ignores SIGTERM, and waits for background processes', async () => {
-    const machine = new Machine({ deaf: {}, shell: { stopsAfterMs: 1, leavesForMs: 400 } });
-    machine.supervise({ steps: [service('shell'), service('deaf')] }).stop({ why: 'order' });
-    await machine.clock.run(1_000);
-    expect(machine.events.at(-1)).toBe('1000 deaf ends');
-    expect(machine.reported).toContainEqual({ kind: 'killed', step: 'deaf' });
-    await machine.clock.run(400);
-    expect([machine.alive.size, machine.hasStopped]).toEqual([1, false]);
-    await machine.clock.run(100);
-    expect([machine.alive.size, machine.hasStopped]).toEqual([0, true]);
+    const host = new FakeHost({ deaf: {}, shell: { stopsAfterMs: 1, leavesForMs: 400 } });
+    host.supervise({ steps: [service('shell'), service('deaf')] }).stop({ why: 'order' });
+    await host.clock.run(1_000);
+    expect(host.events.at(-1)).toBe('1000 deaf ends');
+    expect(host.reported).toContainEqual({ kind: 'killed', step: 'deaf' });
+    await host.clock.run(400);
+    expect([host.alive.size, host.hasStopped]).toEqual([1, false]);
+    await host.clock.run(100);
+    expect([host.alive.size, host.hasStopped]).toEqual([0, true]);
   });
 
   test('stops when no renewal arrives, and divides the remaining time among the steps', async () => {
-    const machine = new Machine({ a: {}, b: {}, c: {} });
-    const supervisor = machine.supervise({ steps: [service('a'), service('b'), service('c')], stopTimeoutMs: 60_000 });
-    await machine.clock.run(3_000);
+    const host = new FakeHost({ a: {}, b: {}, c: {} });
+    const supervisor = host.supervise({ steps: [service('a'), service('b'), service('c')], stopTimeoutMs: 60_000 });
+    await host.clock.run(3_000);
     supervisor.renewed(lease(3_000));
-    await machine.clock.run(20_000);
-    expect(machine.events.slice(3)).toEqual(['11000 c ends', '11500 b ends', '12000 a ends']);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
+    await host.clock.run(20_000);
+    expect(host.events.slice(3)).toEqual(['11000 c ends', '11500 b ends', '12000 a ends']);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
   });
 
   test('cuts a graceful stop short at the lease deadline, and still runs the undo commands', async () => {
-    const machine = new Machine({ a: { lastsMs: 1 }, b: {}, undo: { lastsMs: 500 } });
-    const supervisor = machine.supervise({ steps: [task('a', 'undo'), service('b')], stopTimeoutMs: 60_000 });
-    await machine.clock.run(10);
+    const host = new FakeHost({ a: { lastsMs: 1 }, b: {}, undo: { lastsMs: 500 } });
+    const supervisor = host.supervise({ steps: [task('a', 'undo'), service('b')], stopTimeoutMs: 60_000 });
+    await host.clock.run(10);
     supervisor.stop({ why: 'order' });
-    await machine.clock.run(20_000);
-    expect(machine.events.slice(-3)).toEqual(['9000 b ends', '9000 undo starts', '9500 undo ends']);
-    expect(machine.reported.slice(-3)).toEqual([
+    await host.clock.run(20_000);
+    expect(host.events.slice(-3)).toEqual(['9000 b ends', '9000 undo starts', '9500 undo ends']);
+    expect(host.reported.slice(-3)).toEqual([
       { kind: 'killed', step: 'b' },
       { kind: 'undone', step: 'a', end: ended() },
       { kind: 'stopped', reason: { why: 'order' } },
@@ -204,24 +204,24 @@ describe('stopping', () => {
   });
 
   test('keeps the list of pending undo commands current', async () => {
-    const machine = new Machine({ a: { lastsMs: 1 }, b: { lastsMs: 1 }, 'undo-a': {}, 'undo-b': { lastsMs: 5 } });
+    const host = new FakeHost({ a: { lastsMs: 1 }, b: { lastsMs: 1 }, 'undo-a': {}, 'undo-b': { lastsMs: 5 } });
     const steps = [task('a', 'undo-a'), task('b', 'undo-b'), service('program')];
-    const supervisor = machine.supervise({ steps });
-    expect(machine.pendingUndos).toEqual(['undo-a']);
-    await machine.clock.run(10);
-    expect(machine.pendingUndos).toEqual(['undo-b', 'undo-a']);
+    const supervisor = host.supervise({ steps });
+    expect(host.pendingUndos).toEqual(['undo-a']);
+    await host.clock.run(10);
+    expect(host.pendingUndos).toEqual(['undo-b', 'undo-a']);
     supervisor.stop({ why: 'order' });
-    await machine.clock.run(20);
-    expect(machine.pendingUndos).toEqual(['undo-a']);
-    await machine.clock.run(1_000);
-    expect([machine.pendingUndos, machine.hasStopped]).toEqual([[], true]);
+    await host.clock.run(20);
+    expect(host.pendingUndos).toEqual(['undo-a']);
+    await host.clock.run(1_000);
+    expect([host.pendingUndos, host.hasStopped]).toEqual([[], true]);
   });
 
   test('stops everything when a long-running step exits', async () => {
-    const machine = new Machine({ db: { lastsMs: 50 } });
-    machine.supervise({ steps: [service('db'), service('program')] });
-    await machine.clock.run(100);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'db', end: ended() } });
+    const host = new FakeHost({ db: { lastsMs: 50 } });
+    host.supervise({ steps: [service('db'), service('program')] });
+    await host.clock.run(100);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'db', end: ended() } });
   });
 });
 
@@ -229,10 +229,10 @@ describe('health checks', () => {
   const check = { command: ['check'] as const, intervalMs: 100, timeoutMs: 50, attempts: 3 };
 
   test('start after all steps, and fail the run after consecutive failures', async () => {
-    const machine = new Machine({ check: { lastsMs: 10, code: 2 } });
-    machine.supervise({ health: check });
-    await machine.clock.run(500);
-    expect(machine.events).toEqual([
+    const host = new FakeHost({ check: { lastsMs: 10, code: 2 } });
+    host.supervise({ health: check });
+    await host.clock.run(500);
+    expect(host.events).toEqual([
       '0 program starts',
       ...[
         '100 check starts',
@@ -244,44 +244,44 @@ describe('health checks', () => {
       ],
       '340 program ends',
     ]);
-    expect(machine.reported.at(-1)).toEqual({
+    expect(host.reported.at(-1)).toEqual({
       kind: 'stopped',
       reason: { why: 'unhealthy', detail: 'exited with code 2' },
     });
   });
 
   test('are killed and count as failed when they hang', async () => {
-    const machine = new Machine({ check: {} });
-    machine.supervise({ health: { ...check, attempts: 1 } });
-    await machine.clock.run(500);
-    expect(machine.events).toContain('150 check ends');
-    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    const host = new FakeHost({ check: {} });
+    host.supervise({ health: { ...check, attempts: 1 } });
+    await host.clock.run(500);
+    expect(host.events).toContain('150 check ends');
+    expect(host.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('ignore failures during the start timeout', async () => {
-    const machine = new Machine({ check: { lastsMs: 10, code: 2 } });
-    machine.supervise({ health: { ...check, attempts: 2, startMs: 1_000 } });
-    await machine.clock.run(1_110);
-    expect(machine.hasStopped).toBe(false);
-    await machine.clock.run(200);
-    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    const host = new FakeHost({ check: { lastsMs: 10, code: 2 } });
+    host.supervise({ health: { ...check, attempts: 2, startMs: 1_000 } });
+    await host.clock.run(1_110);
+    expect(host.hasStopped).toBe(false);
+    await host.clock.run(200);
+    expect(host.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('count failures after the first success', async () => {
-    const behaviour: { lastsMs: number; code: number } = { lastsMs: 10, code: 0 };
-    const machine = new Machine({ check: behaviour });
-    machine.supervise({ health: { ...check, attempts: 1, startMs: 5_000 } });
-    await machine.clock.run(150);
-    behaviour.code = 1;
-    await machine.clock.run(200);
-    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    const behavior: { lastsMs: number; code: number } = { lastsMs: 10, code: 0 };
+    const host = new FakeHost({ check: behavior });
+    host.supervise({ health: { ...check, attempts: 1, startMs: 5_000 } });
+    await host.clock.run(150);
+    behavior.code = 1;
+    await host.clock.run(200);
+    expect(host.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('reset the failure count on success', async () => {
-    const machine = new Machine({ check: { lastsMs: 10 } });
-    machine.supervise({ health: { ...check, attempts: 1 } }, lease(5_000));
-    await machine.clock.run(5_000);
-    expect(machine.alive).toEqual(new Set(['program']));
+    const host = new FakeHost({ check: { lastsMs: 10 } });
+    host.supervise({ health: { ...check, attempts: 1 } }, lease(5_000));
+    await host.clock.run(5_000);
+    expect(host.alive).toEqual(new Set(['program']));
   });
 });
 
@@ -290,76 +290,76 @@ describe('a monitor', () => {
 
   test('blocks the next step until its first success, then runs at its interval', async () => {
     const check: { lastsMs: number; code: number } = { lastsMs: 10, code: 1 };
-    const machine = new Machine({ check });
-    machine.supervise({ steps: [{ ...service('db'), monitor }, service('program')] }, lease(100_000));
-    await machine.clock.run(600);
-    expect(machine.alive).toEqual(new Set(['db']));
+    const host = new FakeHost({ check });
+    host.supervise({ steps: [{ ...service('db'), monitor }, service('program')] }, lease(100_000));
+    await host.clock.run(600);
+    expect(host.alive).toEqual(new Set(['db']));
     check.code = 0;
-    await machine.clock.run(300);
-    expect(machine.alive).toEqual(new Set(['db', 'program']));
-    machine.events.length = 0;
-    await machine.clock.run(5_000);
-    expect(machine.events.filter((event) => event.endsWith('check starts'))).toHaveLength(5);
+    await host.clock.run(300);
+    expect(host.alive).toEqual(new Set(['db', 'program']));
+    host.events.length = 0;
+    await host.clock.run(5_000);
+    expect(host.events.filter((event) => event.endsWith('check starts'))).toHaveLength(5);
   });
 
   test('restarts its step and the later ones before failing the run', async () => {
     const check: { lastsMs: number; code: number } = { lastsMs: 10, code: 0 };
-    const behaviours = { check, disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 1 }, ip: { lastsMs: 1 } };
-    const machine = new Machine(behaviours);
+    const behaviors = { check, disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 1 }, ip: { lastsMs: 1 } };
+    const host = new FakeHost(behaviors);
     const db = { ...service('db'), monitor, restarts: 1 };
-    const supervisor = machine.supervise(
+    const supervisor = host.supervise(
       { steps: [task('disk', 'undo-disk'), db, service('program')] },
       lease(100_000),
     );
-    await machine.clock.run(500);
-    machine.events.length = 0;
+    await host.clock.run(500);
+    host.events.length = 0;
     check.code = 3;
-    await machine.clock.run(2_500);
+    await host.clock.run(2_500);
     check.code = 0;
-    await machine.clock.run(500);
-    const changes = machine.events
+    await host.clock.run(500);
+    const changes = host.events
       .filter((event) => !event.includes('check'))
       .map((event) => event.split(' ', 3).slice(1));
     expect(changes.map((words) => words.join(' '))).toEqual(['program ends', 'db ends', 'db starts', 'program starts']);
     const reason = { why: 'unhealthy', step: 'db', detail: 'exited with code 3' };
-    expect(machine.reported).toContainEqual({ kind: 'restarting', step: 'db', reason, left: 0 });
+    expect(host.reported).toContainEqual({ kind: 'restarting', step: 'db', reason, left: 0 });
     check.code = 3;
-    await machine.clock.run(3_000);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason });
+    await host.clock.run(3_000);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason });
     supervisor.stop({ why: 'order' });
-    expect([machine.alive.size, machine.clock.timerCount]).toEqual([0, 0]);
+    expect([host.alive.size, host.clock.timerCount]).toEqual([0, 0]);
   });
 });
 
 describe('a local restart', () => {
   test('also applies to a step that exited, and stops counting after ten minutes', async () => {
-    const machine = new Machine({ db: { lastsMs: 400_000 } });
-    machine.supervise({ steps: [{ ...service('db'), restarts: 2 }] }, lease(10_000_000));
-    await machine.clock.run(3_000_000);
-    expect(machine.reported.filter(({ kind }) => kind === 'restarting')).toHaveLength(7);
-    expect(machine.alive).toEqual(new Set(['db']));
+    const host = new FakeHost({ db: { lastsMs: 400_000 } });
+    host.supervise({ steps: [{ ...service('db'), restarts: 2 }] }, lease(10_000_000));
+    await host.clock.run(3_000_000);
+    expect(host.reported.filter(({ kind }) => kind === 'restarting')).toHaveLength(7);
+    expect(host.alive).toEqual(new Set(['db']));
   });
 
   test('is abandoned on a stop, which stops each step once', async () => {
-    const machine = new Machine({ a: { lastsMs: 1 }, undo: { lastsMs: 5 }, b: { lastsMs: 100 }, c: {} });
+    const host = new FakeHost({ a: { lastsMs: 1 }, undo: { lastsMs: 5 }, b: { lastsMs: 100 }, c: {} });
     const steps = [task('a', 'undo'), { ...service('b'), restarts: 5 }, service('c')];
-    const supervisor = machine.supervise({ steps }, lease(100_000));
-    await machine.clock.run(200);
-    expect(machine.reported.at(-1)).toMatchObject({ kind: 'restarting', step: 'b' });
+    const supervisor = host.supervise({ steps }, lease(100_000));
+    await host.clock.run(200);
+    expect(host.reported.at(-1)).toMatchObject({ kind: 'restarting', step: 'b' });
     supervisor.stop({ why: 'order' });
-    await machine.clock.run(3_000);
-    expect(machine.events.filter((event) => event.endsWith(' starts'))).toEqual([
+    await host.clock.run(3_000);
+    expect(host.events.filter((event) => event.endsWith(' starts'))).toEqual([
       '0 a starts',
       '1 b starts',
       '1 c starts',
       '1101 undo starts',
     ]);
-    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
   });
 });
 
 test('stops and undoes every step by the lease deadline, whatever the commands do', async () => {
-  const behaviour = fc.record(
+  const behavior = fc.record(
     {
       lastsMs: fc.nat(12_000),
       code: fc.nat(1),
@@ -368,7 +368,7 @@ test('stops and undoes every step by the lease deadline, whatever the commands d
     },
     { requiredKeys: [] },
   );
-  const steps = fc.array(fc.record({ behaviour, undo: behaviour, stays: fc.boolean(), restarts: fc.nat(2) }), {
+  const steps = fc.array(fc.record({ behavior, undo: behavior, stays: fc.boolean(), restarts: fc.nat(2) }), {
     minLength: 1,
     maxLength: 4,
   });
@@ -377,27 +377,27 @@ test('stops and undoes every step by the lease deadline, whatever the commands d
     fc.option(fc.nat(9_000)),
     fc.nat(7_000),
     async (given, stopMs, renewedMs) => {
-      const behaviours = given.flatMap(({ behaviour, undo }, i) => [
-        [`${i}`, behaviour],
+      const behaviors = given.flatMap(({ behavior, undo }, i) => [
+        [`${i}`, behavior],
         [`undo-${i}`, undo],
       ]);
-      const machine = new Machine(Object.fromEntries(behaviours));
-      const supervisor = machine.supervise({
+      const host = new FakeHost(Object.fromEntries(behaviors));
+      const supervisor = host.supervise({
         steps: given.map(({ stays, restarts }, i) => ({
           ...{ name: `${i}`, command: [`${i}`], stays, restarts },
           undo: [`undo-${i}`],
         })),
         stopTimeoutMs: 3_000,
       });
-      machine.clock.after(renewedMs, () => supervisor.renewed(lease(renewedMs)));
-      if (stopMs !== null) machine.clock.after(stopMs, () => supervisor.stop({ why: 'order' }));
-      await machine.clock.run(renewedMs + 9_100);
-      expect([...machine.alive].filter((name) => !name.startsWith('undo'))).toEqual([]);
-      await machine.clock.run(given.length * 3_100);
-      expect([machine.alive.size, machine.pendingUndos, machine.hasStopped]).toEqual([0, [], true]);
-      const { length } = machine.events;
-      await machine.clock.run(100_000);
-      expect(machine.events.length).toBe(length);
+      host.clock.after(renewedMs, () => supervisor.renewed(lease(renewedMs)));
+      if (stopMs !== null) host.clock.after(stopMs, () => supervisor.stop({ why: 'order' }));
+      await host.clock.run(renewedMs + 9_100);
+      expect([...host.alive].filter((name) => !name.startsWith('undo'))).toEqual([]);
+      await host.clock.run(given.length * 3_100);
+      expect([host.alive.size, host.pendingUndos, host.hasStopped]).toEqual([0, [], true]);
+      const { length } = host.events;
+      await host.clock.run(100_000);
+      expect(host.events.length).toBe(length);
     },
   );
   await fc.assert(property, { numRuns: 300 });

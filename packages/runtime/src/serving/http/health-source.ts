@@ -34,12 +34,12 @@ interface ServedVersions {
   readonly storage: string;
 }
 
-export interface MemberSurroundings {
+export interface MemberHealthContext {
   readonly problems: Problems;
   readonly host: Pick<HostWatch, 'disk'>;
 }
 
-export function memberHealth(member: Member, { problems, host }: MemberSurroundings): HealthSource {
+export function memberHealth(member: Member, { problems, host }: MemberHealthContext): HealthSource {
   return {
     alarms: () => (member.isServing ? member.state.alarms.list().map(({ alarm }) => alarm) : []),
     hasLeader: () => member.leadership.leader !== noMember,

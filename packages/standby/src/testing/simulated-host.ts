@@ -6,7 +6,7 @@ import type { StandbyMemberOptions } from '../member-options.ts';
 import type { Line, World } from './world.ts';
 
 /** Runs a program in the group `g` with its own client, and records its events. */
-export class Machine {
+export class SimulatedHost {
   readonly line: Line;
   readonly name: string;
   readonly log: string[] = [];

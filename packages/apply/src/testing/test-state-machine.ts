@@ -34,7 +34,7 @@ import type { Applied, ApplyResult } from '../response.ts';
 import { WriteSessions } from '../write-sessions.ts';
 import { TestBackend } from './test-backend.ts';
 
-export interface MachineOptions<Behind extends Backend = TestBackend> {
+export interface TestStateMachineOptions<Behind extends Backend = TestBackend> {
   /** Default: an empty TestBackend. */
   readonly backend?: Behind;
   readonly memberId?: MemberId;
@@ -99,7 +99,7 @@ export const testPrefix: ReturnType<typeof encodeHeaderPrefix> = encodeHeaderPre
 /** A range request for all keys. */
 const everything: RangeRequest = RangeRequest.create({ key: Buffer.from([0]), rangeEnd: Buffer.from([0]) });
 
-export class Machine<Behind extends Backend = TestBackend> {
+export class TestStateMachine<Behind extends Backend = TestBackend> {
   readonly backend: Behind;
   readonly store: Store;
   readonly alarms: AlarmStore;
@@ -123,7 +123,7 @@ export class Machine<Behind extends Backend = TestBackend> {
     store: Store;
     clock: ManualClock;
     fatals: unknown[];
-    options: MachineOptions<Behind>;
+    options: TestStateMachineOptions<Behind>;
   }) {
     const { backend, store, clock, fatals, options } = parts;
     this.backend = backend;
@@ -167,8 +167,8 @@ export class Machine<Behind extends Backend = TestBackend> {
   }
 
   static async open<Behind extends Backend = TestBackend>(
-    options: MachineOptions<Behind> = {},
-  ): Promise<Machine<Behind>> {
+    options: TestStateMachineOptions<Behind> = {},
+  ): Promise<TestStateMachine<Behind>> {
     const backend = options.backend ?? (new TestBackend() as Backend as Behind);
     const clock = new ManualClock();
     const fatals: unknown[] = [];
@@ -192,7 +192,7 @@ export class Machine<Behind extends Backend = TestBackend> {
       clock.drain();
       await Promise.resolve();
     }
-    return new Machine({ backend, store: await opening, clock, fatals, options });
+    return new TestStateMachine({ backend, store: await opening, clock, fatals, options });
   }
 
   /** Builds the entry that follows the last applied one. */

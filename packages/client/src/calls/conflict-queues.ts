@@ -21,7 +21,7 @@ export interface Turn {
 }
 
 /** A client's per-key queues of conflicting transactions. */
-export class Turns {
+export class ConflictQueues {
   /** For each key with a queue, resolves when its last transaction has finished. */
   readonly #queues: Map<Key, Promise<void>>;
   readonly #prefix: Key;
@@ -38,8 +38,8 @@ export class Turns {
   }
 
   /** Returns a view of the same queues for a namespace with the given prefix. */
-  under(prefix: Key): Turns {
-    return new Turns(this.#queues, this.#prefix + prefix, this.#guard);
+  under(prefix: Key): ConflictQueues {
+    return new ConflictQueues(this.#queues, this.#prefix + prefix, this.#guard);
   }
 
   /** Starts a write of `key` that is protected from starvation by writers in other processes. */
@@ -52,18 +52,18 @@ export class Turns {
     signal.throwIfAborted();
     const names = Array.from(keys, (key) => this.#prefix + key);
     const before = names.flatMap((name) => this.#queues.get(name) ?? []);
-    const over = new Deferred<void>();
-    for (const name of names) this.#queues.set(name, over.promise);
+    const ended = new Deferred<void>();
+    for (const name of names) this.#queues.set(name, ended.promise);
     const end = (): void => {
-      for (const name of names) if (this.#queues.get(name) === over.promise) this.#queues.delete(name);
-      over.resolve();
+      for (const name of names) if (this.#queues.get(name) === ended.promise) this.#queues.delete(name);
+      ended.resolve();
     };
-    const come = Promise.all(before);
+    const earlierEnded = Promise.all(before);
     try {
-      if (before.length > 0) await unlessAborted(come, signal);
+      if (before.length > 0) await unlessAborted(earlierEnded, signal);
     } catch (error) {
       // Later transactions must still wait for the earlier ones.
-      void come.then(end);
+      void earlierEnded.then(end);
       throw error;
     }
     const timer = clock.after(turnMsMax, end);
