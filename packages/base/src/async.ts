@@ -25,18 +25,3 @@ export class Deferred<T> {
     this.promise.catch(() => {});
   }
 }
-
-/** A reusable event with any number of waiters: wait() resolves at the next notify(). */
-export class Notifier {
-  #next = new Deferred<void>();
-
-  wait(): Promise<void> {
-    return this.#next.promise;
-  }
-
-  notify(): void {
-    const fired = this.#next;
-    this.#next = new Deferred<void>();
-    fired.resolve();
-  }
-}

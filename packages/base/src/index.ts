@@ -1,7 +1,7 @@
 export { type AbortSources, unlessAborted, withSignal } from './abort.ts';
 export { plainAddress } from './addresses.ts';
 export { invariant, unreachable } from './assert.ts';
-export { Deferred, microtask, Notifier } from './async.ts';
+export { Deferred, microtask } from './async.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
 export { binarySearch } from './binary-search.ts';
 export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';
@@ -67,3 +67,4 @@ export {
 export { IdTable, type Numbered } from './v8/id-table.ts';
 export { KeyMap } from './v8/key-map.ts';
 export { ownVersion } from './version.ts';
+export { Wakeup } from './wakeup.ts';

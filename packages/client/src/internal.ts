@@ -28,7 +28,7 @@ export { deadlineError, deadlineText, errorText, isTimeout, publicError, type Rp
 export { callListener, warn, warnOnce } from './common/listener.ts';
 export { messageFirst } from './common/logger.ts';
 export { Mailbox } from './common/mailbox.ts';
-export { pause, retryDelayMs } from './common/pause.ts';
+export { retryDelayMs } from './common/retry-delay.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './common/system.ts';
 export { limitNames, within } from './common/time-limits.ts';
 export { type TraceChannel, trace, traceSync } from './common/tracing.ts';

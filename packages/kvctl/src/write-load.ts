@@ -2,7 +2,7 @@
  * Load generator for the `check` commands. Keeps at most one write in flight per connection, at a
  * fixed rate or as fast as possible.
  */
-import { type Clock, Notifier } from '@quorate/base';
+import { type Clock, Wakeup } from '@quorate/base';
 
 /** Either a rate and a duration, or a total number of writes. */
 export type LoadPlan = { readonly perSecond: number; readonly durationMs: number } | { readonly writes: number };
@@ -63,7 +63,7 @@ class Run {
   readonly #load: WriteLoad;
   readonly #nameOf: (error: unknown) => string;
   readonly #free: number[];
-  readonly #freed = new Notifier();
+  readonly #freed = new Wakeup();
   readonly #seconds: number[] = [];
   readonly #errors = new Map<string, number>();
   #done = 0;

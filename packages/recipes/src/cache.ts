@@ -5,22 +5,9 @@
  */
 
 import { inspect } from 'node:util';
-import { unlessAborted, withSignal } from '@quorate/base';
+import { unlessAborted, withSignal, sleep } from '@quorate/base';
 import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
-import {
-  callListener,
-  checkArgumentCount,
-  checkTtl,
-  errorText,
-  isTransient,
-  limitNames,
-  type OptionTable,
-  parseStrictOptions,
-  pause,
-  warn,
-  warnOfMilliseconds,
-  within,
-} from '@quorate/client/internal';
+import { callListener, checkArgumentCount, checkTtl, errorText, isTransient, limitNames, type OptionTable, parseStrictOptions, warn, warnOfMilliseconds, within } from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
 import { LocalCopies } from './cache/local-copies.ts';
 import { StoredEntries } from './cache/stored-entries.ts';
@@ -229,7 +216,7 @@ export class Cache<Value = unknown> {
     const { signal } = this.#closed;
     const isUnreachable = (): Promise<boolean> => this.#stored.read(key, { signal }).then(() => false, isTransient);
     this.#isPollingOutage = true;
-    do await pause(this.#db.clock, outagePollMs, signal);
+    do await sleep(this.#db.clock, outagePollMs, signal);
     while (!signal.aborted && this.#copies.hasOfflineCopies && (await isUnreachable()));
     this.#isPollingOutage = false;
     this.#copies.dropOfflineCopies();

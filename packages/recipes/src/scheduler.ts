@@ -4,21 +4,9 @@
  * @module scheduler
  */
 
-import { unlessAborted } from '@quorate/base';
+import { unlessAborted, sleep } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
-import {
-  callListener,
-  checkArgumentCount,
-  endOfPrefix,
-  limitNames,
-  type OptionTable,
-  parseOptions,
-  parseStrictOptions,
-  pause,
-  retryDelayMs,
-  warn,
-  within,
-} from '@quorate/client/internal';
+import { callListener, checkArgumentCount, endOfPrefix, limitNames, type OptionTable, parseOptions, parseStrictOptions, retryDelayMs, warn, within } from '@quorate/client/internal';
 import { warnOfFailure } from './queue/failure-warnings.ts';
 import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
@@ -290,7 +278,7 @@ export class Schedule {
       } catch (error) {
         if (error instanceof ClosedError) return;
         problems.report('outcome', error);
-        if (end === this.#latestEnd) await pause(db.clock, retryDelayMs(error), signal);
+        if (end === this.#latestEnd) await sleep(db.clock, retryDelayMs(error), signal);
       }
     } while (end === this.#latestEnd && !signal.aborted);
   }

@@ -4,8 +4,9 @@
  * @module socket.io
  */
 
+import { sleep } from '@quorate/base';
 import { ClosedError, type ValueSpace } from '@quorate/client';
-import { type OptionTable, parseStrictOptions, pause, retryDelayMs, warn, warnOnce } from '@quorate/client/internal';
+import { type OptionTable, parseStrictOptions, retryDelayMs, warn, warnOnce } from '@quorate/client/internal';
 import {
   type Adapter,
   ClusterAdapterWithHeartbeat,
@@ -139,7 +140,7 @@ class PubSubAdapter extends ClusterAdapterWithHeartbeat {
         if (signal.aborted) return;
         onProblem(error);
         if (error instanceof ClosedError) return;
-        await pause(this.#db.clock, retryDelayMs(error), signal);
+        await sleep(this.#db.clock, retryDelayMs(error), signal);
       }
     }
   }

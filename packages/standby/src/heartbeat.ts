@@ -3,8 +3,8 @@
  * full cluster still renews leases, and etcd 3.4 does so even for users who can no longer log in.
  * The heartbeat key therefore has its own lease, renewed only after a successful write.
  */
+import { sleep } from '@quorate/base';
 import { type CallOptions, compare, op, type Space } from '@quorate/client';
-import { pause } from '@quorate/client/internal';
 import type { GroupKeys } from './keys.ts';
 import type { KnownRecord } from './records.ts';
 
@@ -51,7 +51,7 @@ export class Heartbeat {
       } catch (error) {
         if (!signal.aborted) this.#options.onProblem(error);
       }
-      await pause(this.#space.clock, writeIntervalMs, signal);
+      await sleep(this.#space.clock, writeIntervalMs, signal);
     }
   }
 

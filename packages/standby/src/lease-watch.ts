@@ -2,7 +2,7 @@
  * Polls the remaining TTL of the active members' leases, so that a standby knows when it may take
  * over.
  */
-import type { Notifier } from '@quorate/base';
+import type { Wakeup } from '@quorate/base';
 import type { Space } from '@quorate/client';
 import { retryDelayMs } from '@quorate/client/internal';
 import type { ObservedLease } from './observed-lease.ts';
@@ -11,7 +11,7 @@ import type { GroupView } from './view.ts';
 interface LeaseWatchOptions {
   readonly view: GroupView;
   /** Fires when the view changes or the signal is aborted. */
-  readonly changed: Notifier;
+  readonly changed: Wakeup;
   readonly signal: AbortSignal;
   /** Whether this member could take over now. */
   readonly isNeeded: () => boolean;

@@ -2,9 +2,9 @@
  * A member of a standby group: registers itself, acquires a role when it is eligible, and holds it.
  */
 
-import { Deferred, Notifier, unlessAborted } from '@quorate/base';
+import { Deferred, Wakeup, unlessAborted, sleep } from '@quorate/base';
 import { ClosedError, type Limits, type Space } from '@quorate/client';
-import { callListener, errorText, pause, retryDelayMs, within } from '@quorate/client/internal';
+import { callListener, errorText, retryDelayMs, within } from '@quorate/client/internal';
 import { withAliases } from './aliases.ts';
 import { withExpiry } from './certificate-expiry.ts';
 import { type Decision, decide } from './decide.ts';
@@ -61,7 +61,7 @@ export class StandbyMember {
   readonly #problems: Problems;
   readonly #backoff = new FailureBackoff();
   /** Fires on any event that may change the next decision. */
-  readonly #changed = new Notifier();
+  readonly #changed = new Wakeup();
   readonly #leaving = new AbortController();
   readonly #over = new AbortController();
   readonly #running: Promise<void>;
@@ -168,7 +168,7 @@ export class StandbyMember {
           end = error;
         } else if (!signal.aborted) {
           this.#problems.set('group', error);
-          await pause(this.#space.clock, retryDelayMs(error), signal);
+          await sleep(this.#space.clock, retryDelayMs(error), signal);
         }
       }
     }

@@ -11,9 +11,8 @@
  * attempts. All waits derive from that TTL, so the guard works at any latency.
  */
 import { createHash } from 'node:crypto';
-import { type Clock, type Key, keyToBytes } from '@quorate/base';
+import { type Clock, type Key, keyToBytes, sleep } from '@quorate/base';
 import type { LeaseTimeToLiveResponse } from '@quorate/proto';
-import { pause } from '../common/pause.ts';
 import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
 import type { CallOptions } from './call-options.ts';
@@ -198,7 +197,7 @@ export class GuardedWrite {
     const waitMaxMs = (this.#contention.claimTtl * 1_000) / 2;
     await within(this.#client, { timeoutMs: waitMaxMs }, async (signal) => {
       while (!signal.aborted && (await this.#check(signal)))
-        await pause(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
+        await sleep(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
       if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoredWaits * waitMaxMs;
     });
   }

@@ -6,11 +6,11 @@
  * A lease is considered alive for its TTL after the last acknowledged renewal was *sent*, by the
  * local clock. It may therefore be reported lost while it still exists, but never the reverse.
  */
+import { sleep } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
 import { deadlineError, endedByMember } from '../common/errors.ts';
-import { pause } from '../common/pause.ts';
 import { Holder, type KeepAlive, type KeepAliveOptions, LeaseRenewal } from './keep-alive.ts';
 
 type Call = BidiCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
@@ -72,7 +72,7 @@ export class LeaseRenewals {
     for (const lease of [...this.#leases.values()]) lease.rejected(failure);
     const delayMs = Math.min(retryMaxMs, ...[...this.#leases.values()].map(({ intervalMs }) => intervalMs / 3));
     this.#isRejected = true;
-    await pause(this.#caller.clock, delayMs, this.#attempt.signal);
+    await sleep(this.#caller.clock, delayMs, this.#attempt.signal);
     this.#isRejected = false;
   }
 

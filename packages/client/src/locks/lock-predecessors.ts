@@ -2,11 +2,12 @@
  * Finds and watches single keys ahead of a position in a lock's queue, for waiters that have no
  * copy of the queue. No request returns more than two keys, however many are under the name.
  */
+import { sleep } from '@quorate/base';
 import { EventEventType, type KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { isTransient } from '../common/error-kinds.ts';
 import { ClosedError } from '../common/errors.ts';
-import { pause, retryDelayMs } from '../common/pause.ts';
+import { retryDelayMs } from '../common/retry-delay.ts';
 import { within } from '../common/time-limits.ts';
 import { type RangeConsumer, RangeFollower, type RangeFollowerOptions } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
@@ -73,7 +74,7 @@ export class Predecessors {
         return await request({ timeoutMs: followOptions.readTimeoutMs, signal });
       } catch (error) {
         if (signal.aborted || !isTransient(error)) throw error;
-        await pause(this.#space.clock, retryDelayMs(error), signal);
+        await sleep(this.#space.clock, retryDelayMs(error), signal);
       }
     }
   }

@@ -7,14 +7,13 @@
  * Calls that exceed the limits on concurrent puts wait in this process, where nothing times out.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { type Backoff, backoffDelayMs, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, unlessAborted, sleep } from '@quorate/base';
 import { RangeRequest, RequestOp } from '@quorate/proto';
 import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isLeaseNotFound, isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
 import { kvCodeOf, LeaseLostError } from '../common/errors.ts';
-import { pause } from '../common/pause.ts';
 import { Semaphore } from '../common/semaphore.ts';
 import { programName } from '../common/system.ts';
 import { within } from '../common/time-limits.ts';
@@ -131,7 +130,7 @@ export class Locks {
           await ticket.release();
           if (signal?.aborted) throw withStack(error);
           if (error instanceof LeaseLostError || isLeaseNotFound(error)) continue;
-          if (isTransient(error)) await pause(this.space.clock, backoffDelayMs(retryPause, failures++), signal);
+          if (isTransient(error)) await sleep(this.space.clock, backoffDelayMs(retryPause, failures++), signal);
           else if (kvCodeOf(error) === 'permissionDenied' && !ticket.position && lease.wasShared) deniedOn = lease;
           else throw withStack(error);
         }

@@ -4,8 +4,7 @@
  * comparison can prevent that, and the key would block the lock until the session ends. Also
  * tracks the keys that a delayed release may still delete.
  */
-import type { Clock } from '@quorate/base';
-import { pause } from '../common/pause.ts';
+import { type Clock, sleep } from '@quorate/base';
 import { compare, op } from '../kv/txn.ts';
 import type { Contender } from './session.ts';
 
@@ -96,7 +95,7 @@ export class StrayKeys {
   async #sweep(session: Contender, key: Buffer, suspect: Suspect): Promise<void> {
     const { space, done } = session;
     for (let ageMs = 0; ageMs < delayMaxMs; ageMs = space.clock.nowMs() - suspect.sinceMs) {
-      await pause(space.clock, Math.max(intervalMinMs, ageMs / 8), done);
+      await sleep(space.clock, Math.max(intervalMinMs, ageMs / 8), done);
       if (done.aborted) return;
       // A failed check is repeated at the next interval.
       await this.#deleteIfStray(session, key, suspect).catch(() => undefined);

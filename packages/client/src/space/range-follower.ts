@@ -4,12 +4,12 @@
  * or restored from an older backup, the consumer reloads its state.
  */
 
-import type { Clock, Timer } from '@quorate/base';
+import { type Clock, type Timer, sleep } from '@quorate/base';
 import { KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { ClosedError } from '../common/errors.ts';
-import { pause, retryDelayMs } from '../common/pause.ts';
+import { retryDelayMs } from '../common/retry-delay.ts';
 import { type Limits, within } from '../common/time-limits.ts';
 import type { KeyRange } from '../kv/ranges.ts';
 import { areFromDifferentClusters } from '../watches/store-check.ts';
@@ -98,7 +98,7 @@ export class RangeFollower {
           continue;
         }
         onProblem(error);
-        await pause(this.#space.clock, retryDelayMs(error), signal);
+        await sleep(this.#space.clock, retryDelayMs(error), signal);
       }
     }
   }
@@ -185,7 +185,7 @@ export class RangeFollower {
     if (this.#wait === undefined) {
       this.#watcher?.requestProgress();
       const reached = new AbortController();
-      const over = pause(this.#space.clock, syncPollMs, reached.signal).then(() => {
+      const over = sleep(this.#space.clock, syncPollMs, reached.signal).then(() => {
         this.#wait = undefined;
       });
       this.#wait = { reached, over };

@@ -1,5 +1,5 @@
 /** Writes many keys with a bounded number and size of writes in flight. */
-import { Notifier } from '@quorate/base';
+import { Wakeup } from '@quorate/base';
 
 /** Maximum writes in flight. */
 const inFlightMax = 1_000;
@@ -18,7 +18,7 @@ export async function putMany<Entry>(
   const failures: unknown[] = [];
   let inFlight = 0;
   let inFlightBytes = 0;
-  const fewer = new Notifier();
+  const fewer = new Wakeup();
   const begin = async (entry: Entry): Promise<void> => {
     inFlight++;
     let heldBytes = 0;

@@ -4,11 +4,12 @@
  * already seen. A lagging member looks the same, so one linearizable read decides for all affected
  * watches.
  */
+import { sleep } from '@quorate/base';
 import { kvService, type ResponseHeader } from '@quorate/proto';
 import { invoke } from '../calls/api.ts';
 import type { Caller } from '../calls/caller.ts';
 import { ClosedError } from '../common/errors.ts';
-import { pause, retryDelayMs } from '../common/pause.ts';
+import { retryDelayMs } from '../common/retry-delay.ts';
 import type { WatchState } from './watch-state.ts';
 
 const { range } = kvService.methods;
@@ -67,7 +68,7 @@ export class StoreCheck {
         if (signal.aborted) continue;
         if (error instanceof ClosedError) break;
         for (const [watch, seen] of batch) this.#unverified.set(watch, seen);
-        await pause(this.#caller.clock, retryDelayMs(error), signal);
+        await sleep(this.#caller.clock, retryDelayMs(error), signal);
       }
     }
     this.#isChecking = false;

@@ -1,5 +1,5 @@
 /** Passes the application's calls to the replica in this thread, and their responses back. */
-import { Notifier } from '@quorate/base';
+import { Wakeup } from '@quorate/base';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import { MemberChannel, type Relay, type RelayedCall, type Replica } from '@quorate/server';
 import { copyError } from './error-copy.ts';
@@ -10,7 +10,7 @@ import { isOperation, metadataByFlags, type Operation, streamWindowBytes, window
 class ChannelCall {
   readonly cancellation = new AbortController();
   /** Notified when `creditBytes` grows, or the call is closed. */
-  readonly changed = new Notifier();
+  readonly changed = new Wakeup();
   creditBytes = streamWindowBytes;
   requests: BidiStream | undefined;
 

@@ -2,7 +2,7 @@
  * Writes the messages of one handle in batches, one batch at a time and each at most once. See
  * docs/internals/pubsub.md.
  */
-import { Fifo } from '@quorate/base';
+import { Fifo, sleep } from '@quorate/base';
 import {
   type CallOptions,
   compare,
@@ -12,7 +12,7 @@ import {
   type Transaction,
   type ValueSpace,
 } from '@quorate/client';
-import { deadlineError, isLeaseNotFound, isTooLarge, isTransient, pause } from '@quorate/client/internal';
+import { deadlineError, isLeaseNotFound, isTooLarge, isTransient } from '@quorate/client/internal';
 import { channelPrefix, encodeFrames, type Frame, type Payload, publisherPrefix } from './format.ts';
 
 interface PendingMessage {
@@ -161,7 +161,7 @@ export class Publisher {
           txn = undefined;
         }
         this.#outage = error;
-        await pause(this.#db.clock, retryPauseMs, undefined);
+        await sleep(this.#db.clock, retryPauseMs);
       }
     }
   }

@@ -1,6 +1,7 @@
 /** Deletes the dead jobs that exceed the age or the count that a queue keeps. */
+import { sleep } from '@quorate/base';
 import { ClosedError, type KeyValue } from '@quorate/client';
-import { pause, retryDelayMs, TxnBatcher } from '@quorate/client/internal';
+import { retryDelayMs, TxnBatcher } from '@quorate/client/internal';
 import { decodeJob } from './stored-job.ts';
 import type { WorkerContext } from './worker-session.ts';
 
@@ -16,16 +17,16 @@ export async function enforceRetention<Data>(context: WorkerContext<Data>, signa
   const { db, retention, deaths, problems } = context;
   const intervalMs = Math.min(retention.keepDeadMs ?? intervalMaxMs, intervalMaxMs);
   while (!signal.aborted) {
-    const next = deaths.wait(signal, Math.max(intervalMs, intervalMinMs));
+    const next = deaths.waitAtMost(db.clock, Math.max(intervalMs, intervalMinMs), signal);
     try {
       let hasMore = true;
       while (hasMore && !signal.aborted) hasMore = await deleteOldest(context, signal);
       problems.clear('retention');
-      await Promise.all([next, pause(db.clock, intervalMinMs, signal)]);
+      await Promise.all([next, sleep(db.clock, intervalMinMs, signal)]);
     } catch (error) {
       if (signal.aborted || error instanceof ClosedError) throw error;
       problems.report('retention', error);
-      await pause(db.clock, retryDelayMs(error), signal);
+      await sleep(db.clock, retryDelayMs(error), signal);
     }
   }
 }

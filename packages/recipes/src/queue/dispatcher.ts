@@ -3,7 +3,8 @@
  * coordinator: it watches the waiting jobs, and offers them to the others. A worker that finds a
  * neglected job claims it, and takes over. See docs/internals/queue.md.
  */
-import { isNoSpace, isTransient, pause } from '@quorate/client/internal';
+import { sleep } from '@quorate/base';
+import { isNoSpace, isTransient } from '@quorate/client/internal';
 import { Coordinator } from './coordinator.ts';
 import type { Executor } from './executor.ts';
 import type { Inbox } from './inbox.ts';
@@ -82,7 +83,7 @@ export class Dispatcher<Data> {
     this.#registry = registry;
     this.#executor = executor;
     this.#inbox = inbox;
-    this.#tasks = new TaskGroup(executor.wakeup);
+    this.#tasks = new TaskGroup(executor.wakeup, context.db.clock);
   }
 
   /** Runs until the signal is aborted or a request fails. */
@@ -100,7 +101,7 @@ export class Dispatcher<Data> {
         if (nowMs > this.#stepByMs) this.#watching?.coordinating?.coordinator.noteLag(nowMs - this.#stepByMs);
         const waitMs = Math.max(0, this.#step(paused.size > 0, nowMs));
         this.#stepByMs = nowMs + waitMs;
-        await wakeup.wait(undefined, waitMs);
+        await wakeup.waitAtMost(this.#context.db.clock, waitMs);
       }
     } finally {
       this.#assumeRank(never);
@@ -167,11 +168,11 @@ export class Dispatcher<Data> {
     }
     const { wakeup } = this.#executor;
     if (this.#watching === undefined) {
-      const tasks = new TaskGroup(wakeup);
+      const tasks = new TaskGroup(wakeup, this.#context.db.clock);
       this.#watching = { tasks, waiting: new WaitingJobs(this.#context, tasks) };
     }
     if (rank === 0 && this.#watching.coordinating === undefined) {
-      const tasks = new TaskGroup(wakeup);
+      const tasks = new TaskGroup(wakeup, this.#context.db.clock);
       const coordinator = new Coordinator(this.#context, this.#watching.waiting, tasks);
       this.#watching.coordinating = { tasks, coordinator };
     }
@@ -268,7 +269,7 @@ export class Dispatcher<Data> {
     if (typeof result !== 'object') return result;
     this.#session.term = this.#registry.highestTerm + 1;
     const delayMs = firstOffersMs + 4 * Math.min(this.#latencyMs, latencyMaxMs);
-    await pause(this.#context.db.clock, delayMs, this.#tasks.signal);
+    await sleep(this.#context.db.clock, delayMs, this.#tasks.signal);
     return result;
   }
 

@@ -1,5 +1,5 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
-import { Deferred } from '@quorate/base';
+import { Deferred, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   callListener,
@@ -22,7 +22,6 @@ import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
-import { Wakeup } from './wakeup.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
 
 type Outcome =
@@ -63,7 +62,7 @@ const overrunGraceMs = 10_000;
 
 export class Executor<Data> {
   /** Notified when `freeSlots` may have increased. */
-  readonly wakeup: Wakeup;
+  readonly wakeup: Wakeup = new Wakeup();
   readonly #context: WorkerContext<Data>;
   readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #options: WorkOptions<Data>;
@@ -87,7 +86,6 @@ export class Executor<Data> {
     options: WorkOptions<Data>,
     closing: AbortSignal,
   ) {
-    this.wakeup = new Wakeup(context.db.clock);
     this.#context = context;
     this.#handler = handler;
     this.#options = options;

@@ -2,8 +2,9 @@
  * Waits for the result or the progress of a job. An id can be reused, so a waiter follows the job
  * that had the id when the wait began, and reads the outcome at the revision at which that job ended.
  */
+import { sleep } from '@quorate/base';
 import { type CallOptions, ClosedError, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { isCompacted, isTransient, pause, within } from '@quorate/client/internal';
+import { isCompacted, isTransient, within } from '@quorate/client/internal';
 import { JobFailedError, NoResultError } from './errors.ts';
 import type { QueueKeys } from './keys.ts';
 import { decodeJob, decodeProgress, type StoredResult } from './stored-job.ts';
@@ -99,7 +100,7 @@ export class JobResults {
     } catch (error) {
       limit?.throwIfAborted();
       if (!isTransient(error) && !isCompacted(error)) throw error;
-      await pause(this.#db.clock, watchRetryMs, limit);
+      await sleep(this.#db.clock, watchRetryMs, limit);
       return undefined;
     }
   }

@@ -6,17 +6,9 @@
  * deletes, so there a claim just deletes the index key. Such an untracked claim is still exclusive,
  * and lasts until the job's record changes.
  */
+import { sleep } from '@quorate/base';
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
-import {
-  type BatchedTxnResult,
-  isLeaseNotFound,
-  isNoSpace,
-  isTooLarge,
-  isTransient,
-  pause,
-  randomFraction,
-  TxnBatcher,
-} from '@quorate/client/internal';
+import { type BatchedTxnResult, isLeaseNotFound, isNoSpace, isTooLarge, isTransient, randomFraction, TxnBatcher } from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
 import type { KeyedEntry, QueueKeys } from './keys.ts';
@@ -332,7 +324,7 @@ export class JobStore<Data> {
         if (!isTransient(error)) throw error;
       }
       onRetry?.();
-      await pause(this.#db.clock, retryPauseMs, this.#signal);
+      await sleep(this.#db.clock, retryPauseMs, this.#signal);
     }
   }
 }

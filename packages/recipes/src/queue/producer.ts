@@ -6,9 +6,9 @@
  * in normal operation. When an outcome is unknown, the producer creates that key, so that the write
  * can no longer commit, and reads the history up to it. It resends the job only if it is not there.
  */
-import { unlessAborted, withSignal } from '@quorate/base';
+import { unlessAborted, withSignal, sleep } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isTimeout, isTooLarge, isTransient, pause, system, TxnBatcher, warn, within } from '@quorate/client/internal';
+import { isTimeout, isTooLarge, isTransient, system, TxnBatcher, warn, within } from '@quorate/client/internal';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { preparedOp } from './prepared-op.ts';
@@ -151,7 +151,7 @@ export class Producer {
     const signals = signal === undefined ? [] : [signal];
     return withSignal({ clock, signals, timeoutMs, timeoutError: () => lastError }, async (limit) => {
       for (;;) {
-        await pause(clock, retryPauseMs, limit);
+        await sleep(clock, retryPauseMs, limit);
         limit.throwIfAborted();
         try {
           return await unlessAborted(this.#write(call, limit), limit);

@@ -1,12 +1,11 @@
 /** Requeues jobs that no worker is processing, and deletes expired results and receipts. */
-import { unlessAborted } from '@quorate/base';
+import { unlessAborted, sleep, Wakeup } from '@quorate/base';
 import { type Compare, compare, type KeyValue } from '@quorate/client';
-import { isNoSpace, pause, TxnBatcher } from '@quorate/client/internal';
+import { isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
 import type { Executor } from './executor.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
 import { invalidRecordMessage } from './stored-job.ts';
-import { Wakeup } from './wakeup.ts';
 import type { WorkerRegistry } from './worker-registry.ts';
 import { probeTimeoutMs, type WorkerContext, type WorkerSession } from './worker-session.ts';
 
@@ -29,7 +28,7 @@ export class Recovery<Data> {
   readonly #session: WorkerSession<Data>;
   readonly #registry: WorkerRegistry<Data>;
   readonly #executor: Executor<Data>;
-  readonly #departures: Wakeup;
+  readonly #departures = new Wakeup();
   /** Initially true, because workers may have died before this one started. */
   #hasDepartures = true;
 
@@ -43,7 +42,6 @@ export class Recovery<Data> {
     this.#session = session;
     this.#registry = registry;
     this.#executor = executor;
-    this.#departures = new Wakeup(context.db.clock);
   }
 
   /** Starts loops that run until the signal is aborted or a request fails. */
@@ -62,7 +60,7 @@ export class Recovery<Data> {
         await this.#departures.wait(signal);
         continue;
       }
-      await pause(this.#context.db.clock, Math.min(this.#registry.index, staggerStepsMax) * staggerMs, signal);
+      await sleep(this.#context.db.clock, Math.min(this.#registry.index, staggerStepsMax) * staggerMs, signal);
       this.#hasDepartures = false;
       await this.#whenSpaceAllows(() => this.#recoverActive(signal), signal);
     }
@@ -74,7 +72,7 @@ export class Recovery<Data> {
       if (await this.#session.waitForSpace(signal, sweepIntervalMs)) {
         await this.#whenSpaceAllows(() => this.#releaseUnnoticed(signal), signal);
         if (isSweeper) await this.#whenSpaceAllows(() => this.#recoverUntracked(signal), signal);
-        await pause(this.#context.db.clock, sweepIntervalMs, signal);
+        await sleep(this.#context.db.clock, sweepIntervalMs, signal);
       }
     }
   }
@@ -129,7 +127,7 @@ export class Recovery<Data> {
     const { db, keys } = this.#context;
     const untracked = await findUntracked(db, keys, { signal });
     if (untracked.length === 0) return;
-    await pause(db.clock, untrackedGraceMs, signal);
+    await sleep(db.clock, untrackedGraceMs, signal);
     await this.#forEach(untracked, signal, (entry, read) => this.#requeueUnlessHeld(entry, read));
   }
 

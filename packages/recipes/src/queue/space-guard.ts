@@ -6,8 +6,9 @@
  * free space: a member compacts only when writes reach it, so a guard that counted history would
  * block the queue forever. A server that does not report its live data gets no reserve.
  */
+import { sleep } from '@quorate/base';
 import { ClosedError, KvError, type ValueSpace } from '@quorate/client';
-import { isTransient, KeyServices, pause } from '@quorate/client/internal';
+import { isTransient, KeyServices } from '@quorate/client/internal';
 import type { QueueKeys } from './keys.ts';
 
 /** One measurement of the store's size. */
@@ -54,7 +55,7 @@ export class SpaceGuard {
     this.#admittedBytes += costBytes;
     if (await this.#fits(costBytes, unreportedBytes)) return;
     // Only a fresh measurement justifies a rejection.
-    if (unreportedBytes > 0) await pause(this.#db.clock, reportingLagMs, undefined);
+    if (unreportedBytes > 0) await sleep(this.#db.clock, reportingLagMs);
     this.#measure(false);
     if (await this.#fits(costBytes, 0)) {
       this.#admittedBytes += costBytes;

@@ -1,13 +1,15 @@
 /** The background tasks of a loop. Each wakes the loop when it ends, and the loop gets its error. */
+import { type Wakeup, type Clock } from '@quorate/base';
 import { setMaxListeners } from 'node:events';
-import type { Wakeup } from './wakeup.ts';
 
 export class TaskGroup {
   readonly #wakeup: Wakeup;
+  readonly #clock: Clock;
   readonly #ended = new AbortController();
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(wakeup: Wakeup) {
+  constructor(wakeup: Wakeup, clock: Clock) {
+    this.#clock = clock;
     this.#wakeup = wakeup;
     setMaxListeners(0, this.signal);
   }
@@ -25,7 +27,7 @@ export class TaskGroup {
   }
 
   /** Wakes the loop after the other responses that have arrived, so that one step covers them all. */
-  readonly notify = (): void => this.#wakeup.notifySoon();
+  readonly notify = (): void => this.#wakeup.notifySoon(this.#clock);
 
   /** Throws the first error of a task since the last call. */
   throwIfFailed(): void {

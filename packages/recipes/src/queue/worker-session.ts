@@ -2,15 +2,15 @@
  * A worker's lease and registration, and its view of whether the store is full. In a full store, a
  * worker may be unable to register. It then makes untracked claims, and probes for space.
  */
+import { sleep, Wakeup } from '@quorate/base';
 import { setMaxListeners } from 'node:events';
 import { type KeyValue, type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
-import { isNoSpace, pause, system } from '@quorate/client/internal';
+import { isNoSpace, system } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
 import type { QueueOptions } from './job.ts';
 import type { ClaimResult, JobStore } from './job-store.ts';
 import type { KeyedEntry, QueueKeys } from './keys.ts';
 import type { ProblemReports } from './problem-reports.ts';
-import { Wakeup } from './wakeup.ts';
 
 /** The number of attempts that have ended in this process, by outcome. */
 export interface AttemptCounts {
@@ -55,7 +55,7 @@ export class WorkerSession<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #ttl: number;
   readonly #done = new AbortController();
-  readonly #spaceFreed: Wakeup;
+  readonly #spaceFreed = new Wakeup();
   /** Untracked claims that are not yet protected from recovery. */
   readonly #unheld = new Set<Claim<Data>>();
   /** The number of claims per job id that are in flight or being processed. */
@@ -72,7 +72,6 @@ export class WorkerSession<Data> {
     this.#sinceMs = context.db.clock.wallMs();
     this.#context = context;
     this.#ttl = ttl;
-    this.#spaceFreed = new Wakeup(context.db.clock);
     setMaxListeners(0, this.done);
   }
 
@@ -151,7 +150,7 @@ export class WorkerSession<Data> {
     const { clock } = this.#context.db;
     const deadlineMs = clock.nowMs() + timeoutMs;
     while (this.#isFull && !this.done.aborted && !signal.aborted && clock.nowMs() < deadlineMs)
-      await this.#spaceFreed.wait(signal, deadlineMs - clock.nowMs());
+      await this.#spaceFreed.waitAtMost(clock, deadlineMs - clock.nowMs(), signal);
     return !this.#isFull;
   }
 
@@ -221,7 +220,7 @@ export class WorkerSession<Data> {
     this.#isProbing = true;
     const { db, store, problems } = this.#context;
     while ((this.#isFull || this.#unheld.size > 0) && !this.done.aborted) {
-      await pause(db.clock, probeIntervalMs, this.done);
+      await sleep(db.clock, probeIntervalMs, this.done);
       try {
         await this.#register({ signal: this.done, timeoutMs: probeTimeoutMs });
         const claims = [...this.#unheld];

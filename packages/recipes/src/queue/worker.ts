@@ -1,18 +1,8 @@
 /** The lifecycle of a worker: opens sessions, restarts after errors, and shuts down gracefully. */
 import { setMaxListeners } from 'node:events';
-import { unlessAborted } from '@quorate/base';
+import { unlessAborted, sleep, Wakeup } from '@quorate/base';
 import { ClosedError, KvError, type Limits } from '@quorate/client';
-import {
-  checkArgumentCount,
-  errorText,
-  isTransient,
-  limitNames,
-  parseOptions,
-  pause,
-  retryDelayMs,
-  warn,
-  within,
-} from '@quorate/client/internal';
+import { checkArgumentCount, errorText, isTransient, limitNames, parseOptions, retryDelayMs, warn, within } from '@quorate/client/internal';
 import { enforceRetention } from './dead-retention.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
@@ -23,7 +13,6 @@ import { QueueKeys } from './keys.ts';
 import { parseWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
-import { Wakeup } from './wakeup.ts';
 import { WorkerRegistry } from './worker-registry.ts';
 import { type WorkerContext, WorkerSession } from './worker-session.ts';
 
@@ -56,7 +45,7 @@ export class Worker<Data> {
     const store = new JobStore<Data>(db, keys, this.#halted.signal);
     const what = `a worker of queue ${keys.name} is impaired`;
     const problems: WorkerContext<Data>['problems'] = new ProblemReports(what, options.onProblem);
-    this.#context = { ...queue, store, problems, deaths: new Wakeup(db.clock) };
+    this.#context = { ...queue, store, problems, deaths: new Wakeup() };
     this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
@@ -195,6 +184,6 @@ export class Worker<Data> {
 
   async #backOff(error: unknown): Promise<void> {
     this.#context.problems.report('request', error);
-    await pause(this.#context.db.clock, retryDelayMs(error), this.#closing.signal);
+    await sleep(this.#context.db.clock, retryDelayMs(error), this.#closing.signal);
   }
 }

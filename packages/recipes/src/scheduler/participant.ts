@@ -1,9 +1,8 @@
 /** Keeps this process registered for a schedule, and runs a worker only while there is a job. */
-import { unlessAborted } from '@quorate/base';
+import { unlessAborted, sleep, Wakeup } from '@quorate/base';
 import { ClosedError, EventType, type Limits, op, type WatchEvent } from '@quorate/client';
-import { pause, retryDelayMs } from '@quorate/client/internal';
+import { retryDelayMs } from '@quorate/client/internal';
 import type { ActiveJob, WorkOptions } from '../queue/job.ts';
-import { Wakeup } from '../queue/wakeup.ts';
 import type { Worker } from '../queue/worker.ts';
 import type { DueTime, ScheduleContext } from './context.ts';
 import { Registration } from './registration.ts';
@@ -23,7 +22,7 @@ export class Participant implements GroupMember {
   readonly #options: WorkOptions<DueTime>;
   /** How long a worker stays after its last activity. */
   readonly #idleMs: number;
-  readonly #wakeup: Wakeup;
+  readonly #wakeup = new Wakeup();
   #worker: Worker<DueTime> | undefined;
   /** Includes handlers that have timed out or committed their job. */
   #runningCount = 0;
@@ -41,7 +40,6 @@ export class Participant implements GroupMember {
     this.#handler = handler;
     this.#options = options;
     this.#idleMs = Math.min(Math.max(ttl, 1), defaultTtl) * 1_000;
-    this.#wakeup = new Wakeup(context.db.clock);
     this.registration = new Registration(context, ttl, this);
   }
 
@@ -71,12 +69,12 @@ export class Participant implements GroupMember {
       try {
         await this.#reconcile(signal);
         problems.clear('participant');
-        if (!this.#isStale && !this.#hasSeenJob) await this.#wakeup.wait(signal, this.#worker && this.#idleMs);
-        if (!this.#isStale && this.#hasSeenJob) await this.#wakeup.wait(signal, standbyDelayMs);
+        if (!this.#isStale && !this.#hasSeenJob) await this.#wakeup.waitAtMost(db.clock, this.#worker && this.#idleMs, signal);
+        if (!this.#isStale && this.#hasSeenJob) await this.#wakeup.waitAtMost(db.clock, standbyDelayMs, signal);
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
         problems.report('participant', error);
-        await pause(db.clock, retryDelayMs(error), signal);
+        await sleep(db.clock, retryDelayMs(error), signal);
       }
     }
   }

@@ -1,6 +1,7 @@
 /** Enqueues the runs of a schedule when they are due, and notices when they are overdue. */
+import { sleep } from '@quorate/base';
 import { type CallOptions, ClosedError, compare, type Limits, op } from '@quorate/client';
-import { pause, retryDelayMs } from '@quorate/client/internal';
+import { retryDelayMs } from '@quorate/client/internal';
 import { longestBackoffMs } from '../queue/backoff.ts';
 import { JobStore } from '../queue/job-store.ts';
 import { scanEntries } from '../queue/scans.ts';
@@ -57,11 +58,11 @@ export class RunDispatcher {
         const waitMs = await this.#dispatch(state, signal);
         if (this.#hasOutdatedBackoff(state)) await this.#endBackoff(signal);
         problems.clear('dispatch');
-        await pause(db.clock, problems.has('overdue') ? Math.min(waitMs, pollMs) : waitMs, signal);
+        await sleep(db.clock, problems.has('overdue') ? Math.min(waitMs, pollMs) : waitMs, signal);
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
         problems.report('dispatch', error);
-        await pause(db.clock, retryDelayMs(error), signal);
+        await sleep(db.clock, retryDelayMs(error), signal);
       }
     }
   }

@@ -161,8 +161,8 @@ class Discovery {
       const { running } = found;
       const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(found);
       if (start !== undefined) return start;
-      const pause = sleep(clock, backoffDelayMs(roundBackoff, this.#retries));
-      await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
+      await sleep(clock, backoffDelayMs(roundBackoff, this.#retries), startSignal);
+      startSignal?.throwIfAborted();
     }
   }
 

@@ -28,7 +28,8 @@ export async function searchUntilStopped(
     const { running } = await unlessAborted(search.look(cluster.members), stop);
     const own = running.filter(({ clusterId }) => clusterId === cluster.clusterId);
     found(currentMembers(own, cluster.epoch));
-    await unlessAborted(sleep(clock, searchPauseMs), stop);
+    await sleep(clock, searchPauseMs, stop);
+    stop.throwIfAborted();
   }
 }
 

@@ -1,5 +1,5 @@
 /** Serves the client API by passing each call to a channel, without decoding its messages. */
-import { Notifier } from '@quorate/base';
+import { Wakeup } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import { type Attempt, type Channel, valuesOnlyHeader } from '@quorate/client/internal';
 import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status } from '@quorate/proto';
@@ -100,15 +100,14 @@ export class Forwarder {
     const cancellation = cancellationOf(call);
     const { signal } = cancellation;
     const end = (): void => cancellation.abort(new Error('the member is stopping'));
-    const writable = new Notifier();
+    const writable = new Wakeup();
     stream.onDrain(() => writable.notify());
-    signal.addEventListener('abort', () => writable.notify());
     this.#streams.add(end);
     try {
       if (!this.#channel.isConnected) await this.#channel.connect(connectTimeoutMs, signal);
       for await (const response of open(attemptOf(call, signal))) {
         signal.throwIfAborted();
-        if (!stream.sendEncoded(response) && !signal.aborted) await writable.wait();
+        if (!stream.sendEncoded(response)) await writable.wait(signal);
       }
       stream.end();
     } catch (error) {

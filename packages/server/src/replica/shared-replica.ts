@@ -6,9 +6,9 @@
  * No timeout is involved: only the owner itself, or the kernel when it exits, releases the lock. A
  * frozen owner therefore delays the other processes, but there are never two owners.
  */
-import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, unlessAborted, sleep } from '@quorate/base';
 import { ClosedError, RpcError } from '@quorate/client';
-import { type Channel, pause, publicError } from '@quorate/client/internal';
+import { type Channel, publicError } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import { MovableChannel } from './movable-channel.ts';
@@ -158,7 +158,7 @@ export class SharedReplica implements Replica {
       if (lock === undefined) {
         // Once open, a process outwaits any owner, such as a maintenance command.
         if (!this.#isOpen) await directory.checkOwner();
-        await pause(clock, backoffDelayMs(pollBackoff, polls), signal);
+        await sleep(clock, backoffDelayMs(pollBackoff, polls), signal);
         continue;
       }
       try {
@@ -166,7 +166,7 @@ export class SharedReplica implements Replica {
       } catch (error) {
         await this.#resign();
         if (failures.push(error) === takeoverAttemptsMax || !this.#isOpen || broken.aborted) throw failures[0];
-        await pause(clock, takeoverRetryMs, signal);
+        await sleep(clock, takeoverRetryMs, signal);
       }
     }
   }
@@ -260,7 +260,7 @@ export class SharedReplica implements Replica {
         const isLost = error instanceof RpcError && error.status === Status.UNAVAILABLE;
         if (!isLost || attempt === operationAttemptsMax) throw publicError(error);
       }
-      await pause(this.#options.clock, pollBackoff.maxMs, signal);
+      await sleep(this.#options.clock, pollBackoff.maxMs, signal);
     }
   }
 }

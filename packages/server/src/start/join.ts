@@ -6,7 +6,7 @@
  */
 
 import { isAtLeast, release } from '@quorate/apply';
-import { type ClusterId, formatId, sleep, unlessAborted } from '@quorate/base';
+import { type ClusterId, formatId, sleep } from '@quorate/base';
 import { BootstrapPeer, type PeerMember, StartingMember } from '@quorate/proto';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
@@ -115,8 +115,8 @@ async function lookAfterPredecessor(
       `cluster ID mismatch: ${old.url} belongs to cluster ${formatId(old.clusterId)}, which has another ` +
         `${names.initialClusterToken}. To recreate the cluster, stop all of its old members; otherwise correct the token`,
     );
-    const pause = sleep(clock, pollIntervalMs);
-    await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
+    await sleep(clock, pollIntervalMs, startSignal);
+    startSignal?.throwIfAborted();
   }
 }
 
