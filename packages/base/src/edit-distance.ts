@@ -1,16 +1,18 @@
 /**
- * Returns the Levenshtein distance between two strings. Used to suggest a correction for a mistyped
- * flag or command.
+ * Returns the number of typos that separate two strings: inserted, deleted or replaced letters, and
+ * swaps of adjacent letters. Used to suggest a correction for a mistyped option, flag or command.
  */
 export function editDistance(from: string, to: string): number {
+  let previous: number[] = [];
   let row = Array.from({ length: to.length + 1 }, (_, j) => j);
   for (let i = 1; i <= from.length; i++) {
     const next = [i];
     for (let j = 1; j <= to.length; j++) {
       const change = row[j - 1]! + (from[i - 1] === to[j - 1] ? 0 : 1);
-      next.push(Math.min(change, row[j]! + 1, next[j - 1]! + 1));
+      const isSwap = i > 1 && j > 1 && from[i - 1] === to[j - 2] && from[i - 2] === to[j - 1];
+      next.push(Math.min(change, row[j]! + 1, next[j - 1]! + 1, isSwap ? previous[j - 2]! + 1 : change));
     }
-    row = next;
+    [previous, row] = [row, next];
   }
   return row[to.length]!;
 }

@@ -5,7 +5,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
-import { parseId } from '@quorate/base';
+import { parseId, editDistance } from '@quorate/base';
 import type { Codec, FieldInfo } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import { warnOnce } from './listener.ts';
@@ -319,18 +319,7 @@ function isObject(value: unknown): value is object {
 /** Returns true if `name` equals `known`, is a prefix of it, or differs by one typo. */
 function isMisspelling(name: string, known: string): boolean {
   if (name === known) return true;
-  return name.length >= 3 && (known.startsWith(name) || (name.length >= 4 && isOneLetterOff(name, known)));
-}
-
-/** Detects one inserted, deleted or replaced letter, or two transposed letters. */
-function isOneLetterOff(name: string, known: string): boolean {
-  const most = Math.min(name.length, known.length);
-  let start = 0;
-  while (start < most && name[start] === known[start]) start++;
-  let end = 0;
-  while (end < most - start && name.at(-1 - end) === known.at(-1 - end)) end++;
-  const [given, right] = [name.slice(start, name.length - end), known.slice(start, known.length - end)];
-  return (given.length <= 1 && right.length <= 1) || (given.length === 2 && given === `${right[1]}${right[0]}`);
+  return name.length >= 3 && (known.startsWith(name) || (name.length >= 4 && editDistance(name, known) === 1));
 }
 
 function normalize(name: string): string {
