@@ -62,7 +62,6 @@ test('the readers of single KeyValue fields throw only DecodeError', fuzzing, as
     keyValue.readKeyValueKey,
     keyValue.readKeyValueCreateRevision,
     keyValue.readKeyValueModRevision,
-    keyValue.readKeyValueVersion,
     keyValue.readKeyValueValue,
     keyValue.readKeyValueLease,
     keyValue.keyValueWithoutValue,

@@ -36,7 +36,6 @@ export {
   readKeyValueLease,
   readKeyValueModRevision,
   readKeyValueValue,
-  readKeyValueVersion,
   sizeKeyValue,
   writeKeyValue,
 } from './key-value.ts';

@@ -12,7 +12,6 @@ import {
   readKeyValueLease,
   readKeyValueModRevision,
   readKeyValueValue,
-  readKeyValueVersion,
   sizeKeyValue,
   Writer,
   writeKeyValue,
@@ -52,7 +51,6 @@ describe('encoded KeyValue', () => {
         expect(readKeyValueKey(bytes)).toBe(kv.key.toString('latin1'));
         expect(readKeyValueCreateRevision(bytes)).toBe(kv.createRevision);
         expect(readKeyValueModRevision(bytes)).toBe(kv.modRevision);
-        expect(readKeyValueVersion(bytes)).toBe(kv.version);
         expect(readKeyValueValue(bytes)).toEqual(kv.value);
         expect(readKeyValueLease(bytes)).toBe(kv.lease);
       }),

@@ -80,11 +80,6 @@ export function readKeyValueModRevision(bytes: Buffer): number {
   return seek(bytes, tags.modRevision)?.int64() ?? 0;
 }
 
-/** Returns the number of puts since the key was created, or 0 for a tombstone. */
-export function readKeyValueVersion(bytes: Buffer): number {
-  return seek(bytes, tags.version)?.int64() ?? 0;
-}
-
 /** Returns the value as a view of `bytes`. */
 export function readKeyValueValue(bytes: Buffer): Buffer {
   return seek(bytes, tags.value)?.bytes() ?? emptyBytes;

@@ -99,11 +99,6 @@ export class VersionTable {
     return (this.#words.length - this.#vacant.length) << blockShift;
   }
 
-  /** Exclusive upper bound of all ids. */
-  get idsEnd(): number {
-    return this.#words.length << blockShift;
-  }
-
   /** The highest revision ever stored, initially 0. */
   get newestMain(): number {
     return this.#newestMain;
