@@ -36,7 +36,7 @@ export interface WriteCost {
 const tombstoneBytes = 320;
 /** A key is copied into its row, and from there into one of lmdb's dirty pages. */
 const keyCopies = 2.25;
-/** A row with a long key can take a page of its own, which is up to three times its size. */
+/** A row with a long key can occupy a whole page, which is up to three times its size. */
 const longKeyCopies = 4.25;
 const longKeyBytes = 512;
 /** A value is read, encoded into a row, and copied into dirty pages. */

@@ -1,5 +1,5 @@
 /**
- * Checksums for stored key-value pairs. LMDB has none of its own, and corrupt data must never reach
+ * Checksums for stored key-value pairs. LMDB has none, and corrupt data must never reach
  * a client or a peer, so each row has a checksum that is verified on every read.
  *
  * | bytes | content |

@@ -67,7 +67,7 @@ export class RowStore {
 
   /**
    * Builds the rows of tombstones whose sub revisions count up from `firstSub`. They are adjacent,
-   * and fill an ArrayBuffer of their own.
+   * and fill a dedicated ArrayBuffer.
    */
   encodeTombstones(main: number, firstSub: number, keys: readonly Key[]): Buffer[] {
     const records = keys.map(tombstoneOf);

@@ -153,7 +153,7 @@ function checkVoters(cluster: ClusterOptions): void {
   if (implied !== undefined) throw new TypeError(`cluster.voters implies cluster.${implied}, which cannot be false`);
 }
 
-/** Only warns, because programs may pass an object with a `zone` of their own. */
+/** Only warns, because programs may pass an object with an unrelated `zone` property. */
 function checkZone(cluster: ClusterOptions): void {
   const { zone = '', voters } = cluster;
   if (zone === '') return;

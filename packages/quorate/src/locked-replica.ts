@@ -1,4 +1,4 @@
-/** Starts the replica of a locked data directory, in the application's thread or in one of its own. */
+/** Starts the replica of a locked data directory, in the application's thread or in a worker thread. */
 import { invariant } from '@quorate/base';
 import type { Replica, Settings } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';

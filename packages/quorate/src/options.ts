@@ -351,7 +351,7 @@ const autoCompactionNames: OptionTable<
 const levels = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
 
 /**
- * Options that 0.11.0 ignored. Programs may pass settings of their own with these or similar names,
+ * Options that 0.11.0 ignored. Programs may pass unrelated settings with these or similar names,
  * such as `threads`, so a wrong spelling, level or type only causes a warning.
  */
 const lenientNames: ReadonlySet<string> = new Set(['thread', 'zone']);

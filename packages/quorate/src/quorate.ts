@@ -53,7 +53,7 @@ export class Quorate extends Services {
   /** @internal Use {@link open}. */
   constructor(parts: Parts) {
     const { platform, replica, broken } = parts;
-    // An in-memory member may have a clock of its own.
+    // An in-memory member may have a separate clock.
     const clock = replica instanceof EmbeddedMember ? replica.clock : platform.clock;
     const calls = Calls.embedded(replica.channel, { clock, random: platform.random });
     super(calls);

@@ -55,7 +55,7 @@ test('gives up quickly on a shared directory that a contender has won', async ()
     symlinkSync(join(base, 'winner'), join(sockets, 'z'));
     return listen.apply(this, args);
   });
-  // A clock of its own, because the locks of other tests set timers on the shared one.
+  // A separate clock, because the locks of other tests set timers on the shared one.
   const after = vi.fn((delayMs: number, run: () => void) => nodeClock.after(delayMs, run));
   onTestFinished(() => void vi.restoreAllMocks());
 

@@ -1,5 +1,5 @@
 /**
- * Runs a member's file system calls on two threads of its own, because libuv's pool is shared by
+ * Runs a member's file system calls on two dedicated threads, because libuv's pool is shared by
  * the whole process and an application can fill it. Each call is the synchronous form of the one
  * that the pool would make, so durability is the same.
  *

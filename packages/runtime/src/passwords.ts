@@ -25,7 +25,7 @@ function matches(password, hash) {
   try {
     return bcrypt.compareSync(password, hash);
   } catch {
-    // Root can store any text as a hash: no password is right then, and other logins go on.
+    // Root can store any text as a hash. No password matches an invalid one.
     return false;
   }
 }`;

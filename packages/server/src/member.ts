@@ -443,7 +443,7 @@ export class Member implements MemberServices {
   }
 
   /**
-   * Closes the files of a member whose data has failed, so that the process can go on without it.
+   * Closes the files of a member whose data has failed, so that the process can continue without it.
    * After any other fatal error, the process must exit instead.
    */
   async release(): Promise<void> {

@@ -107,7 +107,7 @@ export interface Runtime {
   readonly listThreads?: ListThreads | undefined;
   /** Sizes the member's buffers and limits its calls. Default: no memory limit. */
   readonly memory?: MemberMemory | undefined;
-  /** With the member in a thread of its own, returns how long the application has failed to respond. */
+  /** With the member in a worker thread, returns how long the application has failed to respond. */
   readonly applicationStallMs?: (() => number) | undefined;
   /** The signer for `--auth-token=jwt,…`. If undefined, simple tokens are used. */
   readonly tokenSigner?: TokenSigner | undefined;

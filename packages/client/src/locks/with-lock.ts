@@ -62,7 +62,7 @@ export type TryLockResult<Result> =
 /**
  * Acquires the lock `name`, runs `body`, and releases the lock. By default it waits indefinitely,
  * even through outages. It returns or throws what `body` does, but rejects with the abort reason if
- * the lock was lost before `body` finished without an error of its own. With `timeoutMs: 0`, it
+ * the lock was lost before `body` finished successfully. With `timeoutMs: 0`, it
  * acquires a free lock and rejects for a held one.
  *
  * @example

@@ -82,7 +82,7 @@ describe('atomically', () => {
     await clock.run(1);
     const put = (options: object): Promise<void> => atomically(client, async (atomic) => atomic.put('k', 'v', options));
     await expect(put({ ttl: 0 })).rejects.toThrow('ttl must be a number of seconds above 0, not 0');
-    await expect(put({ ttl: 5, lease: 7n })).rejects.toThrow('ttl makes a lease of its own');
+    await expect(put({ ttl: 5, lease: 7n })).rejects.toThrow('ttl creates its own lease');
   });
 
   test('keys with a TTL are kept when the outcome of the commit is unknown', async () => {

@@ -249,7 +249,7 @@ class Attempt implements Atomic {
     const { ttl, ...rest } = parsePutOptions(options, ttlNames);
     if (ttl !== undefined) checkValueTtl(ttl);
     if (ttl !== undefined && (rest.lease !== undefined || rest.ignoreLease === true))
-      throw new TypeError('ttl makes a lease of its own: leave out lease and ignoreLease');
+      throw new TypeError('ttl creates its own lease: omit lease and ignoreLease');
     const put = op.put(key, value, rest);
     this.#writes.set(keyFromBytes(toBuffer(key)), { op: put, ttl, value: put.requestPut!.value });
   }

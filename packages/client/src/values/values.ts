@@ -92,7 +92,7 @@ const ttlAttemptsMax = 3;
 
 const deleteNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'verbatim' };
 const saveNames: OptionTable<PutValueOptions & IfRevision> = { ...deleteNames, ttl: true };
-/** `create` and `touch` have conditions of their own, and accept an unset `ifRevision`. */
+/** `create` and `touch` set their own conditions, and accept an unset `ifRevision`. */
 const createNames: typeof saveNames = { ...saveNames, ifRevision: 'number' };
 const updateNames: OptionTable<UpdateOptions> = { ...limitNames, ttl: true };
 const watchNames: OptionTable<ValueWatchOptions> = {

@@ -74,7 +74,7 @@ export class FrameWriter {
     this.#requestFlush();
   }
 
-  /** Sends a large frame in a batch of its own, so that its pieces are copied only once. */
+  /** Sends a large frame in a separate batch, so that its pieces are copied only once. */
   writeAlone(kind: FrameKind, id: number, pieces: readonly Uint8Array[], amount = 0, path = 0, flags = 0): void {
     const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const frame = new Uint8Array(headerBytes + length);

@@ -1,5 +1,5 @@
 /**
- * The application's side of a replica that runs in a thread of its own. The caller holds the lock of
+ * The application's side of a replica that runs in a worker thread. The caller holds the lock of
  * the data directory, which therefore outlives the thread. See docs/internals/member-thread.md.
  */
 import { type Clock, Deferred, FatalError, microtask, unlessAborted, unreachable } from '@quorate/base';

@@ -296,7 +296,7 @@ describe('over HTTP/2', () => {
     expect(await client.resetCode(1)).toBe(ErrorCode.internalError);
   });
 
-  test('parked calls do not delay other requests, and have a limit of their own', async () => {
+  test('parked calls do not delay other requests, and have a separate limit', async () => {
     const { budget, held, connect, usedBytes } = await setUp();
     const connection = connect();
     const errors: string[] = [];

@@ -57,7 +57,7 @@ export class GrpcJsCall extends ServedCall implements Reply<unknown>, ServerStre
   ) {
     const deadlineMs = Number(native.getDeadline());
     const timeoutMs = Number.isFinite(deadlineMs) ? Math.max(0, deadlineMs - options.clock.wallMs()) : undefined;
-    // grpc-js does not expose its connections, so each call is a group of its own.
+    // grpc-js does not expose its connections, so each call is a separate group.
     super(new CallGroup(options), method, { get: (name) => firstValue(native.metadata, name) }, timeoutMs);
     this.peer = native.getPeer();
     this.#native = native;

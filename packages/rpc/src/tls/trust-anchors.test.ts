@@ -66,7 +66,7 @@ function greetingWith(port: number, options: ConnectionOptions): Promise<string 
 }
 
 describe.each(layouts)('$name', ({ ca, cert, key, etcd, quorate }) => {
-  test('is accepted or rejected by servers and clients', async () => {
+  test('servers and clients complete the TLS handshake only if they should trust this chain', async () => {
     const client = await greeting(await listen({ ca, ...ownPair }), { ca: own.pem, cert, key });
     const server = await greeting(await listen({ cert, key }), { ca });
     expect({ client: client !== undefined, server: server !== undefined }).toEqual(quorate);

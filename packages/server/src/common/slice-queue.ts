@@ -17,7 +17,7 @@ export class SliceQueue {
   }
 
   /**
-   * Schedules `slice` for a later turn of its own. The queue length is bounded by the number of
+   * Schedules `slice` alone in a later event loop turn. The queue length is bounded by the number of
    * calls in flight.
    */
   add(slice: () => void): void {

@@ -75,7 +75,7 @@ export async function discover(config: MemberConfig, runtime: Runtime, fleet?: F
 
 /**
  * Returns the record of a fleet's replica. A directory that was written at another address may be
- * one of several copies, so it counts as new, and gets an incarnation of its own.
+ * one of several copies, so it counts as new, and gets a new incarnation.
  */
 async function claimDirectory(
   stored: DiscoveryRecord | undefined,
@@ -213,7 +213,7 @@ class Discovery {
       : [`the last known voters, whose directories have the data, are ${names.join(', ')}`];
   }
 
-  /** The addresses in `join` may all belong to replicas without a seat, which then show the way. */
+  /** The addresses in `join` may all belong to spares, which therefore pass on the URLs that they know. */
   #knownUrls(): string[] {
     const fleet = this.#fleet;
     if (fleet === undefined) return [];

@@ -1,4 +1,4 @@
-/** Tracks a replica's wish to give up its seat, and settles the calls of `leave()`. */
+/** Tracks a replica's request to give up its seat, and settles the calls of `leave()`. */
 import { type Clock, Deferred, type Timer } from '@quorate/base';
 import type { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
 import type { LeaveMode } from '../replica/replica.ts';
@@ -12,11 +12,11 @@ export class Departure {
   /** Resolves when the replica has a seat that no other replica could take. */
   #stranded = new Deferred<void>();
   #hasBegun = false;
-  /** Whether a spare existed, or a handover was in progress, when a leader last knew. */
+  /** Whether a spare existed or a handover was in progress, according to the leader's last response. */
   #hasSuccessor = true;
   /** Whether the replica may exit with its seat, as far as it knows. */
   #mayExit = false;
-  /** Resolves when it may. Undefined if no caller has waited for that. */
+  /** Resolves when `#mayExit` becomes true. Undefined unless a caller is waiting for that. */
   #released: Deferred<void> | undefined;
   #linger: Timer | undefined;
 
@@ -39,6 +39,7 @@ export class Departure {
     this.#hasBegun = true;
   }
 
+  /** Resolves when the condition of `mode` holds. */
   finished(mode: LeaveMode): Promise<void> {
     if (mode === 'leave') return this.#left.promise;
     if (mode === 'leaveIfSpare') return Promise.race([this.#left.promise, this.#stranded.promise]);
@@ -63,7 +64,10 @@ export class Departure {
     if (isLeavingVoter) this.#giveUpIfStranded();
   }
 
-  /** The other voters may have been stopped too, and an election would not bring a spare. */
+  /**
+   * Stops waiting for a leader if that is pointless: the other voters may have been stopped too, and
+   * an election would not produce a spare.
+   */
   lostLeader(isConnectedToQuorum: boolean): void {
     if (isConnectedToQuorum) this.#mayExit = false;
     else if (this.#hasBegun) this.#release();

@@ -268,7 +268,7 @@ export class FleetReplica implements Replica {
     await published.close();
   }
 
-  /** Takes the place of a member's startup. Rejects with the reason of `stop` when it is over. */
+  /** Runs instead of a member's startup. Rejects with the reason of `stop` when the quarantine ends. */
   async #quarantine(fault: DataFault, stop: AbortSignal): Promise<never> {
     const { notices, onWait } = this.#options;
     const seat = await recoverSeat(this.#runtime.disk, walDirectory);
@@ -385,7 +385,7 @@ export class FleetReplica implements Replica {
 
   async #fetchStatus(): Promise<FleetStatusResponse> {
     const member = memberIn(this.#state.phase);
-    // A finder of its own keeps a failure here from interrupting the replica's reports.
+    // A separate finder keeps a failure here from interrupting the replica's reports.
     const finder = new LeaderFinder(this.#options.openChannel);
     const request = PeerSeatRequest.create({ listsReplicas: true, epoch: knownCluster(this.#state).epoch });
     const response = await finder.report(request, this.#clusterId, member, this.#closed.signal);

@@ -13,7 +13,7 @@ export interface LongListOptions {
   readonly store: Pick<Store, 'pinRows'>;
   readonly view: PinnedRead;
   readonly keysOnly: boolean;
-  /** Schedules a slice on a later event loop turn of its own. */
+  /** Schedules a slice to run alone in a later event loop turn. */
   readonly soon: (slice: () => void) => void;
   /** Throws once the call is canceled or the store is replaced. */
   readonly checkActive: () => void;

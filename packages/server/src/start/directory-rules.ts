@@ -114,7 +114,7 @@ export function decideStart(
   );
 }
 
-/** Decides whether a running member may go on, after it has polled the addresses of its peers. */
+/** Decides whether a running member may continue, after it has polled the addresses of its peers. */
 export function decideToContinue(
   own: RunningMember,
   settings: StartSettings,
@@ -257,7 +257,7 @@ function checkOtherClusters(
     const rival = member === undefined ? client?.own?.peerUrls.join() : describeMember(member);
     return rival === undefined ? undefined : reject(secondClusterText(rival, names));
   }
-  // Without a quorum of its own, a member serves nothing. It reports what it finds later.
+  // A member serves nothing until its cluster has a quorum, so it can report what it finds later.
   if (isFleet(settings)) return undefined;
   // The settings may be outdated, so one member of this cluster outweighs any number of others.
   const other = foreign.find(({ clusterId }) => clusterId !== own.clusterId);
