@@ -10,8 +10,8 @@ import { describe, expect, test } from 'vitest';
 import { AlarmGuard } from './alarm-guard.ts';
 import type { Applier, Outcome } from './applier.ts';
 import { knownLeases } from './testing/arbitraries.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 const alarm = { memberID: 5n, alarm: AlarmType.NOSPACE };
 const activate = AlarmRequest.create({ ...alarm, action: AlarmRequestAlarmAction.ACTIVATE });

@@ -21,8 +21,8 @@ import {
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readConsistentIndex } from './consistent-index.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 const request = (fields: Partial<InternalRaftRequest>, header: Partial<RequestHeader> = {}): Buffer =>
   InternalRaftRequest.encode(InternalRaftRequest.create({ header: RequestHeader.create(header), ...fields }));

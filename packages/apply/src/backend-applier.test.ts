@@ -17,8 +17,8 @@ import {
 } from '@quorate/proto';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 let machine: TestStateMachine;
 beforeEach(async () => {

@@ -9,10 +9,12 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
-import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 import { TestBackend } from './testing/test-backend.ts';
+import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 
-function open<Behind extends Backend = TestBackend>(options: TestStateMachineOptions<Behind>): Promise<TestStateMachine<Behind>> {
+function open<Behind extends Backend = TestBackend>(
+  options: TestStateMachineOptions<Behind>,
+): Promise<TestStateMachine<Behind>> {
   return TestStateMachine.open({ leases: knownLeases, ...options });
 }
 

@@ -19,8 +19,8 @@ import {
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { ApplyResult } from './response.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { sessionBytes, slotBytes } from './write-sessions.ts';
 
 type Request = Partial<InternalRaftRequest>;

@@ -3,8 +3,8 @@ import { InternalRaftRequest, KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import type { Applier } from './applier.ts';
 import { MeteredApplier } from './metered-applier.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, put } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 test('records durations by operation and success, creating series lazily', async () => {
   const observed: string[] = [];

@@ -1,8 +1,8 @@
 import type { RangeRequest } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
 import { rangeParts } from './range.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, put } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 const [create, ascend, descend] = [2, 1, 2];
 

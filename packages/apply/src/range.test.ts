@@ -1,8 +1,8 @@
 import { KvError, type RangeParts, type RangeRequest, readKeyValueKey, readKeyValueValue } from '@quorate/proto';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { RangeScan, rangeParts } from './range.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, get, put } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 let machine: TestStateMachine;
 

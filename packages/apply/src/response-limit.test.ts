@@ -16,8 +16,8 @@ import { describe, expect, test, vi } from 'vitest';
 import { RangeScan, rangeParts } from './range.ts';
 import { RowSorter } from './row-sorter.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
-import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 
 type Request = Partial<InternalRaftRequest>;
 

@@ -1,8 +1,8 @@
 import { Compare, CompareCompareResult, InternalRaftRequest, RangeRequestSortTarget, TxnRequest } from '@quorate/proto';
 import { beforeEach, expect, test } from 'vitest';
 import { responseSizeOf } from './response-size.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { bytes, del, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 const valueBytes = 10_000;
 let machine: TestStateMachine;

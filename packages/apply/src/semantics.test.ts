@@ -23,8 +23,8 @@ import {
 import { RangeScan, rangeParts, rangeResponse } from './range.ts';
 import type { ApplyResult } from './response.ts';
 import { type KvRequest, knownLeases, kvRequests, rangeRequests } from './testing/arbitraries.ts';
-import { TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
 import { Reference, Rejected } from './testing/reference.ts';
+import { TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
 type Result = { readonly rejected: string } | { header: ResponseHeader | undefined };

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 
 /** Two keys per step and one step per slice. */
 const slice = { ms: 0, keys: 2 };

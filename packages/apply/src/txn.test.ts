@@ -16,8 +16,8 @@ import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { BackendApplier } from './backend-applier.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
-import { TestStateMachine, TestLeases, testPrefix } from './testing/test-state-machine.ts';
 import { bytes, nestedTxn, op, put, txn } from './testing/requests.ts';
+import { TestLeases, TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
 let machine: TestStateMachine;

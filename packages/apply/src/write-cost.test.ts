@@ -1,7 +1,7 @@
 import { InternalRaftRequest } from '@quorate/proto';
 import { beforeAll, expect, test } from 'vitest';
-import { TestStateMachine } from './testing/test-state-machine.ts';
 import { del, op, put, txn } from './testing/requests.ts';
+import { TestStateMachine } from './testing/test-state-machine.ts';
 import { type LeaseKeys, type WriteCost, writeCostOf } from './write-cost.ts';
 
 /** Lease 1 has 10,000 keys of 40 bytes, one of which is `attached`. */

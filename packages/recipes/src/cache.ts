@@ -5,9 +5,21 @@
  */
 
 import { inspect } from 'node:util';
-import { unlessAborted, withSignal, sleep } from '@quorate/base';
+import { sleep, unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
-import { callListener, checkArgumentCount, checkTtl, errorText, isTransient, limitNames, type OptionTable, parseStrictOptions, warn, warnOfMilliseconds, within } from '@quorate/client/internal';
+import {
+  callListener,
+  checkArgumentCount,
+  checkTtl,
+  errorText,
+  isTransient,
+  limitNames,
+  type OptionTable,
+  parseStrictOptions,
+  warn,
+  warnOfMilliseconds,
+  within,
+} from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
 import { LocalCopies } from './cache/local-copies.ts';
 import { StoredEntries } from './cache/stored-entries.ts';

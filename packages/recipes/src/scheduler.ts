@@ -4,9 +4,20 @@
  * @module scheduler
  */
 
-import { unlessAborted, sleep } from '@quorate/base';
+import { sleep, unlessAborted } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
-import { callListener, checkArgumentCount, endOfPrefix, limitNames, type OptionTable, parseOptions, parseStrictOptions, retryDelayMs, warn, within } from '@quorate/client/internal';
+import {
+  callListener,
+  checkArgumentCount,
+  endOfPrefix,
+  limitNames,
+  type OptionTable,
+  parseOptions,
+  parseStrictOptions,
+  retryDelayMs,
+  warn,
+  within,
+} from '@quorate/client/internal';
 import { warnOfFailure } from './queue/failure-warnings.ts';
 import type { ActiveJob, Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';

@@ -6,8 +6,8 @@ import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
 import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import {
   type MemberMemory,
-  type PersistentText,
   type PeerTransport,
+  type PersistentText,
   type Runtime,
   type StartError,
   walDirectory,

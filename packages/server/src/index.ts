@@ -58,7 +58,7 @@ export {
   type SharedDirectory,
   SharedReplica,
 } from './replica/shared-replica.ts';
-export type { ListThreads, PersistentText, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
+export type { ListThreads, PasswordHasher, PersistentText, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export type { Relay, RelayedCall } from './services/channel-calls.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';

@@ -2,7 +2,7 @@
  * A member of a standby group: registers itself, acquires a role when it is eligible, and holds it.
  */
 
-import { Deferred, Wakeup, unlessAborted, sleep } from '@quorate/base';
+import { Deferred, sleep, unlessAborted, Wakeup } from '@quorate/base';
 import { ClosedError, type Limits, type Space } from '@quorate/client';
 import { callListener, errorText, retryDelayMs, within } from '@quorate/client/internal';
 import { withAliases } from './aliases.ts';

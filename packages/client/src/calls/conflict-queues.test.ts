@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { VirtualClock } from '../testing/virtual-clock.ts';
-import { type Turn, ConflictQueues } from './conflict-queues.ts';
+import { ConflictQueues, type Turn } from './conflict-queues.ts';
 
 function setUp() {
   const clock = new VirtualClock();

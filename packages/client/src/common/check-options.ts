@@ -5,7 +5,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
-import { parseId, editDistance } from '@quorate/base';
+import { editDistance, parseId } from '@quorate/base';
 import type { Codec, FieldInfo } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import { warnOnce } from './listener.ts';

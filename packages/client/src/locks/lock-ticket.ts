@@ -7,7 +7,7 @@
  * Calls that exceed the limits on concurrent puts wait in this process, where nothing times out.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { type Backoff, backoffDelayMs, unlessAborted, sleep } from '@quorate/base';
+import { type Backoff, backoffDelayMs, sleep, unlessAborted } from '@quorate/base';
 import { RangeRequest, RequestOp } from '@quorate/proto';
 import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';

@@ -4,7 +4,7 @@
  * or restored from an older backup, the consumer reloads its state.
  */
 
-import { type Clock, type Timer, sleep } from '@quorate/base';
+import { type Clock, sleep, type Timer } from '@quorate/base';
 import { KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';

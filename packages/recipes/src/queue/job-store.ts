@@ -8,7 +8,15 @@
  */
 import { sleep } from '@quorate/base';
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
-import { type BatchedTxnResult, isLeaseNotFound, isNoSpace, isTooLarge, isTransient, randomFraction, TxnBatcher } from '@quorate/client/internal';
+import {
+  type BatchedTxnResult,
+  isLeaseNotFound,
+  isNoSpace,
+  isTooLarge,
+  isTransient,
+  randomFraction,
+  TxnBatcher,
+} from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
 import type { KeyedEntry, QueueKeys } from './keys.ts';

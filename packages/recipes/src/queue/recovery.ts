@@ -1,5 +1,5 @@
 /** Requeues jobs that no worker is processing, and deletes expired results and receipts. */
-import { unlessAborted, sleep, Wakeup } from '@quorate/base';
+import { sleep, unlessAborted, Wakeup } from '@quorate/base';
 import { type Compare, compare, type KeyValue } from '@quorate/client';
 import { isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';

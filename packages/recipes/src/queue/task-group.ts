@@ -1,6 +1,7 @@
 /** The background tasks of a loop. Each wakes the loop when it ends, and the loop gets its error. */
-import { type Wakeup, type Clock } from '@quorate/base';
+
 import { setMaxListeners } from 'node:events';
+import type { Clock, Wakeup } from '@quorate/base';
 
 export class TaskGroup {
   readonly #wakeup: Wakeup;

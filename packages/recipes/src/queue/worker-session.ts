@@ -2,8 +2,9 @@
  * A worker's lease and registration, and its view of whether the store is full. In a full store, a
  * worker may be unable to register. It then makes untracked claims, and probes for space.
  */
-import { sleep, Wakeup } from '@quorate/base';
+
 import { setMaxListeners } from 'node:events';
+import { sleep, Wakeup } from '@quorate/base';
 import { type KeyValue, type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
 import { isNoSpace, system } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';

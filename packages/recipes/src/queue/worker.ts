@@ -1,8 +1,17 @@
 /** The lifecycle of a worker: opens sessions, restarts after errors, and shuts down gracefully. */
 import { setMaxListeners } from 'node:events';
-import { unlessAborted, sleep, Wakeup } from '@quorate/base';
+import { sleep, unlessAborted, Wakeup } from '@quorate/base';
 import { ClosedError, KvError, type Limits } from '@quorate/client';
-import { checkArgumentCount, errorText, isTransient, limitNames, parseOptions, retryDelayMs, warn, within } from '@quorate/client/internal';
+import {
+  checkArgumentCount,
+  errorText,
+  isTransient,
+  limitNames,
+  parseOptions,
+  retryDelayMs,
+  warn,
+  within,
+} from '@quorate/client/internal';
 import { enforceRetention } from './dead-retention.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';

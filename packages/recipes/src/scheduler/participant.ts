@@ -1,5 +1,5 @@
 /** Keeps this process registered for a schedule, and runs a worker only while there is a job. */
-import { unlessAborted, sleep, Wakeup } from '@quorate/base';
+import { sleep, unlessAborted, Wakeup } from '@quorate/base';
 import { ClosedError, EventType, type Limits, op, type WatchEvent } from '@quorate/client';
 import { retryDelayMs } from '@quorate/client/internal';
 import type { ActiveJob, WorkOptions } from '../queue/job.ts';
@@ -69,7 +69,8 @@ export class Participant implements GroupMember {
       try {
         await this.#reconcile(signal);
         problems.clear('participant');
-        if (!this.#isStale && !this.#hasSeenJob) await this.#wakeup.waitAtMost(db.clock, this.#worker && this.#idleMs, signal);
+        if (!this.#isStale && !this.#hasSeenJob)
+          await this.#wakeup.waitAtMost(db.clock, this.#worker && this.#idleMs, signal);
         if (!this.#isStale && this.#hasSeenJob) await this.#wakeup.waitAtMost(db.clock, standbyDelayMs, signal);
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;

@@ -66,7 +66,9 @@ export async function discover(config: MemberConfig, runtime: Runtime, fleet?: F
   if (peers.discovery === undefined || config.discovery === undefined) throw new StartError('this member has no peers');
   const stored = await readDiscoveryFile(disk);
   const isFleet = config.discovery.fleet !== undefined;
-  const record = isFleet ? await claimDirectory(stored, config, runtime) : (stored ?? { incarnation: randomId(random) });
+  const record = isFleet
+    ? await claimDirectory(stored, config, runtime)
+    : (stored ?? { incarnation: randomId(random) });
   // The incarnation must be durable before peers see it.
   await writeDiscoveryFile(disk, record);
   const outcome = await new Discovery(config, config.discovery, runtime, peers.discovery, record, fleet).run();
@@ -459,7 +461,9 @@ class Discovery {
     const { incarnation } = this.#own;
     const identity = { clusterId, memberId, incarnation };
     const initialMembers = this.#record.promised?.founding.founders;
-    const hasAllInitialMembers = initialMembers?.every((one) => members.some((member) => member.incarnation === one.incarnation));
+    const hasAllInitialMembers = initialMembers?.every((one) =>
+      members.some((member) => member.incarnation === one.incarnation),
+    );
     const { initialClusterToken: token } = this.#config;
     if (initialMembers !== undefined && hasAllInitialMembers && isBootstrappedBy(clusterId, initialMembers, token)) {
       return { identity, founders: initialMembers };

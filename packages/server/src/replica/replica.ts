@@ -16,8 +16,10 @@ export interface ReplicaStatus {
 }
 
 /**
- * `leaveIfSpare` also resolves, with the seat kept, as soon as no replica could take it.
- * `awaitSafeExit` follows that, and resolves once the quorum does not depend on this replica.
+ * Each mode asks the leader to take the replica's seat, and resolves once it has none. The others
+ * also resolve earlier, with the seat kept:
+ * - `leaveIfSpare`, as soon as no other replica could take the seat.
+ * - `awaitSafeExit`, once the quorum does not depend on this replica. It follows `leaveIfSpare`.
  */
 export type LeaveMode = 'leave' | 'leaveIfSpare' | 'awaitSafeExit';
 

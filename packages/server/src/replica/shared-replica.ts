@@ -6,7 +6,7 @@
  * No timeout is involved: only the owner itself, or the kernel when it exits, releases the lock. A
  * frozen owner therefore delays the other processes, but there are never two owners.
  */
-import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, unlessAborted, sleep } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, sleep, unlessAborted } from '@quorate/base';
 import { ClosedError, RpcError } from '@quorate/client';
 import { type Channel, publicError } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';

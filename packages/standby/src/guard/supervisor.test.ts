@@ -307,10 +307,7 @@ describe('a monitor', () => {
     const behaviors = { check, disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 1 }, ip: { lastsMs: 1 } };
     const host = new FakeHost(behaviors);
     const db = { ...service('db'), monitor, restarts: 1 };
-    const supervisor = host.supervise(
-      { steps: [task('disk', 'undo-disk'), db, service('program')] },
-      lease(100_000),
-    );
+    const supervisor = host.supervise({ steps: [task('disk', 'undo-disk'), db, service('program')] }, lease(100_000));
     await host.clock.run(500);
     host.events.length = 0;
     check.code = 3;
