@@ -122,6 +122,20 @@ export const reads: readonly Mutant[] = [
       to: '0;',
     },
   ]),
+  ...faultsIn('packages/raft/src/raw-node.ts', quorumTest, [
+    {
+      id: 'sole-voter-reads-before-first-commit',
+      fault: 'A restarted sole voter reads locally before it has committed the entries in its log.',
+      from: 'core.tracker.isSingleton && core.committedInTerm;',
+      to: 'core.tracker.isSingleton;',
+    },
+    {
+      id: 'former-sole-voter-reads-locally',
+      fault: 'A leader keeps reading locally after other voters were added.',
+      from: 'Role.leader && core.tracker.isSingleton && ',
+      to: 'Role.leader && ',
+    },
+  ]),
   ...faultsIn('packages/server/src/services/kv-server.ts', 'packages/sim/src/lagging-member.test.ts', [
     {
       id: 'every-read-serializable',

@@ -391,6 +391,15 @@ export class RawNode {
     return this.core.log.applied;
   }
 
+  /**
+   * Whether this member leads as the sole voter and has committed an entry in its term. Its commit
+   * index is then the one that {@link readIndex} would return.
+   */
+  get isOwnQuorum(): boolean {
+    const { core } = this;
+    return core.role === Role.leader && core.tracker.isSingleton && core.committedInTerm;
+  }
+
   /** Identifies the newest pending read that the leader sent to only one quorum; 0 for none. */
   get unhedgedRound(): number {
     return this.core.readConfirmations.unhedgedRound;

@@ -157,3 +157,26 @@ describe('a leader', () => {
     expect(leader.read()).toEqual(heartbeats(2, 3, 4));
   });
 });
+
+describe('a leader is its own quorum', () => {
+  test.each<[string, Partial<ConfState>, boolean]>([
+    ['as the only member', { voters: [1n] }, true],
+    ['with learners', { voters: [1n], learners: [2n, 3n] }, true],
+    ['not with a second voter', { voters: [1n, 2n] }, false],
+    ['not with outgoing voters', { voters: [1n], votersOutgoing: [1n, 2n] }, false],
+  ])('%s', (_, configuration, expected) => {
+    const { node, read } = leaderOf(configuration);
+    expect([node.isOwnQuorum, read().includes('read at 11')]).toEqual([expected, expected]);
+  });
+
+  test('only after the first commit of its term', () => {
+    const storage = storageWith([]);
+    storage.setConfState({ ...emptyConfState(), voters: [1n] });
+    const node = nodeWith({ storage });
+    const states = new Set([`${node.hasLeader} ${node.isOwnQuorum}`]);
+    for (node.campaign(); node.hasReady(); processReady(node, storage))
+      states.add(`${node.hasLeader} ${node.isOwnQuorum}`);
+    states.add(`${node.hasLeader} ${node.isOwnQuorum}`);
+    expect([...states]).toEqual(['false false', 'true false', 'true true']);
+  });
+});

@@ -139,3 +139,22 @@ test('a loop of local reads yields to the event loop', () =>
     for (let i = 0; i < 1_000; i++) await cluster.requests.send(follower, range, { key: Buffer.from('a') });
     expect({ hasYielded, tookMs: cluster.scheduler.nowMs - startedMs }).toEqual({ hasYielded: true, tookMs: 0 });
   }));
+
+test('a sole voter reads locally without the setting, except while it restarts or stops', async () => {
+  const cluster = new SimCluster({ seed: 1, size: 1, config: {} });
+  await cluster.simulate(async () => {
+    cluster.start();
+    const member = await cluster.converge();
+    await putMs(cluster, member);
+    expect(isLocal(cluster, member, 'a', rootMetadata)).toBe(true);
+    member.crash('process');
+    member.start();
+    await cluster.waitFor(() => (member.running === undefined ? 'the restart' : undefined));
+    const { response } = await cluster.requests.send(member, range, { key: Buffer.from('a') });
+    expect(response?.count).toBe(1);
+    await cluster.converge();
+    expect(isLocal(cluster, member)).toBe(true);
+    await member.running!.stop();
+    expect(isLocal(cluster, member)).toBe(false);
+  });
+});

@@ -2,7 +2,7 @@
 import type { PlantedBug } from '../planted-bug.ts';
 
 const grantor = 'packages/server/src/consensus/read-lease-grantor.ts';
-const holder = 'packages/server/src/consensus/local-reads.ts';
+const holder = 'packages/server/src/consensus/read-lease-holder.ts';
 const effects = 'packages/apply/src/entry-effects.ts';
 const common = { kind: 'safety', origin: 'the design of read leases', needsLocalReads: true } as const;
 
@@ -59,7 +59,7 @@ export const bugs: readonly PlantedBug[] = [
     ...common,
     id: 'read-lease-ignores-uncommitted',
     fault: 'A follower ignores the entries that it does not yet know to be committed.',
-    file: holder,
+    file: 'packages/server/src/consensus/local-reads.ts',
     from: 'rawNode.role === Role.leader ? rawNode.committedIndex : rawNode.lastIndex',
     to: 'rawNode.committedIndex',
   },

@@ -21,6 +21,7 @@ import type { Proposals } from './proposals.ts';
 import { RaftNode, type RevisionReports } from './raft-node.ts';
 import type { ReadIndex } from './read-index.ts';
 import { ReadLeaseGrantor } from './read-lease-grantor.ts';
+import { ReadLeaseHolder } from './read-lease-holder.ts';
 import type { ReadLeaseState, ReplicatedStateMachine } from './replicated-state-machine.ts';
 import { HeaderSource } from './response-header.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
@@ -57,8 +58,9 @@ export class Consensus {
   readonly elections: EarlyElection;
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
+  readonly localReads: LocalReads;
   /** Undefined unless this member has the `localReads` setting. */
-  readonly localReads: LocalReads | undefined;
+  readonly #holder: ReadLeaseHolder | undefined;
   readonly #grantor: ReadLeaseGrantor;
   readonly #config: MemberConfig;
   readonly #runtime: Runtime;
@@ -130,11 +132,12 @@ export class Consensus {
         onTick: () => this.#tick(),
         onReadLease: (message) => {
           if (message.to !== memberId) return;
-          if (message.type === MessageType.MSG_READ_LEASE_RESP) this.localReads?.granted(message);
+          if (message.type === MessageType.MSG_READ_LEASE_RESP) this.#holder?.granted(message);
           else this.#grantor.receive(message);
         },
         onStop: () => {
-          this.localReads?.stop();
+          this.localReads.stop();
+          this.#holder?.stop();
           this.#grantor.stop();
         },
         onDiskStall: (forMs) => this.leadershipTransfer.onDiskStall(forMs),
@@ -148,7 +151,8 @@ export class Consensus {
       message.to === memberId ? node.receive([message]) : peers.send([message]);
     const leasing = { ...common, random, node, reads: node.reads, state, send };
     this.#grantor = new ReadLeaseGrantor(leasing);
-    this.localReads = config.localReads ? new LocalReads(leasing) : undefined;
+    this.#holder = config.localReads ? new ReadLeaseHolder(leasing) : undefined;
+    this.localReads = new LocalReads({ ...leasing, lease: this.#holder });
     this.elections = new EarlyElection({ config, runtime, rawNode, node });
     this.leadershipTransfer = new LeadershipTransfer({ ...common, leadership, node });
     this.#sender = new SnapshotSender({ ...common, node, state, retention: this.#retention });
@@ -196,7 +200,8 @@ export class Consensus {
 
   /** Fails all pending and future requests with `error`, and releases the read lease. */
   rejectRequests(error: KvError): void {
-    this.localReads?.release();
+    this.localReads.stop();
+    this.#holder?.release();
     this.proposals.stop(error);
     this.reads.stop(error);
     this.leadership.stop();

@@ -1,33 +1,28 @@
 /**
- * The holder's side of read leases. While the lease is valid, this member's log contains every
- * committed entry, so a read that no unapplied entry could affect is served from the applied state.
- * Every other read falls back to {@link ReadIndex}. Reads drive the renewals, so an idle member
- * holds no lease and delays no write.
+ * Serves linearizable reads without a read index while this member's log is known to contain every
+ * committed entry: it is the sole voter, or holds a read lease. A read that no unapplied entry could
+ * affect then runs on the applied state. Every other read falls back to {@link ReadIndex}.
  */
-import { type Clock, type Counter, type Key, type MemberId, type Meter, type Random, randomId } from '@quorate/base';
-import { Message, MessageType } from '@quorate/proto';
+import { type Clock, type Counter, type Key, type Meter, silentMeter } from '@quorate/base';
 import { type RawNode, Role } from '@quorate/raft';
 import { PendingWrites } from './pending-writes.ts';
 import type { ReadDone, ReadIndex } from './read-index.ts';
-import { decodeLeaseContext, encodeLeaseContext, type LeaseContext, leaseMs } from './read-lease.ts';
+import type { ReadLeaseHolder } from './read-lease-holder.ts';
 import type { ReadLeaseState } from './replicated-state-machine.ts';
 
 export interface LocalReadsOptions {
-  readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
-  readonly random: Random;
   readonly rawNode: Pick<
     RawNode,
-    'role' | 'term' | 'leader' | 'hasLeader' | 'committedIndex' | 'lastIndex' | 'hasPendingSnapshot' | 'entries'
+    'role' | 'term' | 'isOwnQuorum' | 'committedIndex' | 'lastIndex' | 'hasPendingSnapshot' | 'entries'
   >;
   readonly reads: Pick<ReadIndex, 'confirm'>;
-  readonly state: Pick<ReadLeaseState, 'appliedIndex' | 'hasLocalReads' | 'leaseOf'>;
-  readonly send: (message: Message) => void;
+  readonly state: Pick<ReadLeaseState, 'appliedIndex' | 'leaseOf'>;
+  /** Undefined unless this member has the `localReads` setting. */
+  readonly lease: Pick<ReadLeaseHolder, 'renew'> | undefined;
 }
 
-/** Minimum interval between lease requests. A lease survives two lost ones. */
-const requestIntervalMs = 100;
 /**
  * Limits of the local reads in one event loop iteration; further reads wait for the next. A local
  * read needs no I/O, so a loop of them would otherwise keep the member from acknowledging writes.
@@ -37,12 +32,9 @@ export const burstReadsMax = 256;
 
 export class LocalReads {
   readonly #options: LocalReadsOptions;
-  readonly #processId: bigint;
   readonly #pending: PendingWrites;
   readonly #local: Counter;
   readonly #fallbacks: Counter;
-  #lease: (LeaseContext & { readonly term: number }) | undefined;
-  #requestedMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
   #burstStartMs = 0;
   #burstReads = 0;
@@ -50,31 +42,28 @@ export class LocalReads {
   #deferred: ReadDone[] = [];
 
   constructor(options: LocalReadsOptions) {
-    const { clock, meter, random } = options;
     this.#options = options;
-    this.#processId = randomId(random);
     this.#pending = new PendingWrites(options);
+    // The series show whether the `localReads` setting pays off, so other members have none.
+    const meter = options.lease === undefined ? silentMeter : options.meter;
     const reads = {
       name: 'quorate_local_reads_total',
-      help: 'Linearizable reads served under a read lease, or that fell back to a read index.',
+      help: 'Linearizable reads that were served locally, or that fell back to a read index.',
     };
     this.#local = meter.counter({ ...reads, labels: { result: 'local' } });
     this.#fallbacks = meter.counter({ ...reads, labels: { result: 'fallback' } });
-    const held = { name: 'quorate_read_lease_held', help: 'Whether this member holds a read lease: 0 or 1.' };
-    meter.observedGauge(held, () => Number(this.#holdsLease(clock.nowMs())));
   }
 
   /**
-   * Calls `done` when a linearizable read may run, possibly before this returns. With `keys`, only
-   * those keys are then certain to be current, and the store's revision may be stale.
+   * Calls `done` when a linearizable read may run, possibly before this returns. If `keysOf` returns
+   * keys, only those are then certain to be current, and the store's revision may be stale. It is
+   * called only while entries are pending.
    */
-  confirm(done: ReadDone, keys: readonly Key[] | undefined): void {
-    const { memberId, clock, state, reads } = this.#options;
+  confirm(done: ReadDone, keysOf: () => readonly Key[] | undefined): void {
+    const { clock, rawNode, lease, reads } = this.#options;
     const nowMs = clock.nowMs();
-    // Only the attribute makes future leaders wait for this member.
-    const mayHold = !this.#isStopped && state.hasLocalReads(memberId);
-    if (mayHold && nowMs - this.#requestedMs >= requestIntervalMs) this.#send(MessageType.MSG_READ_LEASE, nowMs);
-    if (mayHold && this.#holdsLease(nowMs) && this.#isCurrent(keys)) {
+    const hasAllCommits = lease?.renew(nowMs) === true || rawNode.isOwnQuorum;
+    if (hasAllCommits && !this.#isStopped && this.#isCurrent(keysOf)) {
       this.#local.add();
       this.#run(done, nowMs);
     } else {
@@ -83,47 +72,19 @@ export class LocalReads {
     }
   }
 
-  /** Handles a grant from the leader. */
-  granted({ term, context }: Message): void {
-    const request = decodeLeaseContext(context);
-    if (request?.processId !== this.#processId || this.#isStopped) return;
-    if (this.#lease === undefined || request.sentMs > this.#lease.sentMs) this.#lease = { ...request, term };
-  }
-
-  /** Stops serving local reads, and tells the leader not to wait for this member. */
-  release(): void {
-    this.stop();
-    this.#send(MessageType.MSG_READ_LEASE_RELEASE, this.#options.clock.nowMs());
-  }
-
+  /** Makes all later reads fall back. */
   stop(): void {
     this.#isStopped = true;
-    this.#lease = undefined;
-  }
-
-  #send(type: Message['type'], nowMs: number): void {
-    const { memberId, clock, rawNode, send } = this.#options;
-    if (!rawNode.hasLeader) return;
-    this.#requestedMs = nowMs;
-    const context = encodeLeaseContext({ processId: this.#processId, sentMs: nowMs, sentWallMs: clock.wallMs() });
-    send(Message.create({ type, from: memberId, to: rawNode.leader, term: rawNode.term, context }));
-  }
-
-  #holdsLease(nowMs: number): boolean {
-    const { clock, rawNode } = this.#options;
-    const lease = this.#lease;
-    if (lease === undefined || lease.term !== rawNode.term || nowMs - lease.sentMs >= leaseMs) return false;
-    // The monotonic clock may have stopped while the host was suspended.
-    const wallElapsedMs = clock.wallMs() - lease.sentWallMs;
-    return wallElapsedMs >= 0 && wallElapsedMs < leaseMs;
   }
 
   /** Whether the applied state gives the same result as any entry that may be committed. */
-  #isCurrent(keys: readonly Key[] | undefined): boolean {
+  #isCurrent(keysOf: () => readonly Key[] | undefined): boolean {
     const { rawNode, state } = this.#options;
     if (rawNode.hasPendingSnapshot) return false;
     const lastIndex = rawNode.role === Role.leader ? rawNode.committedIndex : rawNode.lastIndex;
-    return state.appliedIndex >= lastIndex || (keys !== undefined && !this.#pending.affect(keys, lastIndex));
+    if (state.appliedIndex >= lastIndex) return true;
+    const keys = keysOf();
+    return keys !== undefined && !this.#pending.affect(keys, lastIndex);
   }
 
   #run(done: ReadDone, nowMs: number): void {

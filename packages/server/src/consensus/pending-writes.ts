@@ -33,7 +33,7 @@ export class PendingWrites {
     const { rawNode, state } = this.#options;
     const { appliedIndex } = state;
     if (lastIndex - appliedIndex > entriesMax) return true;
-    // Within a term, the log of a lease holder only grows. A later leader may replace its tail.
+    // Within a term, the log of a leader or a lease holder only grows. A later leader may replace its tail.
     const isOutdated = this.#effects.term !== rawNode.term || appliedIndex - this.#effects.startIndex > restartEntries;
     if (isOutdated) this.#effects = new Effects(rawNode.term, appliedIndex);
     const effects = this.#effects;

@@ -1,7 +1,7 @@
 /**
  * The KV service. Validates each request and checks the quota and permissions, then sends writes
- * through the Raft log and linearizable reads through ReadIndex or a read lease. A request without
- * a `call` is anonymous.
+ * through the Raft log and linearizable reads through {@link LocalReads}. A request without a
+ * `call` is anonymous.
  */
 import {
   checkDeleteRangeRequest,
@@ -34,7 +34,7 @@ import type { Access, Credentials } from '../auth/access.ts';
 import type { MemberMemory } from '../common/member-memory.ts';
 import type { LocalReads } from '../consensus/local-reads.ts';
 import type { Proposals } from '../consensus/proposals.ts';
-import type { ReadDone, ReadIndex } from '../consensus/read-index.ts';
+import type { ReadDone } from '../consensus/read-index.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { HistoryReaders } from '../state/history-readers.ts';
@@ -52,8 +52,7 @@ export interface KvServerOptions {
   readonly meter: Meter;
   readonly headers: HeaderSource;
   readonly proposals: Proposals;
-  readonly reads: ReadIndex;
-  readonly localReads?: LocalReads | undefined;
+  readonly localReads: LocalReads;
   readonly space: SpaceGate;
   readonly historyReaders: HistoryReaders;
   readonly access: Access;
@@ -221,13 +220,12 @@ export class KvServer {
     reply: Pick<Reply<unknown>, 'fail'>,
     run: () => void,
   ): void {
-    const { reads, localReads } = this.#options;
     const done: ReadDone = (error) => {
       if (error === undefined) run();
       else reply.fail(error);
     };
-    if (localReads === undefined) reads.confirm(done);
-    else localReads.confirm(done, call?.metadata.get(valuesOnlyHeader) === 'true' ? keysOf(request) : undefined);
+    const keys = () => (call?.metadata.get(valuesOnlyHeader) === 'true' ? keysOf(request) : undefined);
+    this.#options.localReads.confirm(done, keys);
   }
 
   #readonlyTxn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {

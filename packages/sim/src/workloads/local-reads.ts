@@ -42,7 +42,7 @@ export const localReadWorkload: WorkloadType = {
   start: (context) => new LocalReaders(context),
 };
 
-class LocalReaders implements Workload {
+export class LocalReaders implements Workload {
   readonly #context: WorkloadContext;
   readonly #keys: readonly string[];
   /** Includes removed members, which serve reads until they exit. */
@@ -79,14 +79,19 @@ class LocalReaders implements Workload {
     this.#isStopped = true;
   }
 
-  /** Requires that every member with the setting gets a lease again. */
+  /** Requires that a sole voter and every member with the setting read locally again. */
   async probe(): Promise<void> {
     const { cluster } = this.#context;
-    let waiting = cluster.members.filter(({ running }) => running?.config.localReads === true);
+    let waiting = cluster.members.filter(({ running }, _, all) => all.length === 1 || running?.config.localReads);
     await cluster.waitFor(() => {
-      waiting = waiting.filter((host) => !this.#read(host, this.#keys[0]!));
+      waiting = waiting.filter((host) => !this.readsLocally(host));
       return waiting[0] && `a local read on ${waiting[0].name}`;
     });
+  }
+
+  /** Starts a checked read, and returns whether it was served immediately. */
+  readsLocally(host: SimMember): boolean {
+    return this.#read(host, this.#keys[0]!);
   }
 
   async #repeat(meanPauseMs: number, action: () => unknown): Promise<void> {

@@ -27,7 +27,7 @@ export const membershipWorkload: WorkloadType = {
   start: (context) => new Operator(context),
 };
 
-class Operator implements Workload {
+export class Operator implements Workload {
   readonly #context: WorkloadContext;
   /** Removed members, which keep their data. */
   readonly #removed: SimMember[] = [];
@@ -35,19 +35,22 @@ class Operator implements Workload {
   readonly #ambiguousUrls = new Set<string>();
   readonly #removedLeader: MarkReached;
   readonly #promoted: MarkReached;
-  readonly #lostRace: MarkReached;
   #addedCount = 0;
   #absentCount = 0;
   #isHealed = false;
   #current: string | undefined = 'a leader';
 
-  constructor(context: WorkloadContext) {
+  /** `plan` makes the changes. Default: random ones. */
+  constructor(context: WorkloadContext, plan?: () => Promise<void>) {
     this.#context = context;
     const { sometimes } = context.cluster;
     this.#removedLeader = sometimes.declare('membership: the leader is removed', 10);
     this.#promoted = sometimes.declare('membership: a learner is promoted during the faults', 10);
-    this.#lostRace = sometimes.declare('membership: only some concurrent additions pass the strict check', 3);
-    context.cluster.spawn(this.#run());
+    context.cluster.spawn(this.#run(plan ?? this.#randomPlan()));
+  }
+
+  get isHealed(): boolean {
+    return this.#isHealed;
   }
 
   healed(): void {
@@ -86,26 +89,39 @@ class Operator implements Workload {
       .map(({ name, startError }) => `${name} exited with ${startError}`);
   }
 
-  async #run(): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
-    const { members } = cluster;
-    const restMs = logUniform(random, 100, 1_500);
+  isRemovable({ url }: SimMember): boolean {
+    return this.#context.cluster.members.length > 1 && !this.#ambiguousUrls.has(url);
+  }
+
+  async #run(plan: () => Promise<void>): Promise<void> {
+    const { cluster, scheduler } = this.#context;
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
-    // The last change starts after the faults, and shows that no earlier one blocks it.
-    for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
-      isLast = this.#isHealed;
-      const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
-      const isRemovable = members.length > 1 && !this.#ambiguousUrls.has(victim.url);
-      if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.#add();
-      else if (isRemovable) await this.#remove(victim);
-      // A sole voter may always add a second one, which would then have to start.
-      const mayRace = cluster.config.strictReconfigCheck && members.length > 1 && this.#addedCount > 0;
-      if (mayRace && chance(random, 50)) await this.#race();
-    }
+    await plan();
     this.#current = undefined;
   }
 
-  async #add(): Promise<void> {
+  #randomPlan(): () => Promise<void> {
+    const { cluster, scheduler, random } = this.#context;
+    const { members, sometimes } = cluster;
+    const lostRace = sometimes.declare('membership: only some concurrent additions pass the strict check', 3);
+    const restMs = logUniform(random, 100, 1_500);
+    return async () => {
+      // The last change starts after the faults, and shows that no earlier one blocks it.
+      for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
+        isLast = this.#isHealed;
+        const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
+        const isRemovable = this.isRemovable(victim);
+        if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.add();
+        else if (isRemovable) await this.remove(victim);
+        // A sole voter may always add a second one, which would then have to start.
+        const mayRace = cluster.config.strictReconfigCheck && members.length > 1 && this.#addedCount > 0;
+        if (mayRace && chance(random, 50)) await this.#race(lostRace);
+      }
+    };
+  }
+
+  /** Adds a voter, directly or as a learner that is then promoted. */
+  async add(): Promise<void> {
     const { random, tally } = this.#context;
     const name = `n${++this.#addedCount}`;
     const url = `http://${name}:2380`;
@@ -149,7 +165,7 @@ class Operator implements Workload {
     cluster.members.push(joined);
   }
 
-  async #remove(victim: SimMember): Promise<void> {
+  async remove(victim: SimMember): Promise<void> {
     const { cluster, tally } = this.#context;
     const wasLeader = victim === cluster.leader();
     await this.#until(`${victim.name} is removed`, async () => {
@@ -172,7 +188,7 @@ class Operator implements Workload {
   }
 
   /** Concurrently adds more voters that never start than the quorum allows, and removes them again. */
-  async #race(): Promise<void> {
+  async #race(lostRace: MarkReached): Promise<void> {
     const { cluster, random, scheduler } = this.#context;
     const hosts = [...cluster.members];
     const urls = hosts.map(() => `http://absent${++this.#absentCount}:2380`);
@@ -185,7 +201,7 @@ class Operator implements Workload {
       return response !== undefined;
     };
     const added = await Promise.all(hosts.map(add));
-    this.#lostRace(added.includes(true) && added.includes(false));
+    lostRace(added.includes(true) && added.includes(false));
     // An addition that timed out may still be in transit. The leader rejects it after this change.
     const { members } = await this.#until('the concurrent additions are settled', async () => {
       const { id, url } = pick(random, hosts);

@@ -30,6 +30,7 @@ import { localReadWorkload } from './local-reads.ts';
 import { membershipWorkload } from './membership.ts';
 import { quotaWorkload } from './quota.ts';
 import { snapshotWorkload } from './snapshots.ts';
+import { soleVoterWorkload } from './sole-voter.ts';
 import { standbyWorkload } from './standby/standby.ts';
 import { authenticationWorkload } from './topology/authentication.ts';
 import { calmWorkload } from './topology/calm.ts';
@@ -82,4 +83,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   memberThreadWorkload,
   dispatchWorkload,
   pubSubWorkload,
+  soleVoterWorkload,
 ];
