@@ -63,13 +63,10 @@ export const apply: readonly Mutant[] = [
   ]),
   ...faultsIn('packages/apply/src/txn.ts', txnTest, [
     {
-      id: 'compared-after-writes',
-      fault: 'The comparisons of a nested transaction see the writes of earlier operations.',
-      from: `const nested = branch.nested[nestedSeen++]!;
-      const inner = yield* executeBranch(`,
-      to: `const nested = yield* resolve(txn, op.requestTxn!);
-      nestedSeen++;
-      const inner = yield* executeBranch(`,
+      id: 'operations-out-of-order',
+      fault: 'The operations of a transaction run in reverse order, so a read misses an earlier write.',
+      from: 'operations.push(next);',
+      to: 'operations.unshift(next);',
     },
     {
       id: 'compacted-range-found-out-late',

@@ -113,9 +113,24 @@ interface Touched {
   readonly deletes: KeyIntervals;
 }
 
-/** Checks for conflicting keys, skipping the common case of a single non-nested operation. */
+/** Checks for conflicting keys, skipping the common cases in which no two writes can overlap. */
 function checkDuplicates(ops: readonly RequestOp[]): void {
-  if (ops.length > 1 || ops[0]?.requestTxn !== undefined) collectTouched(ops);
+  const hasSeveral = ops.length > 1 || ops[0]?.requestTxn !== undefined;
+  if (hasSeveral && mayOverlap(ops, new Set())) collectTouched(ops);
+}
+
+/** Returns whether any branch deletes a range or writes a key in `written`, to which it adds. */
+function mayOverlap(ops: readonly RequestOp[], written: Set<Key>): boolean {
+  for (const { requestPut, requestDeleteRange, requestTxn: txn } of ops) {
+    if (txn !== undefined && (mayOverlap(txn.success, written) || mayOverlap(txn.failure, written))) return true;
+    if (requestDeleteRange !== undefined && requestDeleteRange.rangeEnd.length > 0) return true;
+    const write = requestPut ?? requestDeleteRange;
+    if (write === undefined) continue;
+    const key = keyOf(write.key);
+    if (written.has(key)) return true;
+    written.add(key);
+  }
+  return false;
 }
 
 /**

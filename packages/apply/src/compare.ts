@@ -36,10 +36,21 @@ const versionFields: Readonly<Partial<Record<number, keyof KeyVersion>>> = {
  */
 export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<boolean> {
   for (const compare of compares) {
-    const isTrue = compare.rangeEnd.length === 0 ? holdsForKey(view, compare) : yield* holdsForAll(view, compare);
+    const isTrue = isOnRange(compare) ? yield* holdsForAll(view, compare) : holdsForKey(view, compare);
     if (!isTrue) return false;
   }
   return true;
+}
+
+/** Like {@link compareAll}, but without steps. Returns undefined if a comparison is on a range. */
+export function compareKeys(view: ReadTxn, compares: readonly Compare[]): boolean | undefined {
+  if (compares.some(isOnRange)) return undefined;
+  for (const compare of compares) if (!holdsForKey(view, compare)) return false;
+  return true;
+}
+
+function isOnRange({ rangeEnd }: Compare): boolean {
+  return rangeEnd.length > 0;
 }
 
 function holdsForKey(view: ReadTxn, compare: Compare): boolean {

@@ -1,10 +1,7 @@
 /** Converts request keys and range ends to store keys. */
 import type { Key } from '@quorate/base';
 
-/**
- * Converts bytes to a latin1 key. Unlike keyFromBytes, it creates no extra Buffer view (60 ns
- * instead of 110 ns).
- */
+/** Converts bytes to a latin1 key. */
 export function keyOf(bytes: Buffer): Key {
   return bytes.toString('latin1');
 }

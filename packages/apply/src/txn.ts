@@ -10,34 +10,47 @@
 import type { Key, Steps } from '@quorate/base';
 import type { ReadTxn, WriteTxn } from '@quorate/mvcc';
 import {
+  type DeleteRangeRequest,
   encodeTxnResponse,
   type HeaderPrefix,
   KvError,
   type OpParts,
+  type PutRequest,
   type RangeRequest,
-  type RequestOp,
+  RequestOp,
   type TxnRequest,
 } from '@quorate/proto';
 import type { LeaseLookup, Outcome, ReplicatedStore } from './applier.ts';
 import { hasKnownSort } from './check.ts';
-import { compareAll } from './compare.ts';
+import { compareAll, compareKeys } from './compare.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps, rangeParts } from './range.ts';
 import { ResponseLimit } from './response-limit.ts';
 import {
   checkLease,
   checkPrevious,
+  executeDelete,
   executeDeleteRange,
   executePut,
   inLongWriteTxn,
   needsPrevious,
+  type PartsOf,
 } from './write-ops.ts';
 
-/** The branch that a transaction takes, and the branches of its nested transactions in order. */
-interface Branch {
+/** An operation, and the place of its response in the transaction that contains it. */
+interface Operation {
+  readonly op: RequestOp;
+  readonly responses: OpParts[];
+  readonly at: number;
+}
+
+/** What a transaction does, given the results of all its comparisons. */
+interface Plan {
+  /** The ranges, puts and deletes of the taken branches at all nesting levels, in order. */
+  readonly operations: readonly Operation[];
   readonly succeeded: boolean;
-  readonly ops: readonly RequestOp[];
-  readonly nested: readonly Branch[];
+  /** Complete once every operation has added its response. */
+  readonly responses: readonly OpParts[];
 }
 
 /** Applies a transaction. If it is rejected, throws KvError without writing anything. */
@@ -48,15 +61,13 @@ export function* applyTxn(
   keysMax: number,
 ): Steps<Outcome> {
   const view = store.read();
-  const branch = yield* resolve(view, request);
+  const { operations, succeeded, responses } = yield* plan(view, request);
   const checks = new Checks(view, leases);
-  checks.check(branch);
-  if (!checks.writes) {
-    const responses = yield* readBranch(view, branch, limit, keysMax);
-    return limit.outcomeOf({ op: 'txn', revision: view.revision, succeeded: branch.succeeded, responses });
-  }
-  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, limit, keysMax));
-  return limit.outcomeOf({ op: 'txn', revision: store.currentRevision, succeeded: branch.succeeded, responses });
+  checks.check(operations);
+  if (checks.writes) yield* inLongWriteTxn(store, (txn) => execute(txn, txn, operations, limit, keysMax));
+  else yield* execute(view, undefined, operations, limit, keysMax);
+  const revision = checks.writes ? store.currentRevision : view.revision;
+  return limit.outcomeOf({ op: 'txn', revision, succeeded, responses });
 }
 
 /**
@@ -70,19 +81,35 @@ export function* readonlyTxnResponse(
   keysMax: number,
   limit: ResponseLimit = new ResponseLimit(Number.POSITIVE_INFINITY),
 ): Steps<Buffer | undefined> {
-  const branch = yield* resolve(view, request);
-  new Checks(view, { has: () => true }).check(branch);
-  const responses = yield* readBranch(view, branch, limit, keysMax);
+  const { operations, succeeded, responses } = yield* plan(view, request);
+  new Checks(view, { has: () => true }).check(operations);
+  yield* execute(view, undefined, operations, limit, keysMax);
   if (limit.isTruncated) return undefined;
-  return encodeTxnResponse({ headerPrefix, revision: view.revision, succeeded: branch.succeeded, responses });
+  return encodeTxnResponse({ headerPrefix, revision: view.revision, succeeded, responses });
 }
 
-function* resolve(view: ReadTxn, request: TxnRequest): Steps<Branch> {
-  const succeeded = yield* compareAll(view, request.compare);
-  const ops = succeeded ? request.success : request.failure;
-  const nested: Branch[] = [];
-  for (const { requestTxn } of ops) if (requestTxn !== undefined) nested.push(yield* resolve(view, requestTxn));
-  return { succeeded, ops, nested };
+/**
+ * Evaluates all comparisons. It uses a stack instead of recursion, because a generator for each
+ * nested transaction would take more memory than its operations.
+ */
+function* plan(view: ReadTxn, request: TxnRequest): Steps<Plan> {
+  const operations: Operation[] = [];
+  const outermost: OpParts[] = new Array(1);
+  const stack: Operation[] = [{ op: RequestOp.create({ requestTxn: request }), responses: outermost, at: 0 }];
+  for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
+    const txn = next.op.requestTxn;
+    if (txn === undefined) {
+      operations.push(next);
+      continue;
+    }
+    const succeeded = compareKeys(view, txn.compare) ?? (yield* compareAll(view, txn.compare));
+    const ops = succeeded ? txn.success : txn.failure;
+    const responses: OpParts[] = new Array(ops.length);
+    next.responses[next.at] = { op: 'txn', revision: 0, succeeded, responses };
+    for (let at = ops.length - 1; at >= 0; at--) stack.push({ op: ops[at]!, responses, at });
+  }
+  const { succeeded, responses } = outermost[0] as PartsOf<'txn'>;
+  return { operations, succeeded, responses };
 }
 
 /**
@@ -94,7 +121,7 @@ class Checks {
   readonly #view: ReadTxn;
   readonly #leases: LeaseLookup;
   /** Deletes seen so far, in order. */
-  readonly #deletes: { readonly from: Key; readonly end: Key | undefined }[] = [];
+  readonly #deletes: DeleteRangeRequest[] = [];
   /** Whether any operation may write. */
   writes = false;
 
@@ -106,12 +133,10 @@ class Checks {
   /**
    * Checks operations in order, as etcd does, because clients can observe which error comes first.
    */
-  check({ ops, nested }: Branch): void {
-    let nestedSeen = 0;
-    for (const op of ops) {
+  check(operations: readonly Operation[]): void {
+    for (const { op } of operations) {
       if (op.requestPut !== undefined) this.#put(op);
       else if (op.requestDeleteRange !== undefined) this.#deleteRange(op);
-      else if (op.requestTxn !== undefined) this.check(nested[nestedSeen++]!);
       else if (op.requestRange !== undefined) this.#range(op.requestRange);
       else throw new KvError('keyNotFound');
     }
@@ -148,64 +173,59 @@ class Checks {
     const request = requestDeleteRange!;
     this.writes = true;
     if (request.key.length === 0) throw new KvError('emptyKey');
-    this.#deletes.push({ from: keyOf(request.key), end: rangeEndOf(request.rangeEnd) });
+    this.#deletes.push(request);
   }
 
   #wasDeleted(key: Key): boolean {
-    return this.#deletes.some(({ from, end }) => {
+    return this.#deletes.some((request) => {
+      const from = keyOf(request.key);
+      const end = rangeEndOf(request.rangeEnd);
       if (end === undefined) return key === from;
       return key >= from && (end === '\0' || key < end);
     });
   }
 }
 
-function* readBranch(view: ReadTxn, branch: Branch, limit: ResponseLimit, keysMax: number): Steps<OpParts[]> {
-  const responses: OpParts[] = [];
-  let nestedSeen = 0;
-  for (const { requestRange } of branch.ops) {
-    if (requestRange !== undefined) {
-      if (limit.allowsMore()) responses.push(yield* executeRange(view, requestRange, limit, keysMax));
-      continue;
-    }
-    const nested = branch.nested[nestedSeen++]!;
-    const inner = yield* readBranch(view, nested, limit, keysMax);
-    responses.push({ op: 'txn', revision: 0, succeeded: nested.succeeded, responses: inner });
-  }
-  return responses;
-}
-
-function* executeBranch(txn: WriteTxn, branch: Branch, limit: ResponseLimit, keysMax: number): Steps<OpParts[]> {
-  const responses: OpParts[] = [];
-  let nestedSeen = 0;
-  for (const op of branch.ops) {
-    if (op.requestRange !== undefined) {
-      if (limit.allowsMore()) responses.push(yield* executeRange(txn, op.requestRange, limit, keysMax));
-    } else if (op.requestPut !== undefined) {
-      const parts = executePut(txn, op.requestPut, op.requestPut.prevKv && limit.allowsMore());
-      if (parts.prevKv !== undefined) limit.add(parts.prevKv.length);
-      responses.push(parts);
-    } else if (op.requestDeleteRange !== undefined) {
-      responses.push(yield* executeDeleteRange(txn, op.requestDeleteRange, limit, keysMax));
-      if (op.requestDeleteRange.rangeEnd.length > 0) yield;
-    } else {
-      const nested = branch.nested[nestedSeen++]!;
-      const inner = yield* executeBranch(txn, nested, limit, keysMax);
-      responses.push({ op: 'txn', revision: 0, succeeded: nested.succeeded, responses: inner });
-    }
-  }
-  return responses;
-}
-
 /**
- * Executes a range and yields afterward, so that many short ranges do not add up to one long step.
+ * Runs the operations and stores their responses, except for the reads beyond `limit`. `txn` is
+ * the same as `view` if any operation writes. It yields after each operation on a range, so that
+ * many short ranges do not add up to one long step.
  */
-function* executeRange(view: ReadTxn, request: RangeRequest, limit: ResponseLimit, keysMax: number): Steps<OpParts> {
-  if (request.rangeEnd.length === 0) {
-    const parts = rangeParts(view, request);
-    limit.addRows(parts.kvs);
-    return parts;
+function* execute(
+  view: ReadTxn,
+  txn: WriteTxn | undefined,
+  operations: readonly Operation[],
+  limit: ResponseLimit,
+  keysMax: number,
+): Steps<void> {
+  // In a generator, for...of allocates an object per iteration.
+  for (let i = 0; i < operations.length; i++) {
+    const { op, responses, at } = operations[i]!;
+    const { requestRange: range, requestPut: put, requestDeleteRange: deletion } = op;
+    if (put !== undefined) {
+      responses[at] = putKey(txn!, put, limit);
+    } else if (deletion !== undefined) {
+      const isRange = deletion.rangeEnd.length > 0;
+      responses[at] = isRange
+        ? yield* executeDeleteRange(txn!, deletion, limit, keysMax)
+        : executeDelete(txn!, deletion, limit);
+      if (isRange) yield;
+    } else if (limit.allowsMore()) {
+      const isRange = range!.rangeEnd.length > 0;
+      responses[at] = isRange ? yield* rangeInSteps(view, range!, keysMax, limit) : readKey(view, range!, limit);
+      if (isRange) yield;
+    }
   }
-  const parts = yield* rangeInSteps(view, request, keysMax, limit);
-  yield;
+}
+
+function putKey(txn: WriteTxn, request: PutRequest, limit: ResponseLimit): OpParts {
+  const parts = executePut(txn, request, request.prevKv && limit.allowsMore());
+  if (parts.prevKv !== undefined) limit.add(parts.prevKv.length);
+  return parts;
+}
+
+function readKey(view: ReadTxn, request: RangeRequest, limit: ResponseLimit): OpParts {
+  const parts = rangeParts(view, request);
+  limit.addRows(parts.kvs);
   return parts;
 }

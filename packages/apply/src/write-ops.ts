@@ -86,6 +86,19 @@ export function executePut(txn: WriteTxn, request: PutRequest, wantsPrevious: bo
   return { op: 'put', revision: txn.put(key, value, lease), prevKv: wantsPrevious ? previous : undefined };
 }
 
+/** Executes a delete of a single key. The deleted version is read only within `limit`. */
+export function executeDelete(
+  txn: WriteTxn,
+  request: DeleteRangeRequest,
+  limit: ResponseLimit,
+): PartsOf<'deleteRange'> {
+  const key = keyOf(request.key);
+  const prevKvs = request.prevKv && limit.allowsMore() ? txn.range(key, undefined).rows : [];
+  limit.addRows(prevKvs);
+  const deleted = txn.deleteRange(key, undefined);
+  return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
+}
+
 /**
  * Executes a delete in steps of about `keysMax` keys. The deleted versions are read only within
  * `limit`.
@@ -96,17 +109,11 @@ export function* executeDeleteRange(
   limit: ResponseLimit,
   keysMax: number,
 ): Steps<PartsOf<'deleteRange'>> {
-  const key = keyOf(request.key);
   const end = rangeEndOf(request.rangeEnd);
+  if (end === undefined) return executeDelete(txn, request, limit);
   const wantsPrevious = request.prevKv && limit.allowsMore();
-  if (end === undefined) {
-    const prevKvs = wantsPrevious ? txn.range(key, end).rows : [];
-    limit.addRows(prevKvs);
-    const deleted = txn.deleteRange(key, end);
-    return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
-  }
   const wanted = RangeRequest.create({ key: request.key, rangeEnd: request.rangeEnd });
   const prevKvs = wantsPrevious ? (yield* rangeInSteps(txn, wanted, keysMax, limit)).kvs : [];
-  const deleted = yield* txn.deleteInSteps(key, end, keysMax);
+  const deleted = yield* txn.deleteInSteps(keyOf(request.key), end, keysMax);
   return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
 }
