@@ -12,8 +12,8 @@ export const log: readonly Mutant[] = [
       id: 'acknowledged-before-sync',
       fault: 'Entries are reported as durable as soon as the write starts.',
       like: 'etcd 14370',
-      from: 'await this.#commit(group);',
-      to: 'group.waiter?.resolve(); await this.#commit(group);',
+      from: 'await this.#write(group);',
+      to: 'group.waiter?.resolve(); await this.#write(group);',
     },
     {
       id: 'sync-after-failed-sync',

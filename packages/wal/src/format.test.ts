@@ -106,7 +106,7 @@ test('rejects an all-zero record header', () => {
 test('adding flags preserves existing flags', () => {
   const bytes = Buffer.alloc(recordHeaderBytes);
   writeRecordHeader(bytes, 0, { length: 1, type: 2, flags: 2, lsn: 3, group: 4, chain: 5 }, 6);
-  addRecordFlags(bytes, 0, 1, 6);
+  addRecordFlags(viewOf(bytes), 0, 1, 6);
   expect(hasRecordHeader(viewOf(bytes), 0, 6)).toBe(true);
   expect(readRecordHeader(viewOf(bytes), 0)).toEqual({ length: 1, type: 2, flags: 3, lsn: 3, group: 4, chain: 5 });
 });

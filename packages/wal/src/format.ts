@@ -214,9 +214,9 @@ export function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
 }
 
 /** Sets flags on an existing record header and updates its checksum. */
-export function addRecordFlags(bytes: Buffer, at: number, flags: number, seed: number): void {
-  bytes[at + 5]! |= flags;
-  writeHeaderCrc(viewOf(bytes), at, seed);
+export function addRecordFlags(view: DataView, at: number, flags: number, seed: number): void {
+  view.setUint8(at + 5, view.getUint8(at + 5) | flags);
+  writeHeaderCrc(view, at, seed);
 }
 
 /** Writes the checksum of the header at `at`. Also used on its own when the salt changes. */

@@ -23,7 +23,18 @@ export interface GroupStart {
   readonly number: number;
 }
 
-export class Group {
+/** A staging buffer and a view over all of it, which groups reuse. */
+export interface Staging {
+  readonly staging: Buffer;
+  readonly view: DataView;
+}
+
+export function newStaging(sizeBytes: number): Staging {
+  const staging = Buffer.allocUnsafe(sizeBytes);
+  return { staging, view: viewOf(staging) };
+}
+
+export class Group implements Staging {
   readonly position: number;
   readonly lsn: number;
   readonly number: number;
@@ -51,13 +62,13 @@ export class Group {
   readonly #largeAt: number[] = [];
   #largeBytes = 0;
 
-  constructor(start: GroupStart, segmentStart: SegmentStart | undefined, staging: Buffer) {
+  constructor(start: GroupStart, segmentStart: SegmentStart | undefined, { staging, view }: Staging) {
     this.position = start.position;
     this.lsn = start.lsn;
     this.number = start.number;
     this.segmentStart = segmentStart;
     this.staging = staging;
-    this.view = viewOf(staging);
+    this.view = view;
   }
 
   /** Current on-disk size of the group. */
@@ -84,6 +95,7 @@ export class Group {
 
   /** Returns the group's chunks in order. They are valid until the staging buffer is reused. */
   chunks(): Uint8Array[] {
+    if (this.#large.length === 0) return [this.staging.subarray(0, this.used)];
     const chunks: Uint8Array[] = [];
     let from = 0;
     for (let i = 0; i < this.#large.length; i++) {

@@ -9,7 +9,7 @@ import { encodeSegmentHeader } from './format.ts';
 import type { SegmentStart } from './group.ts';
 import { orClose, withFile } from './open-file.ts';
 import { type SegmentName, segmentName, tornSuffix } from './segment-name.ts';
-import { onDisk } from './storage-error.ts';
+import { onDisk, storageError } from './storage-error.ts';
 import { Spare, type SpareOptions } from './zero-fill.ts';
 
 /** The segment currently being written. */
@@ -43,7 +43,11 @@ export class SegmentFiles {
   /** Writes a group into the active segment and makes it durable. */
   async write(position: number, chunks: readonly Uint8Array[], sizeBytes: number): Promise<void> {
     const active = this.#active!;
-    await onDisk('sync', this.#path(active.name), () => active.file.writeAndSync(position, chunks));
+    try {
+      await active.file.writeAndSync(position, chunks);
+    } catch (error) {
+      throw storageError('sync', this.#path(active.name), error);
+    }
     this.#spare.prepare((position + sizeBytes) / active.sizeBytes, sizeBytes);
   }
 

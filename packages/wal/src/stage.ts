@@ -5,7 +5,7 @@
  */
 import { invariant, type Random, randomId } from '@quorate/base';
 import { type Entry, HardState, Metadata, SnapshotMark } from '@quorate/proto';
-import { crc } from './crc.ts';
+import { crc, crcOfWords } from './crc.ts';
 import { entryPrefixBytesMax, writeEntryPrefix } from './entry-payload.ts';
 import {
   addRecordFlags,
@@ -21,7 +21,7 @@ import {
   segmentHeaderBytes,
   writeRecordHeader,
 } from './format.ts';
-import { Group, type SegmentStart } from './group.ts';
+import { Group, newStaging, type SegmentStart, type Staging } from './group.ts';
 import type { LogShape } from './log-shape.ts';
 import { encodeIdleMark, encodeSeal } from './seals.ts';
 
@@ -77,7 +77,7 @@ export class Stage {
   /** The group that receives new appends, or undefined if it would be empty. */
   #open: Group | undefined = undefined;
   readonly #sealed: Group[] = [];
-  readonly #spares: Buffer[] = [];
+  readonly #spares: Staging[] = [];
 
   constructor(options: StageOptions, end: LogEnd) {
     this.#options = options;
@@ -164,8 +164,8 @@ export class Stage {
   }
 
   /** Keeps the staging buffer of a durable group for reuse. */
-  recycle(group: Group): void {
-    if (this.#spares.length < sparesMax && group.staging.length <= groupBytesMax) this.#spares.push(group.staging);
+  recycle({ staging, view }: Group): void {
+    if (this.#spares.length < sparesMax && staging.length <= groupBytesMax) this.#spares.push({ staging, view });
   }
 
   #putMark(group: Group, mark: SnapshotMark): void {
@@ -195,13 +195,13 @@ export class Stage {
 
   #newGroup(segmentStart: SegmentStart | undefined): Group {
     const start = { position: this.#position, lsn: this.#lsn, number: this.#nextGroup };
-    return new Group(start, segmentStart, this.#spares.pop() ?? Buffer.allocUnsafe(stagingBytes));
+    return new Group(start, segmentStart, this.#spares.pop() ?? newStaging(stagingBytes));
   }
 
   #sealOpen(): void {
     const group = this.#open;
     if (group === undefined) return;
-    addRecordFlags(group.staging, group.lastHeaderAt, RecordFlag.groupEnd, this.#seed);
+    addRecordFlags(group.view, group.lastHeaderAt, RecordFlag.groupEnd, this.#seed);
     this.#position += group.sizeBytes;
     this.#nextGroup++;
     this.#open = undefined;
@@ -261,7 +261,7 @@ export class Stage {
   #record(group: Group, type: RecordType, payload: Buffer): void {
     group.reserve(recordBytes(payload.length));
     const start = group.used + recordHeaderBytes;
-    payload.copy(group.staging, start);
+    group.staging.set(payload, start);
     this.#finishRecord(group, { type, length: payload.length, copied: payload.length, chain: this.#chain });
   }
 
@@ -299,8 +299,10 @@ export class Stage {
     const end = payloadEnd + aligned(length) - length;
     // Padding is at most seven bytes, so a loop is cheaper than fill().
     for (let i = payloadEnd; i < end; i++) group.staging[i] = 0;
-    const start = large === undefined ? at + recordHeaderBytes : payloadEnd;
-    this.#chain = crc(group.staging.subarray(start, end), record.chain);
+    this.#chain =
+      large === undefined
+        ? crcOfWords(group.view, at + recordHeaderBytes, end, record.chain)
+        : crc(group.staging.subarray(payloadEnd, end), record.chain);
     const header = { length, type, flags: 0, lsn: this.#lsn, group: group.number, chain: this.#chain };
     writeRecordHeader(group.staging, at, header, this.#seed, group.view);
     group.lastHeaderAt = at;

@@ -6,7 +6,12 @@ export async function onDisk<T>(verb: StorageVerb, file: string, run: () => Prom
   try {
     return await run();
   } catch (error) {
-    if (error instanceof FatalError) throw error;
-    throw new StorageError('wal', verb, error instanceof Error ? error.message : String(error), { file }, error);
+    throw storageError(verb, file, error);
   }
+}
+
+/** Returns the error of a disk operation, with the operation and file name added. */
+export function storageError(verb: StorageVerb, file: string, error: unknown): FatalError {
+  if (error instanceof FatalError) return error;
+  return new StorageError('wal', verb, error instanceof Error ? error.message : String(error), { file }, error);
 }

@@ -257,7 +257,9 @@ export class Wal {
     try {
       for (let group = this.#stage.take(); group !== undefined; group = this.#stage.take()) {
         this.#inFlight = group;
-        await this.#commit(group);
+        this.#syncStartedAtMs = this.#options.clock.nowMs();
+        await this.#write(group);
+        this.#markDurable(group, this.#syncStartedAtMs);
         this.#inFlight = undefined;
         this.#stage.recycle(group);
         group.waiter?.resolve();
@@ -270,22 +272,21 @@ export class Wal {
     this.#armIdleTimer(idleMarkAfterMs);
   }
 
-  async #commit(group: Group): Promise<void> {
-    const { clock } = this.#options;
-    const startedMs = clock.nowMs();
-    const { sizeBytes } = group;
-    this.#syncStartedAtMs = startedMs;
+  #write(group: Group): Promise<void> {
     this.#crash.hit('walAfterAppendBeforeSync');
-    if (group.segmentStart !== undefined) await this.#files.begin(group.segmentStart, group.chunks());
-    else await this.#files.write(group.position, group.chunks(), sizeBytes);
+    if (group.segmentStart !== undefined) return this.#files.begin(group.segmentStart, group.chunks());
+    return this.#files.write(group.position, group.chunks(), group.sizeBytes);
+  }
+
+  #markDurable(group: Group, startedMs: number): void {
     this.#crash.hit('walAfterSyncBeforeAck');
-    this.#lastSyncMs = clock.nowMs();
+    this.#lastSyncMs = this.#options.clock.nowMs();
     this.#syncStartedAtMs = undefined;
     this.#durableIndex = group.lastIndex;
     this.#durableMark = Math.max(this.#durableMark, group.mark);
     this.#needsIdleMark = group.holdsData;
     const tookMs = this.#lastSyncMs - startedMs;
-    this.#metrics.observe(tookMs, sizeBytes);
+    this.#metrics.observe(tookMs, group.sizeBytes);
     this.latency.wrote(this.#lastSyncMs, tookMs);
   }
 
