@@ -75,7 +75,7 @@ export function storageAppend(raft: Raft, ready: Ready): Message | undefined {
     message.commit = hardState.commit;
   }
   const ack = storageAppendResponse(raft, snapshot);
-  message.responses = ack === undefined ? responses : [...responses, ack];
+  message.responses = ack === undefined ? responses : responses.concat(ack);
   return message;
 }
 

@@ -53,7 +53,7 @@ export class ProposalQueue {
 
   /** Proposes nothing, but still drops the requests whose callers have given up. */
   postpone(): void {
-    this.#own = this.#own.filter((proposal) => proposal.waiting);
+    this.#dropCompleted();
     this.#keepForwarded();
   }
 
@@ -65,15 +65,12 @@ export class ProposalQueue {
    */
   propose(): void {
     if (this.#own.length === 0 && this.#forwarded.length === 0) return;
-    this.#own = this.#own.filter((proposal) => proposal.waiting);
+    this.#dropCompleted();
     const { rawNode } = this.#options;
     const { term } = rawNode;
     const isLeader = rawNode.role === Role.leader;
-    const batch = this.#forwarded.slice();
-    for (const proposal of this.#own) {
-      proposal.stampTerm(term, !isLeader);
-      batch.push(proposal.data);
-    }
+    for (const proposal of this.#own) proposal.stampTerm(term, !isLeader);
+    const batch = this.#forwarded.concat(this.#own.map(dataOf));
     if (batch.length === 0 || !this.#reachesLeader() || !rawNode.proposeBatch(batch)) {
       this.#keepForwarded();
       return;
@@ -82,6 +79,10 @@ export class ProposalQueue {
     this.#own = [];
     this.#forwarded = [];
     this.#forwardedMs = undefined;
+  }
+
+  #dropCompleted(): void {
+    if (!this.#own.every(isWaiting)) this.#own = this.#own.filter(isWaiting);
   }
 
   /**
@@ -105,4 +106,12 @@ export class ProposalQueue {
     const { rawNode, memberId, peers } = this.#options;
     return rawNode.leader === memberId || peers.takesRequests(rawNode.leader);
   }
+}
+
+function isWaiting({ waiting }: Proposal): boolean {
+  return waiting;
+}
+
+function dataOf({ data }: Proposal): Buffer {
+  return data;
 }

@@ -198,9 +198,9 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
       const { term } = rest[0]!;
       if (term !== this.#appliedTerm) this.#listeners.consensus.proposals.termBegins(term);
       this.#appliedTerm = term;
-      const isOneTerm = rest.at(-1)!.term === term;
-      const end = isOneTerm ? rest.length : rest.findIndex((entry) => entry.term !== term);
-      if (!applyLoop.apply(isOneTerm ? rest : rest.slice(0, end))) return false;
+      if (rest.at(-1)!.term === term) return applyLoop.apply(rest);
+      const end = rest.findIndex((entry) => entry.term !== term);
+      if (!applyLoop.apply(rest.slice(0, end))) return false;
       rest = rest.slice(end);
     }
     return true;
