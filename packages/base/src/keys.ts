@@ -9,7 +9,8 @@ export type Key = string;
 
 /** Converts bytes to a key. The bytes are copied, so the buffer can be reused. */
 export function keyFromBytes(bytes: Uint8Array): Key {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
+  const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return buffer.toString('latin1');
 }
 
 /** Converts a key to a newly allocated buffer. */

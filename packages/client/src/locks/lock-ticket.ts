@@ -8,7 +8,7 @@
  */
 import { AsyncResource } from 'node:async_hooks';
 import { type Backoff, backoffDelayMs, sleep, unlessAborted } from '@quorate/base';
-import { RangeRequest, RequestOp } from '@quorate/proto';
+import { PutRequest, RangeRequest, RequestOp } from '@quorate/proto';
 import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
@@ -17,7 +17,6 @@ import { kvCodeOf, LeaseLostError } from '../common/errors.ts';
 import { Semaphore } from '../common/semaphore.ts';
 import { programName } from '../common/system.ts';
 import { within } from '../common/time-limits.ts';
-import { op } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
 import { type LeaseUser, LockLease } from './lock-lease.ts';
 import { Predecessors } from './lock-predecessors.ts';
@@ -256,15 +255,17 @@ export class Ticket implements LeaseUser {
     // Other clients recognize a contender by the lease id at the end of its key.
     const key = Buffer.from(`${id}${this.#slot === 0 ? '' : `${this.#slot}.`}${lease.id.toString(16)}`, 'latin1');
     // Unlike a comparison, the count sees the earlier operations of the batch.
-    const txn = { success: [op.put(key, this.#locks.owner, { lease: lease.id }), countKeys(prefix)] };
+    const txn = { success: [putKey(key, this.#locks.owner, lease.id), countKeys(prefix)] };
     this.#key = key;
-    const { revision, responses } = await lease.enqueue(id, key, txn, timeoutMs).catch((error: unknown) => {
+    try {
+      const { revision, responses } = await lease.enqueue(id, key, txn, timeoutMs);
+      this.position = { key, revision };
+      return responses[1]!.responseRange!.count;
+    } catch (error) {
       // etcd applies the write that exceeds its quota, although it reports an error.
       if (isRejection(error) && !isNoSpace(error)) this.#key = undefined;
       throw error;
-    });
-    this.position = { key, revision };
-    return responses[1]!.responseRange!.count;
+    }
   }
 
   /**
@@ -316,6 +317,11 @@ export class Ticket implements LeaseUser {
     this.#queue.freeSlots.push(this.#slot);
     this.#locks.leave(this.#queue);
   }
+}
+
+/** Bypasses `op.put`, which would copy both buffers. */
+function putKey(key: Buffer, value: Buffer, lease: bigint): RequestOp {
+  return RequestOp.create({ requestPut: PutRequest.create({ key, value, lease }) });
 }
 
 /** Bypasses `op.get`, whose handling of options would add 25% to the CPU time of a lock. */

@@ -85,7 +85,7 @@ export async function withLock<Result>(
   const parsed = parseArguments('withLock', body, options, extra);
   const ownName = copyBytes(name);
   const acquired = await acquire(space, ownName, parsed, parsed.timeoutMs === 0 ? 'try' : 'wait');
-  if (acquired !== undefined) return run(acquired, body);
+  if (acquired !== undefined) return await run(acquired, body);
   throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(toBuffer(ownName).toString()) });
 }
 
@@ -122,7 +122,7 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
   const { clock } = space;
   const locks = Locks.of(space);
   const { ttl = 10, timeoutMs, signal } = options;
-  const text = toBuffer(name).toString();
+  const text = typeof name === 'string' ? name : toBuffer(name).toString();
   warnOfMilliseconds('a lock', ttl);
   if (mode === 'wait' && timeoutMs === undefined && signal === undefined)
     return traceLock(text, () => locks.acquire(name, { ttl, mode }));

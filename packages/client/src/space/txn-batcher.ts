@@ -5,8 +5,8 @@
  * The first operation is sent right away. While a request is in flight, the operations of a whole
  * event loop iteration are collected, so batches grow with the load and never wait for a timer.
  */
-import { Deferred, keyFromBytes, microtask } from '@quorate/base';
-import { KvError, type RangeResponse, type RequestOp, type ResponseOp, type TxnResponse } from '@quorate/proto';
+import { keyFromBytes, microtask } from '@quorate/base';
+import { KvError, type RangeResponse, RequestOp, type ResponseOp, TxnRequest, type TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { failedCall } from '../common/caller-stack.ts';
 import { isNoSpace, isRejection, isTransient } from '../common/error-kinds.ts';
@@ -28,13 +28,41 @@ export interface TxnBatcherOptions {
   readonly admit?: (txnCount: number, putBytes: number) => Promise<void>;
 }
 
-interface Pending {
+/** Extracts the result of an operation from its response and the revision of its batch. */
+type ResultOf<Result> = (response: ResponseOp, revision: number) => Result;
+
+/** An operation whose caller is waiting. Only its first outcome counts. */
+class Pending {
   readonly id: string;
   readonly request: RequestOp;
   readonly putBytes: number;
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal | undefined;
-  readonly result: Deferred<{ readonly response: ResponseOp; readonly revision: number }>;
+  readonly result: Promise<unknown>;
+  private readonly resultOf: ResultOf<unknown>;
+  private settle: ((result: unknown) => void) | undefined;
+
+  constructor(id: string, request: RequestOp, { timeoutMs, signal }: Limits, resultOf: ResultOf<unknown>) {
+    this.id = id;
+    this.request = request;
+    this.putBytes = putBytesOf(request);
+    this.timeoutMs = timeoutMs;
+    this.signal = signal;
+    this.resultOf = resultOf;
+    this.result = new Promise((resolve) => {
+      this.settle = resolve;
+    });
+  }
+
+  resolve(response: ResponseOp, revision: number): void {
+    this.settle?.(this.resultOf(response, revision));
+    this.settle = undefined;
+  }
+
+  reject(error: unknown): void {
+    this.settle?.(failedCall(error));
+    this.settle = undefined;
+  }
 }
 
 /** By default, servers accept 128 operations across all nesting levels. */
@@ -63,34 +91,28 @@ export class TxnBatcher {
    * the longest timeout of its transactions.
    */
   run(id: string, txn: Transaction, limits: Limits = {}): Promise<BatchedTxnResult> {
-    return this.#add(id, op.txn(txn), limits).then(({ response, revision }) => {
-      const { succeeded, responses } = response.responseTxn!;
-      return { succeeded, responses, revision };
-    }, failedCall);
+    const requestTxn = TxnRequest.create(txn as Partial<TxnRequest>);
+    return this.#add(id, RequestOp.create({ requestTxn }), limits, txnResultOf);
   }
 
   /** Reads a key. A batch that has only reads bypasses the log. */
   get(key: Buffer, limits: Limits = {}): Promise<RangeResponse> {
-    return this.#add(keyFromBytes(key), op.get(key), limits).then(
-      ({ response }) => response.responseRange!,
-      failedCall,
-    );
+    return this.#add(keyFromBytes(key), op.get(key), limits, rangeResultOf);
   }
 
   /** Deletes a key, and resolves with true if it existed. */
   delete(key: Buffer, limits: Limits = {}): Promise<boolean> {
-    const deleting = this.#add(keyFromBytes(key), op.delete(key), limits);
-    return deleting.then(({ response }) => response.responseDeleteRange!.deleted > 0, failedCall);
+    return this.#add(keyFromBytes(key), op.delete(key), limits, deleteResultOf);
   }
 
-  #add(id: string, request: RequestOp, { timeoutMs, signal }: Limits): Pending['result']['promise'] {
-    const result: Pending['result'] = new Deferred();
-    this.#pending.push({ id, request, putBytes: putBytesOf(request), timeoutMs, signal, result });
+  #add<Result>(id: string, request: RequestOp, limits: Limits, resultOf: ResultOf<Result>): Promise<Result> {
+    const pending = new Pending(id, request, limits, resultOf);
+    this.#pending.push(pending);
     if (this.#pending.length === 1) {
       if (this.#inFlight === 0) microtask(this.#flush);
       else this.#space.clock.soon(this.#flush);
     }
-    return result.promise;
+    return pending.result as Promise<Result>;
   }
 
   readonly #flush = (): void => {
@@ -122,7 +144,7 @@ export class TxnBatcher {
     } catch (error) {
       // In an outage, the waiting operations would time out one batch after another.
       const isBlocking = isTransient(error) && this.#inFlight === this.#options.inFlightMax;
-      for (const { result } of [...batch, ...(isBlocking ? this.#pending.splice(0) : [])]) result.reject(error);
+      for (const pending of [...batch, ...(isBlocking ? this.#pending.splice(0) : [])]) pending.reject(error);
     } finally {
       this.#inFlight--;
       this.#flush();
@@ -131,15 +153,13 @@ export class TxnBatcher {
 
   /** Isolates the operations that cause a rejection. Throws errors that concern all of them. */
   async #send(candidates: readonly Pending[]): Promise<void> {
-    for (const { signal, result } of candidates) if (signal?.aborted) result.reject(signal.reason);
-    const batch = candidates.filter(({ signal }) => !signal?.aborted);
+    const batch = withoutAborted(candidates);
     if (batch.length === 0) return;
     try {
       const txn = new BuiltTransaction(batch.map(({ request }) => request));
       const call = { ...longestTimeout(batch), signal: this.#options.signal };
       const { header, responses } = await this.#space.kv.txn(txn, call);
-      for (const [i, { result }] of batch.entries())
-        result.resolve({ response: responses[i]!, revision: header.revision });
+      for (let i = 0; i < batch.length; i++) batch[i]!.resolve(responses[i]!, header.revision);
     } catch (error) {
       if (!isRejection(error)) throw error;
       await this.#split(batch, error);
@@ -149,10 +169,10 @@ export class TxnBatcher {
   async #split(batch: readonly Pending[], rejection: unknown): Promise<void> {
     const deletesOnly = batch.filter(({ putBytes }) => putBytes === 0);
     if (isNoSpace(rejection) && deletesOnly.length < batch.length) {
-      for (const { putBytes, result } of batch) if (putBytes > 0) result.reject(rejection);
+      for (const pending of batch) if (pending.putBytes > 0) pending.reject(rejection);
       return this.#send(deletesOnly);
     }
-    if (batch.length === 1) return batch[0]!.result.reject(rejection);
+    if (batch.length === 1) return batch[0]!.reject(rejection);
     const half = Math.ceil(batch.length / 2);
     if (rejection instanceof KvError && rejection.code === 'tooManyOps')
       this.#batchSizeMax = Math.min(this.#batchSizeMax, half);
@@ -167,7 +187,26 @@ export function longestTimeout(batch: readonly Pick<Limits, 'timeoutMs'>[]): Cal
   return { timeoutMs: batch.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs ?? defaultTimeoutMs), 0) };
 }
 
+/** Rejects the operations whose signal is aborted, and returns the others. */
+function withoutAborted(batch: readonly Pending[]): Pending[] {
+  for (const pending of batch) if (pending.signal?.aborted) pending.reject(pending.signal.reason);
+  return batch.filter(({ signal }) => !signal?.aborted);
+}
+
 function putBytesOf({ requestPut: put, requestTxn: txn }: RequestOp): number {
   if (put !== undefined) return put.key.length + put.value.length;
   return txn?.success.reduce((sum, nested) => sum + putBytesOf(nested), 0) ?? 0;
+}
+
+function txnResultOf({ responseTxn }: ResponseOp, revision: number): BatchedTxnResult {
+  const { succeeded, responses } = responseTxn!;
+  return { succeeded, responses, revision };
+}
+
+function rangeResultOf({ responseRange }: ResponseOp): RangeResponse {
+  return responseRange!;
+}
+
+function deleteResultOf({ responseDeleteRange }: ResponseOp): boolean {
+  return responseDeleteRange!.deleted > 0;
 }

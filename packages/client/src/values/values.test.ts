@@ -494,6 +494,8 @@ async function uncaughtException(body: () => Promise<void>): Promise<unknown> {
       process.on('uncaughtException', resolve);
     });
     await body();
+    // Each error is thrown from an immediate, and those of `body` run before this one.
+    await new Promise((resolve) => setImmediate(resolve));
     return await uncaught;
   } finally {
     process.removeAllListeners('uncaughtException');

@@ -75,9 +75,10 @@ export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
 }
 
 /** A put, and the comparisons that must hold for it. */
-interface Put extends PutOptions {
+interface Put {
   readonly key: Bytes;
   readonly value: Bytes;
+  readonly options: PutOptions;
   readonly conditions: readonly Compare[];
 }
 
@@ -211,7 +212,7 @@ export class Values<Base> {
   ): Promise<unknown> {
     checkArgumentCount('put(key, value, options)', extra);
     const parsed = parseConditional('put', options, saveNames);
-    const revision = await this.save(key, value, parsed);
+    const revision = await this.#write(key, this.#codec.encode(value), parsed);
     return parsed.ifRevision === undefined ? undefined : revision !== undefined;
   }
 
@@ -458,38 +459,50 @@ export class Values<Base> {
   }
 
   /** Puts a key if all conditions hold. Returns the revision of the write, or undefined. */
-  async #write(
+  #write(
     key: Bytes,
     value: Bytes | typeof keepValue,
     options: PutValueOptions & Partial<IfRevision>,
     ...conditions: Compare[]
   ): Promise<number | undefined> {
-    const { ttl, ifRevision, ...call } = options;
+    const { ttl, ifRevision } = options;
     if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', ifRevision));
     const put: Put =
-      value === keepValue ? { key, value: '', conditions, ignoreValue: true } : { key, value, conditions };
-    if (ttl === undefined) return this.#send(put, call);
+      value === keepValue
+        ? { key, value: '', options: { ignoreValue: true }, conditions }
+        : { key, value, options: noOptions, conditions };
+    const call = callOptionsOf(options);
+    return ttl === undefined ? this.#send(put, call) : this.#sendWithTtl(copyByteFields(put), ttl, call);
+  }
+
+  async #sendWithTtl(put: Put, ttl: number, call: CallOptions): Promise<number | undefined> {
     checkValueTtl(ttl);
-    const copy = copyByteFields(put);
     let revision: number | undefined;
     await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
-      revision = await this.#send({ ...copy, lease: leases.get(ttl)! }, call);
+      revision = await this.#send({ ...put, options: { ...put.options, lease: leases.get(ttl)! } }, call);
       // A retry's condition may have failed on its own first attempt, whose key needs the lease.
       return revision !== undefined || call.retry === 'always';
     });
     return revision;
   }
 
-  async #send({ key, value, conditions, ...options }: Put, call: CallOptions): Promise<number | undefined> {
+  #send({ key, value, options, conditions }: Put, call: CallOptions): Promise<number | undefined> {
     const { kv } = this.#space;
-    if (conditions.length === 0) return (await kv.put(key, value, options, call)).header.revision;
-    const { succeeded, header } = await kv.txn({ compare: conditions, success: [op.put(key, value, options)] }, call);
-    return succeeded ? header.revision : undefined;
+    if (conditions.length === 0) return kv.put(key, value, options, call).then(({ header }) => header.revision);
+    const txn = { compare: conditions, success: [op.put(key, value, options)] };
+    return kv.txn(txn, call).then(({ succeeded, header }) => (succeeded ? header.revision : undefined));
   }
 
   #read<Value extends Base>(kv: KeyValue): Value {
     return readValue(this.#codec, kv) as Value;
   }
+}
+
+/** Returns the options of a write that concern its call. */
+function callOptionsOf(options: PutValueOptions & Partial<IfRevision>): CallOptions {
+  if (options === noOptions) return noOptions;
+  const { ttl: _ttl, ifRevision: _ifRevision, ...call } = options;
+  return call;
 }
 
 async function* inPages<Value>(
