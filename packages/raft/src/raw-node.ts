@@ -272,14 +272,15 @@ export class RawNode {
     const hardState = this.#hardStateChanged() ? core.hardState : undefined;
     const entries = log.unstable.nextEntries();
     const snapshot = log.unstable.nextSnapshot();
-    const work = { hardState, entries, snapshot };
     const ready: Ready = {
       softState: this.#softStateChanged() ? softStateOf(core) : undefined,
-      ...work,
+      hardState,
+      entries,
+      snapshot,
       readStates: core.readStates,
       committedEntries: log.nextCommitted(!this.#async),
       messages: core.messages,
-      mustSync: mustSync(this.#hardState, work),
+      mustSync: mustSync(this.#hardState, { hardState, entries, snapshot }),
     };
     if (this.#async) this.#handOutStorageWork(ready);
     else this.#deferOwnResponses(ready);
