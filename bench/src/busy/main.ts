@@ -15,14 +15,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { choose } from '../common/choose.ts';
+import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { cpuMicrosOf } from '../common/rate.ts';
 import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
-import { positiveInteger } from '../fault-injection/plan.ts';
 import { Application, Deployment } from '../reads/deployment.ts';
 import { findRedis, killAll } from '../servers/clusters.ts';
 import { root } from '../servers/servers.ts';
-import { formatBusy, type Measure, type Samples, type Setup, setups } from './report.ts';
+import { type BusyRow, formatBusy, type Measure, type Samples, type Setup, setups } from './report.ts';
 
 type Sample = Partial<Record<Measure, number>>;
 
@@ -53,9 +52,9 @@ const parts = choose('part', values.parts, allParts);
 const turnCount = positiveInteger('--turns', values.turns);
 const trialCount = positiveInteger('--trials', values.trials);
 const taskMs = positiveInteger('--task-ms', values['task-ms']);
-const turnMs = millisOf('seconds');
-const warmUpMs = millisOf('warm-up');
-const blockMs = millisOf('block-seconds');
+const turnMs = millisOf('--seconds', values.seconds);
+const warmUpMs = millisOf('--warm-up', values['warm-up']);
+const blockMs = millisOf('--block-seconds', values['block-seconds']);
 const redis = findRedis();
 if (selected.includes('redis') && redis === undefined)
   throw new Error('the busy benchmark needs redis-server: apt-get install redis-server');
@@ -74,14 +73,9 @@ try {
 }
 if (parts.includes('startup')) await alternate(turnCount, (_, setup) => measureStartup(setup));
 const origin = { commit: currentCommit(), hardware: describeHardware(), node: process.version, redis: redis?.version };
-const file = writeResults(values.output, { ...origin, samples });
-process.stdout.write(`${formatBusy(samples, { taskMs, blockMs })}\n\nwritten to ${file}\n`);
-
-function millisOf(flag: 'seconds' | 'warm-up' | 'block-seconds'): number {
-  const ms = 1_000 * Number(values[flag]);
-  if (!(ms > 0)) throw new Error(`--${flag} must be a positive number of seconds`);
-  return ms;
-}
+const row: BusyRow = { taskMs, blockMs, samples };
+const file = writeResults(values.output, { ...origin, rows: [row] });
+process.stdout.write(`${formatBusy(row)}\n\nwritten to ${file}\n`);
 
 function start(setup: Setup): Promise<Deployment> {
   const common = { directory: join(values.directory, setup), port: basePort + 3 * setups.indexOf(setup) };

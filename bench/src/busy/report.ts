@@ -15,54 +15,77 @@ export type Measure =
 /** The value of each turn, by measure and setup. */
 export type Samples = Partial<Record<Measure, Partial<Record<Setup, readonly number[]>>>>;
 
+export interface BusyRow {
+  /** Duration of each of the applications' synchronous tasks. */
+  readonly taskMs: number;
+  /** How long the leader's application blocks. */
+  readonly blockMs: number;
+  readonly samples: Samples;
+}
+
 type Cell = (setup: Setup) => string | undefined;
+type Line = readonly [title: string, cell: Cell];
 
 /** Formats the table of busy applications and the table of what `thread` costs. */
-export function formatBusy(samples: Samples, { taskMs, blockMs }: Record<'taskMs' | 'blockMs', number>): string {
-  /** Shows the median of the turns, and the median of their ratios to `base`. */
-  const medianOf =
-    (measure: Measure, format: (value: number) => string, base?: Setup): Cell =>
-    (setup) => {
-      const own = samples[measure]?.[setup];
-      if (own === undefined) return undefined;
-      const other = base === undefined || base === setup ? undefined : samples[measure]?.[base];
-      const ratio = other === undefined ? '' : ` (${times(median(own.map((value, turn) => value / other[turn]!)))})`;
-      return format(median(own)) + ratio;
-    };
-  const stallOf =
-    (kind: 'blocked' | 'fullPool'): Cell =>
-    (setup) => {
-      const longest = samples[`${kind}PutMs`]?.[setup];
-      if (longest === undefined) return undefined;
-      const hasElection = samples[`${kind}Elections`]![setup]!.some((elections) => elections > 0);
-      const outcome = setup === 'redis' ? '' : `, ${hasElection ? 'election' : 'no election'}`;
-      return inMs(Math.max(...longest)) + outcome;
-    };
+export function formatBusy(row: BusyRow): string {
+  const { samples } = row;
   const busy = tableOf('busy application', [
-    [`mean put latency, ${taskMs} ms tasks`, medianOf('busyPutMs', inMs, 'redis')],
-    [`mean get latency, ${taskMs} ms tasks`, medianOf('busyGetMs', inMs, 'redis')],
-    [`longest put while the leader's application blocks for ${blockMs / 1_000} s`, stallOf('blocked')],
-    ["the same while libuv's pool is full in all processes", stallOf('fullPool')],
+    ...headlineOf(row),
+    ["the same while libuv's pool is full in all processes", stallOf(samples, 'fullPool')],
   ]);
   const costs = tableOf('idle application', [
-    ['mean put latency', medianOf('idlePutMs', inMs, 'redis')],
-    ['mean get latency', medianOf('idleGetMs', inMs, 'redis')],
-    ['puts/s, 100 callers', medianOf('putsPerSecond', count, 'default')],
-    ['gets/s, 100 callers', medianOf('getsPerSecond', count, 'default')],
-    ['CPU per put in all processes (µs)', medianOf('putCpuMicros', count)],
-    ['CPU per get in all processes (µs)', medianOf('getCpuMicros', count)],
-    ['RSS of an application after these loads (MB)', medianOf('loadedBytes', megabytes)],
-    ['RSS with a new standalone member (MB)', medianOf('startedBytes', megabytes)],
-    ['time to import and open that member', medianOf('startupMs', inMs)],
+    ['mean put latency', medianOf(samples.idlePutMs, inMs, 'redis')],
+    ['mean get latency', medianOf(samples.idleGetMs, inMs, 'redis')],
+    ['puts/s, 100 callers', medianOf(samples.putsPerSecond, count, 'default')],
+    ['gets/s, 100 callers', medianOf(samples.getsPerSecond, count, 'default')],
+    ['CPU per put in all processes (µs)', medianOf(samples.putCpuMicros, count)],
+    ['CPU per get in all processes (µs)', medianOf(samples.getCpuMicros, count)],
+    ['RSS of an application after these loads (MB)', medianOf(samples.loadedBytes, megabytes)],
+    ['RSS with a new standalone member (MB)', medianOf(samples.startedBytes, megabytes)],
+    ['time to import and open that member', medianOf(samples.startupMs, inMs)],
   ]);
   return `${busy}\n\n${costs}`;
+}
+
+/** Formats the main results, for the README. */
+export function formatBusyHeadline(row: BusyRow): string {
+  return tableOf('busy application', headlineOf(row));
+}
+
+function headlineOf({ samples, taskMs, blockMs }: BusyRow): Line[] {
+  return [
+    [`mean put latency, ${taskMs} ms tasks`, medianOf(samples.busyPutMs, inMs, 'redis')],
+    [`mean get latency, ${taskMs} ms tasks`, medianOf(samples.busyGetMs, inMs, 'redis')],
+    [`longest put while the leader's application blocks for ${blockMs / 1_000} s`, stallOf(samples, 'blocked')],
+  ];
+}
+
+/** Shows the median of the turns, and the median of their ratios to `base`. */
+function medianOf(turns: Samples[Measure], format: (value: number) => string, base?: Setup): Cell {
+  return (setup) => {
+    const own = turns?.[setup];
+    if (own === undefined) return undefined;
+    const other = base === undefined || base === setup ? undefined : turns?.[base];
+    const ratio = other === undefined ? '' : ` (${times(median(own.map((value, turn) => value / other[turn]!)))})`;
+    return format(median(own)) + ratio;
+  };
+}
+
+function stallOf(samples: Samples, kind: 'blocked' | 'fullPool'): Cell {
+  return (setup) => {
+    const longest = samples[`${kind}PutMs`]?.[setup];
+    if (longest === undefined) return undefined;
+    const hasElection = samples[`${kind}Elections`]![setup]!.some((elections) => elections > 0);
+    const outcome = setup === 'redis' ? '' : `, ${hasElection ? 'election' : 'no election'}`;
+    return inMs(Math.max(...longest)) + outcome;
+  };
 }
 
 function inMs(ms: number): string {
   return `${millis(ms)} ms`;
 }
 
-function tableOf(title: string, rows: readonly (readonly [string, Cell])[]): string {
+function tableOf(title: string, rows: readonly Line[]): string {
   const lines = rows.map(([name, cell]) => [name, ...setups.map((setup) => cell(setup) ?? '–')]);
   return markdownTable([title, 'Redis', 'default', '`thread`'], lines);
 }

@@ -14,10 +14,11 @@ import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'nod
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { positiveInteger } from '../common/choose.ts';
 import { currentCommit, describeHardware, resultsDirectory } from '../common/results.ts';
 import { root } from '../servers/servers.ts';
 import { pagePath, pageText, type Row, type Rows, rowsPath } from './page.ts';
-import { batchesOf, type PlannedStep, planSteps, positiveInteger } from './plan.ts';
+import { batchesOf, type PlannedStep, planSteps } from './plan.ts';
 import { StepResult } from './results.ts';
 import { type Batch, type Step, steps } from './steps.ts';
 

@@ -1,4 +1,5 @@
 /** Selects steps from the command line, and divides each into batches. */
+import { positiveInteger } from '../common/choose.ts';
 import { type Batch, type Step, steps } from './steps.ts';
 
 export interface PlannedStep {
@@ -33,10 +34,4 @@ export function* batchesOf(
   for (let done = 0; done < size && (done === 0 || !isTimeUp()); done += sizeMax) {
     yield { seed: seed + done, size: Math.min(sizeMax, size - done), jobs };
   }
-}
-
-export function positiveInteger(name: string, text: string): number {
-  const value = Number(text);
-  if (Number.isSafeInteger(value) && value > 0) return value;
-  throw new Error(`${name} must be a positive integer, not "${text}"`);
 }
