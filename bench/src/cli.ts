@@ -11,6 +11,7 @@ interface Benchmark {
 const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)' }],
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
+  ['one-member', { summary: 'gets and puts of one embedded member, compared with node:sqlite and lmdb' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
   ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],

@@ -10,8 +10,6 @@
  * --kind is plain, shared, or cluster for a one-member cluster, whose writes have request IDs.
  * On a busy host, only the CPU ratio is meaningful.
  */
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -19,8 +17,9 @@ import { parseArgs } from 'node:util';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median, medianInterval } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
+import { Caller } from '../one-member/caller.ts';
+import type { CallerOptions, Turn, TurnResult } from '../one-member/caller-process.ts';
 import { root } from '../servers/servers.ts';
-import type { EmbeddedSetup, Turn, TurnResult } from './caller-process.ts';
 
 const { values } = parseArgs({
   options: {
@@ -43,40 +42,31 @@ if (kind !== 'plain' && kind !== 'shared' && kind !== 'cluster')
 const turnMs = 100;
 const warmUpMs = 2_000;
 
-const setups = [values.baseline, root].map((checkout, i): EmbeddedSetup => {
+const setups = [values.baseline, root].map((checkout, i): CallerOptions => {
   const library = resolve(checkout, 'packages', 'quorate', 'dist', 'index.js');
   if (!existsSync(library)) throw new Error(`${checkout} is not a built checkout; run "npm run setup" there`);
   const dataDir = join(values.directory, String(i));
-  return { library, dataDir, kind, peerPort: 24_930 + i, valueBytes: Number(values.values) };
+  const cluster = kind === 'cluster' ? { peerPort: 24_930 + i } : {};
+  const valueBytes = Number(values.values);
+  return { store: 'quorate', library, dataDir, shared: kind === 'shared', ...cluster, valueBytes };
 });
-
-/** Runs one turn in a suspended process, so that its background work disturbs no other. */
-async function take(child: ChildProcess, turn: Turn): Promise<TurnResult> {
-  child.kill('SIGCONT');
-  child.send(turn);
-  const [result] = await once(child, 'message', { signal: AbortSignal.timeout(120_000) });
-  child.kill('SIGSTOP');
-  return result as TurnResult;
-}
 
 /** Returns the totals of the baseline and of this checkout. */
 async function measureRound(load: Omit<Turn, 'durationMs'>): Promise<TurnResult[]> {
   rmSync(values.directory, { recursive: true, force: true });
-  const children = setups.map((setup) => fork(new URL('caller-process.js', import.meta.url), [JSON.stringify(setup)]));
-  const exits = children.map((child) => once(child, 'exit'));
+  const callers = setups.map((setup) => new Caller(setup));
   try {
-    for (const child of children) await take(child, { ...load, durationMs: warmUpMs });
-    const totals = children.map(() => ({ calls: 0, elapsedMs: 0, cpuMicros: 0 }));
+    for (const caller of callers) await caller.run({ ...load, durationMs: warmUpMs });
+    const totals = callers.map(() => ({ calls: 0, elapsedMs: 0, cpuMicros: 0 }));
     for (let turn = 0; turn * turnMs < Number(values.seconds) * 1_000; turn++) {
       for (const at of turn % 2 === 0 ? [0, 1] : [1, 0]) {
-        const result = await take(children[at]!, { ...load, durationMs: turnMs });
+        const result = await callers[at]!.run({ ...load, durationMs: turnMs });
         for (const field of ['calls', 'elapsedMs', 'cpuMicros'] as const) totals[at]![field] += result[field];
       }
     }
     return totals;
   } finally {
-    for (const child of children) child.kill('SIGKILL');
-    await Promise.all(exits);
+    await Promise.all(callers.map((caller) => caller.kill()));
     rmSync(values.directory, { recursive: true, force: true });
   }
 }

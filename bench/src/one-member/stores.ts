@@ -1,0 +1,96 @@
+/** Opens the in-process stores that the `one-member` and `compare-embedded` benchmarks call. */
+import { mkdirSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+export type StoreOptions = MemberOptions | { readonly store: 'sqlite' | 'lmdb'; readonly dataDir: string };
+
+interface MemberOptions {
+  readonly store: 'quorate';
+  readonly dataDir: string;
+  /** The path of a checkout's `quorate` module. */
+  readonly library: string;
+  readonly shared?: boolean;
+  /** Makes the member a one-member cluster that listens for peers on this port. */
+  readonly peerPort?: number;
+}
+
+/** Each method may be synchronous. A write is on disk once it has returned or resolved. */
+export interface Store {
+  get(key: string): unknown;
+  put(key: string, value: string): unknown;
+  putAll(entries: readonly [key: string, value: string][]): unknown;
+}
+
+/** The part of `node:sqlite` that is used here. The type declarations of Node.js 20 lack it. */
+interface SqliteModule {
+  readonly DatabaseSync: new (
+    path: string,
+  ) => {
+    exec(sql: string): void;
+    prepare(sql: string): {
+      get(...values: string[]): { readonly value: string } | undefined;
+      run(...values: string[]): unknown;
+    };
+  };
+}
+
+export async function openStore(options: StoreOptions): Promise<Store> {
+  if (options.store === 'quorate') return openMember(options);
+  mkdirSync(options.dataDir, { recursive: true });
+  return options.store === 'sqlite' ? openSqlite(options.dataDir) : openLmdb(options.dataDir);
+}
+
+/** Throws if this version of Node.js has no `node:sqlite`. */
+export function loadSqlite(): SqliteModule {
+  try {
+    return createRequire(import.meta.url)('node:sqlite') as SqliteModule;
+  } catch (error) {
+    throw new Error('the comparison with node:sqlite needs Node.js 22.13 or later', { cause: error });
+  }
+}
+
+async function openMember({ library, dataDir, shared = false, peerPort }: MemberOptions): Promise<Store> {
+  const { open } = (await import(pathToFileURL(library).href)) as typeof import('quorate');
+  const cluster = peerPort === undefined ? {} : { cluster: { members: { default: `http://127.0.0.1:${peerPort}` } } };
+  const { text } = await open({ dataDir, shared, tuning: { quotaBackendBytes: 8 * 1024 ** 3 }, ...cluster });
+  return {
+    get: (key) => text.get(key),
+    put: (key, value) => text.put(key, value),
+    putAll: (entries) => text.putAll(entries),
+  };
+}
+
+function openSqlite(dataDir: string): Store {
+  const db = new (loadSqlite().DatabaseSync)(join(dataDir, 'db'));
+  // The default page cache of 2 MB would be smaller than the data.
+  db.exec(`
+    PRAGMA journal_mode = WAL;
+    PRAGMA synchronous = FULL;
+    PRAGMA cache_size = -65536;
+    CREATE TABLE kv (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
+  `);
+  const select = db.prepare('SELECT value FROM kv WHERE key = ?');
+  const upsert = db.prepare('INSERT INTO kv VALUES (?, ?) ON CONFLICT (key) DO UPDATE SET value = excluded.value');
+  return {
+    get: (key) => select.get(key)?.value,
+    put: (key, value) => upsert.run(key, value),
+    putAll(entries) {
+      db.exec('BEGIN');
+      for (const [key, value] of entries) upsert.run(key, value);
+      db.exec('COMMIT');
+    },
+  };
+}
+
+async function openLmdb(dataDir: string): Promise<Store> {
+  const { open } = await import('lmdb');
+  // With overlapping syncs, a put would resolve before it is on disk.
+  const db = open<string, string>({ path: join(dataDir, 'db'), encoding: 'string', overlappingSync: false });
+  return {
+    get: (key) => db.get(key),
+    put: (key, value) => db.put(key, value),
+    putAll: (entries) => Promise.all(entries.map(([key, value]) => db.put(key, value))),
+  };
+}
