@@ -30,10 +30,8 @@ const { values } = parseArgs({
   },
 });
 const port = 25_970;
-/** Without these, JIT compilation would inflate the cost at n and hide growth. */
-const warmUpTrials = 3;
-/** A trial is short, so one garbage collection or background task can multiply its cost. */
-const measuredTrials = 3;
+/** A measurement at n is short, so one garbage collection or background task can multiply its cost. */
+const measurementCount = 3;
 
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-operation-growth-'));
 const socket = join(directory, 'usage');
@@ -56,28 +54,30 @@ process.stdout.write(`${formatOperationGrowth(rows)}\n\nwritten to ${writeResult
 
 async function measure(scenario: Scenario): Promise<OperationGrowthRow> {
   const { operation, grows, size } = scenario;
-  for (let i = 0; i < warmUpTrials; i++) await runTrial(scenario, size);
-  const small = await medianCost(scenario, size);
-  return { operation, grows, size, small, large: await medianCost(scenario, 10 * size) };
+  // Without a warm-up, JIT compilation would inflate the cost at n and hide growth.
+  await medianCost(scenario, size, measurementCount);
+  const small = await medianCost(scenario, size, measurementCount);
+  // The setup at 10n is slow. Its one trial measures ten times the operations, or several samples.
+  return { operation, grows, size, small, large: await medianCost(scenario, 10 * size, 1) };
 }
 
-/** The cost of the trial with the median total CPU time. */
-async function medianCost(scenario: Scenario, size: number): Promise<Cost> {
+/** Runs trials until it has at least `count` measurements, and returns the one with the median CPU time. */
+async function medianCost(scenario: Scenario, size: number, count: number): Promise<Cost> {
   const costs: Cost[] = [];
-  for (let i = 0; i < measuredTrials; i++) costs.push(await runTrial(scenario, size));
+  while (costs.length < count) costs.push(...(await runTrial(scenario, size)));
   const cpuOf = ({ member, client }: Cost): number => member.cpuMicros + client.cpuMicros;
-  return costs.sort((a, b) => cpuOf(a) - cpuOf(b))[Math.floor(measuredTrials / 2)]!;
+  return costs.sort((a, b) => cpuOf(a) - cpuOf(b))[Math.floor(costs.length / 2)]!;
 }
 
-async function runTrial(scenario: Scenario, size: number): Promise<Cost> {
+async function runTrial(scenario: Scenario, size: number): Promise<Cost[]> {
   const clients: Client[] = [];
   const open = (): Client => clients[clients.push(new Client({ endpoints: [member.endpoint] })) - 1]!;
-  let cost: Cost | undefined;
+  const costs: Cost[] = [];
   const measureWork = async (count: number, work: () => Promise<unknown>): Promise<void> => {
     const before = { member: await memberUsage(), client: readUsage() };
     await work();
     const client = perOperation(before.client, readUsage(), count);
-    cost = { member: perOperation(before.member, await memberUsage(), count), client };
+    costs.push({ member: perOperation(before.member, await memberUsage(), count), client });
   };
   try {
     await scenario.run({ size, client: open(), connect: open, measure: measureWork });
@@ -85,7 +85,8 @@ async function runTrial(scenario: Scenario, size: number): Promise<Cost> {
     for (const client of clients) client.close();
   }
   await emptyStore();
-  return cost!;
+  if (costs.length === 0) throw new Error(`the scenario "${scenario.operation}" measured nothing`);
+  return costs;
 }
 
 async function memberUsage(): Promise<Usage> {

@@ -7,7 +7,7 @@ export interface Trial {
   readonly client: Client;
   /** Returns another client, which is closed after the trial. */
   connect(): Client;
-  /** Measures `work`, which runs `count` operations. Everything before it is setup. */
+  /** Measures `work`, which runs `count` operations. Everything else is setup. */
   measure(count: number, work: () => Promise<unknown>): Promise<void>;
 }
 
@@ -21,7 +21,9 @@ export interface Scenario {
 }
 
 /** Number of operations in a scenario where that does not follow from the size. */
-export const sampleCount = 2_000;
+export const sampleCount = 1_500;
+/** Samples are short, so each setup is used for several. */
+const samplesPerTrial = 3;
 
 /** Starts `count` tasks at once. */
 export function burst<T>(count: number, task: (i: number) => Promise<T>): Promise<T[]> {
@@ -36,9 +38,10 @@ export async function repeat(count: number, task: (i: number) => Promise<unknown
   });
 }
 
-/** Measures {@link sampleCount} calls of `operation`. */
-export function sample({ measure }: Trial, operation: (i: number) => Promise<unknown>): Promise<void> {
-  return measure(sampleCount, () => repeat(sampleCount, operation));
+/** Measures several samples of {@link sampleCount} calls. `i` counts the calls of all samples. */
+export async function sample({ measure }: Trial, operation: (i: number) => Promise<unknown>): Promise<void> {
+  for (let first = 0; first < samplesPerTrial * sampleCount; first += sampleCount)
+    await measure(sampleCount, () => repeat(sampleCount, (i) => operation(first + i)));
 }
 
 /** Writes `size` keys under `data/`. */
