@@ -1,17 +1,22 @@
 /** The format of the results file from which the tables in the documentation are generated. */
+import type { BusyRow } from '../busy/report.ts';
 import type { CallersRow } from '../callers/report.ts';
-import type { Row } from '../common/report.ts';
 import type { GoClientRow } from '../go-client/report.ts';
+import type { Row } from '../load/report.ts';
 import type { MemoryRow } from '../memory/report.ts';
+import type { OneMemberRow } from '../one-member/report.ts';
 import type { OperationGrowthRow } from '../operation-growth/report.ts';
 import type { PauseRow } from '../pauses/report.ts';
 import type { ReadsRow } from '../reads/report.ts';
 import type { Restart } from '../restarts/report.ts';
 import { othersShareMax } from './host-load.ts';
+import type { Probe } from './probe.ts';
 
 /** The row type of each step of `npm run bench -- all`. */
 export interface StepRows {
+  readonly 'one-member': OneMemberRow;
   readonly callers: CallersRow;
+  readonly busy: BusyRow;
   readonly memory: MemoryRow;
   readonly restarts: Restart;
   readonly 'go-client': GoClientRow;
@@ -31,16 +36,24 @@ export interface Origin {
   readonly hardware: string;
 }
 
-/** The results of one step. */
-export interface Measurement<Result = unknown> {
-  readonly origin: Origin;
-  /** Arguments of `npm run bench`, one string per run. */
-  readonly commands: readonly string[];
+/** The conditions under which a step ran once. */
+export interface Attempt {
   /** Start time in ISO 8601 format. */
   readonly takenAt: string;
   readonly durationSeconds: number;
   /** Fraction of the host's CPU time that other processes used during the step. */
   readonly othersShare: number;
+  /** The speed of the host before and after the step. */
+  readonly probes: readonly Probe[];
+}
+
+/** The results of one step, and the attempt that they come from. */
+export interface Measurement<Result = unknown> extends Attempt {
+  readonly origin: Origin;
+  /** Arguments of `npm run bench`, one string per run. */
+  readonly commands: readonly string[];
+  /** The step's other attempts, during which the host's speed drifted more. */
+  readonly discarded: readonly Attempt[];
   readonly rows: readonly Result[];
 }
 
@@ -69,7 +82,7 @@ export function checkIdleHost(figures: Figures): void {
   }
 }
 
-function isIdle({ othersShare }: Measurement): boolean {
+export function isIdle({ othersShare }: Attempt): boolean {
   return othersShare <= othersShareMax;
 }
 

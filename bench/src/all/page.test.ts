@@ -1,28 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { checkIdleHost, type Figures, type Measurement, type Origin, reusableSteps } from './figures.ts';
+import { checkIdleHost, type Figures, reusableSteps } from './figures.ts';
 import { figuresPath, markerNames, pagePaths, withTables } from './page.ts';
+import { origin, measurement as step } from './testing.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 const published = JSON.parse(read(figuresPath)) as Figures;
-
-const origin: Origin = {
-  commit: 'abcd1234',
-  versions: { kvd: '1.2.3', etcd: '3.7.4', redis: '7.0.15', node: '24.0.0' },
-  hardware: '2 cores',
-};
-
-function step<Row = never>(fields: Partial<Measurement<Row>> = {}): Measurement<Row> {
-  return {
-    origin,
-    commands: [],
-    takenAt: '2026-01-02T03:04Z',
-    durationSeconds: 60,
-    othersShare: 0,
-    rows: [],
-    ...fields,
-  };
-}
 
 test.each(pagePaths)('%s matches the results file; `npm run bench -- page` regenerates it', (path) => {
   expect(read(path)).toBe(withTables(read(path), published));
@@ -50,6 +33,22 @@ test('shows latencies for one caller, rates for many, and memory in the README',
     '<!-- /headline -->',
     'after',
   ]);
+});
+
+test('marks the tables of a step that drifted, and lists its probes and attempts', () => {
+  const [usual, slow] = [
+    { cpuMs: 40, syncMs: 0.5 },
+    { cpuMs: 160, syncMs: 0.5 },
+  ];
+  const steady = step({ commands: ['steady'], probes: [usual, usual] });
+  const drifted = step({ commands: ['drifted'], probes: [usual, slow] });
+  const figures = { load: steady, pauses: { ...drifted, discarded: [drifted] } };
+  const tableOf = (name: string): string => withTables(`<!-- ${name} -->\n<!-- /${name} -->`, figures);
+  expect(tableOf('load')).not.toContain('drifted');
+  expect(tableOf('pauses')).toContain("The host's speed drifted during this measurement");
+  expect(tableOf('commands')).toContain(
+    '| `steady` | 1.0 | 40 → 40 | 0.50 → 0.50 | 1 |\n| `drifted` | 1.0 | 40 → 160 | 0.50 → 0.50 | 2, drifted |',
+  );
 });
 
 test('rejects results from more than one commit', () => {

@@ -4,17 +4,21 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { formatBusy, formatBusyHeadline } from '../busy/report.ts';
 import { formatCallers, formatHeadline } from '../callers/report.ts';
-import { count, megabytes, millis, pair, times } from '../common/format.ts';
-import { markdownTable, type Row } from '../common/report.ts';
+import { markdownTable } from '../common/report.ts';
 import { formatGoClient } from '../go-client/report.ts';
+import { formatLoadSummary } from '../load/report.ts';
 import { formatMemory } from '../memory/report.ts';
+import { formatOneMember } from '../one-member/report.ts';
 import { formatOperationGrowth } from '../operation-growth/report.ts';
-import type { PauseRow } from '../pauses/report.ts';
+import { formatPausesSummary } from '../pauses/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { root } from '../servers/servers.ts';
+import { baselineOf, hasDrifted } from './drift.ts';
 import { checkOneOrigin, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
+import type { Probe } from './probe.ts';
 
 /** The results file and the pages that contain tables, relative to the repository root. */
 export const figuresPath = 'docs/internals/figures/figures.json';
@@ -23,17 +27,22 @@ export const pagePaths: readonly string[] = ['README.md', 'docs/performance.md',
 type Generator = (figures: Figures) => string;
 
 const notMeasured = 'Not measured yet: run `npm run bench -- all`.';
+const driftNote = "The host's speed drifted during this measurement, so do not compare it with other tables.";
 
 const generators: Readonly<Record<string, Generator>> = {
   headline: tableOf('callers', formatHeadline),
+  'headline-one-member': tableOf('one-member', (rows) => formatOneMember(rows, ['quorate', 'sqlite'])),
+  'headline-busy': tableOf('busy', ([row]) => formatBusyHeadline(row!)),
+  'one-member': tableOf('one-member', formatOneMember),
   callers: tableOf('callers', formatCallers),
+  busy: tableOf('busy', ([row]) => formatBusy(row!)),
   memory: tableOf('memory', formatMemory),
   restarts: tableOf('restarts', formatRestarts),
   'go-client': tableOf('go-client', formatGoClient),
   reads: tableOf('reads', formatReads),
   'operation-growth': tableOf('operation-growth', formatOperationGrowth),
-  load: tableOf('load', loadTable),
-  pauses: tableOf('pauses', pausesTable),
+  load: tableOf('load', formatLoadSummary),
+  pauses: tableOf('pauses', formatPausesSummary),
   conditions,
   commands: commandsTable,
 };
@@ -63,10 +72,20 @@ export function writePages(figures: Figures, directory: string): void {
   }
 }
 
+/** Formats the CPU times and the sync times of a step's probes, in milliseconds. */
+export function formatProbes(probes: readonly Probe[]): [cpu: string, sync: string] {
+  return [
+    probes.map(({ cpuMs }) => cpuMs.toFixed(0)).join(' → '),
+    probes.map(({ syncMs }) => syncMs.toFixed(2)).join(' → '),
+  ];
+}
+
 function tableOf<Name extends StepName>(step: Name, format: (rows: readonly StepRows[Name][]) => string): Generator {
   return (figures) => {
     const measurement: Measurement<StepRows[Name]> | undefined = figures[step];
-    return measurement === undefined ? notMeasured : format(measurement.rows);
+    if (measurement === undefined) return notMeasured;
+    const table = format(measurement.rows);
+    return hasDrifted(measurement, baselineOf(figures)) ? `${table}\n\n${driftNote}` : table;
   };
 }
 
@@ -81,33 +100,13 @@ function conditions(figures: Figures): string {
 }
 
 function commandsTable(figures: Figures): string {
-  const lines = Object.entries<Measurement>(figures).map(([name, { commands, durationSeconds }]) => [
-    `\`${name}\``,
-    commands.map((command) => `\`${command}\``).join(' and '),
-    (durationSeconds / 60).toFixed(1),
+  const baseline = baselineOf(figures);
+  const lines = Object.values<Measurement>(figures).map((step) => [
+    step.commands.map((command) => `\`${command}\``).join(' and '),
+    (step.durationSeconds / 60).toFixed(1),
+    ...formatProbes(step.probes),
+    `${1 + step.discarded.length}${hasDrifted(step, baseline) ? ', drifted' : ''}`,
   ]);
-  return lines.length === 0 ? notMeasured : markdownTable(['step', 'arguments of `npm run bench`', 'minutes'], lines);
-}
-
-function loadTable(rows: readonly Row[]): string {
-  const lines = rows.map(({ members, operation, callers, valueBytes, figures, throughputRatio }) => [
-    String(members),
-    valueBytes < 1_024 ? operation : `${operation}, ${valueBytes / 1_024} KiB`,
-    count(callers),
-    pair(figures, ({ perSecond }) => count(perSecond)),
-    throughputRatio === undefined ? '–' : times(throughputRatio),
-    pair(figures, ({ p99Ms }) => millis(p99Ms)),
-    pair(figures, ({ residentBytes }) => megabytes(residentBytes / members)),
-  ]);
-  const head = ['members', 'operation', 'callers', 'requests/s', 'ratio', 'p99 (ms)', 'RSS per member (MB)'];
-  return markdownTable(head, lines);
-}
-
-function pausesTable(rows: readonly PauseRow[]): string {
-  const lines = rows.map(({ name, figures }) => [
-    name,
-    pair(figures, ({ p99Ms }) => millis(p99Ms)),
-    figures.kvd === undefined ? '–' : millis(figures.kvd.loopMaxMs),
-  ]);
-  return markdownTable(['background work', 'put p99 (ms)', 'longest event loop delay (ms)'], lines);
+  const head = ['arguments of `npm run bench`', 'minutes', 'CPU probe (ms)', 'sync probe (ms)', 'attempts'];
+  return lines.length === 0 ? notMeasured : markdownTable(head, lines);
 }

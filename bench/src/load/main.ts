@@ -12,11 +12,11 @@
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { formatTable, type Row, summarize } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
 import type { Operation } from '../generator/requests.ts';
 import type { Kind } from '../servers/servers.ts';
+import { formatTable, type Row, summarize } from './report.ts';
 import { type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({

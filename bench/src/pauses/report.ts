@@ -1,4 +1,5 @@
 /** Summarizes put latency and event loop delay during background work, relative to a baseline. */
+import { millis, pair } from '../common/format.ts';
 import { groupBy, markdownTable, medians } from '../common/report.ts';
 import type { Kind } from '../servers/servers.ts';
 
@@ -96,4 +97,14 @@ export function formatPauses(rows: readonly PauseRow[]): string {
     return [name, ...putsOf(etcd), ...putsOf(kvd), ...loop];
   });
   return markdownTable(head, lines);
+}
+
+/** Formats the shorter table of the documentation. */
+export function formatPausesSummary(rows: readonly PauseRow[]): string {
+  const lines = rows.map(({ name, figures }) => [
+    name,
+    pair(figures, ({ p99Ms }) => millis(p99Ms)),
+    figures.kvd === undefined ? '–' : millis(figures.kvd.loopMaxMs),
+  ]);
+  return markdownTable(['background work', 'put p99 (ms)', 'longest event loop delay (ms)'], lines);
 }
