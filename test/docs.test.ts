@@ -171,6 +171,7 @@ describe('names', () => {
       'max-semi-space-size',
       'no-expose-wasm',
       'project',
+      'reporter',
       'mode',
       'frozen-intrinsics',
       'global',

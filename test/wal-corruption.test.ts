@@ -1,8 +1,9 @@
 /**
  * Corrupts copies of a real WAL on disk: flipped bits, zeroed sectors, truncated tails, and
  * missing, swapped or duplicated segments. The expected outcome is derived only from which bytes
- * were changed. `QUORATE_WAL_DAMAGE` sets the number of copies (default: 400).
+ * were changed.
  */
+
 import {
   cpSync,
   mkdtempSync,
@@ -16,12 +17,13 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CorruptionError, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import type { Entry } from '@quorate/proto';
 import { NodeDisk, nodeClock } from '@quorate/runtime';
 import { verifyWal, Wal, type WalOptions } from '@quorate/wal';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
-const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 150);
+const copies = scaled(150);
 const segmentSizeBytes = 32 * 1024;
 const groupCount = 220;
 

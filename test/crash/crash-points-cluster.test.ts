@@ -3,7 +3,9 @@
  * leader that sends entries or creates a snapshot, and a follower at each step of installing one.
  * Afterward, all three must have identical data, including every acknowledged write.
  */
+
 import { type CrashPointName, SeededRandom } from '@quorate/base';
+import { testSeed } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { crashPointsAt } from '../support/cluster/crash-table.ts';
@@ -12,7 +14,7 @@ import { KvdCluster, type KvdProcess, waitFor } from '../support/servers/kvd-pro
 import { Ledger } from '../support/workloads/ledger.ts';
 import { load } from '../support/workloads/load.ts';
 
-const seed = Number(process.env['QUORATE_CRASH_SEED'] ?? 1);
+const seed = testSeed();
 const random = new SeededRandom(seed);
 
 const flags = [

@@ -1,11 +1,12 @@
 /**
  * Kills a real single member with SIGKILL at every crash point and restarts it. Every acknowledged
- * write must survive, with unique revisions. `QUORATE_CRASH_ROUNDS` repeats the round with new hit
- * counts, drawn from `QUORATE_CRASH_SEED`.
+ * write must survive, with unique revisions.
  */
+
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CrashPointName, SeededRandom } from '@quorate/base';
+import { scaled, testSeed } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { crashPointsAt, crashSites } from '../support/cluster/crash-table.ts';
@@ -13,8 +14,8 @@ import { KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
 import { Ledger } from '../support/workloads/ledger.ts';
 import { load } from '../support/workloads/load.ts';
 
-const rounds = Number(process.env['QUORATE_CRASH_ROUNDS'] ?? 1);
-const seed = Number(process.env['QUORATE_CRASH_SEED'] ?? 1);
+const rounds = scaled(1);
+const seed = testSeed();
 
 /** Tiny segments, log and batches and a short election timeout make every crash point frequent. */
 const flags = [

@@ -1,15 +1,17 @@
 /**
  * Runs a real member on a file system whose disk loses unflushed data at random power failures,
- * fills up, or hangs. `QUORATE_POWER_FAILURES` sets the number of power failures, and
- * `QUORATE_POWER_SEED` their timing.
+ * fills up, or hangs.
  */
+
+import { scaled } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { DiskFaultScenario } from '../support/storage/disk-fault-scenario.ts';
 import { needsMounts } from '../support/storage/mounted-disk.ts';
 import { tally } from '../support/tally.ts';
 
-const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 3);
-const seed = Number(process.env['QUORATE_POWER_SEED'] ?? Date.now() % 1_000_000);
+const failures = scaled(3);
+const seed = freshSeed();
 
 describe(`no acknowledged write is lost (seed ${seed})`, needsMounts(), () => {
   let scenario: DiskFaultScenario | undefined;

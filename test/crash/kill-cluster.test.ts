@@ -2,14 +2,16 @@
  * Repeatedly kills the leader, a random member, or all three real members with SIGKILL under load.
  * Afterward, every member must have every acknowledged write at its revision.
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { afterAll, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { leaderOf } from '../support/cluster/storm.ts';
 import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 
-const kills = Number(process.env['QUORATE_KILLS'] ?? 30);
+const kills = scaled(30);
 const callers = 8;
 /** Pause between two calls of one caller. */
 const pauseMs = 10;

@@ -1,9 +1,11 @@
 /**
  * Keeps 300 leases alive through followers while leaders are killed, on one three-member cluster
  * with checkpoints and one without. No lease may expire early or late, and its keys must be deleted
- * in one revision. `QUORATE_LEASE_CHAOS_MS` sets the duration (default: 20,000).
+ * in one revision.
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { type ObservedEvent, WatchLog } from '@quorate/checker';
 import { LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, services } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
@@ -14,7 +16,7 @@ import { tally } from '../support/tally.ts';
 import { ChaosStream } from '../support/workloads/chaos-stream.ts';
 import { countingSince, HeldLease, LeaseHolder, logsCounting } from '../support/workloads/lease-holders.ts';
 
-const durationMs = Number(process.env['QUORATE_LEASE_CHAOS_MS'] ?? 20_000);
+const durationMs = scaled(20_000);
 /** The run continues until more than this many leaders were killed. */
 const deathsMin = durationMs / 10_000;
 const electionMs = 1_000;

@@ -2,11 +2,10 @@
  * Runs `kvctl check consistency` against three real members that are killed, paused, partitioned
  * and powered off. Two of them use read leases. Neither our checker nor Porcupine may find a
  * violation. Applications whose members run in threads also exit and block their event loops.
- * `QUORATE_JUDGED_MS` sets the duration of each test.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { runKvctl } from '../support/cli/kvctl.ts';
@@ -18,7 +17,7 @@ import { needsMounts } from '../support/storage/mounted-disk.ts';
 import { porcupineProgram, runPorcupine } from '../support/workloads/porcupine.ts';
 import { acknowledgedKeysOf, historyOf, readMostlyProgram } from '../support/workloads/read-mostly.ts';
 
-const durationMs = Number(process.env['QUORATE_JUDGED_MS'] ?? 5_000);
+const durationMs = 1_000 * scaled(5);
 const hasPower = needsMounts().skip !== true;
 const faults: readonly Fault[] = ['kill', 'pause', 'cut', ...(hasPower ? (['hang', 'power'] as const) : [])];
 const closeLimitMs = 120_000;

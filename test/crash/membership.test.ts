@@ -3,21 +3,23 @@
  * one, and grows a cluster from one member to five and back. test/soak repeats these scenarios
  * twenty times.
  */
+
 import { afterEach, test } from 'vitest';
 import { MembershipScenario } from '../support/cluster/membership-scenario.ts';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { tally } from '../support/tally.ts';
 
-const seed = Number(process.env['QUORATE_MEMBER_SEED'] ?? Date.now() % 1_000_000);
+const seed = freshSeed();
 
-const open: { life: MembershipScenario | undefined } = { life: undefined };
+const open: { scenario: MembershipScenario | undefined } = { scenario: undefined };
 afterEach(async () => {
-  await open.life?.close();
-  open.life = undefined;
+  await open.scenario?.close();
+  open.scenario = undefined;
 });
 
 async function begin(size: number, flags: readonly string[]): Promise<MembershipScenario> {
-  open.life = await MembershipScenario.begin(size, flags, seed);
-  return open.life;
+  open.scenario = await MembershipScenario.begin(size, flags, seed);
+  return open.scenario;
 }
 
 test(`replaces all three members under load, with the strict reconfiguration check (seed ${seed})`, async () => {

@@ -1,9 +1,10 @@
 /**
  * Kills members of a real cluster while users change. A granted or revoked role must apply
- * immediately on every member, including one that needs a snapshot. `QUORATE_USERS_CHAOS_MS` sets
- * the duration (default: 10,000).
+ * immediately on every member, including one that needs a snapshot.
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { Client, KvError } from '@quorate/client';
 import { afterAll, expect, test } from 'vitest';
 import { freshRandom } from '../support/cluster/storm.ts';
@@ -11,7 +12,7 @@ import { enableUsers } from '../support/security/users.ts';
 import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 
-const durationMs = Number(process.env['QUORATE_USERS_CHAOS_MS'] ?? 10_000);
+const durationMs = scaled(10_000);
 const users = ['a', 'b', 'c', 'd'];
 /** Each role may read the key with its own name. */
 const roles = ['p', 'q', 'r'];

@@ -1,10 +1,11 @@
 /**
  * Runs 50 watchers against three real members that are repeatedly killed, with a compaction every
  * 200 ms. Each watcher must receive every revision once, in order and complete, across failovers.
- * `QUORATE_WATCH_CHAOS_MS` sets the duration (default: 40,000).
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { checkWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/checker';
 import { DeleteRangeRequest, PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
@@ -14,7 +15,7 @@ import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 import { ChaosStream, padded } from '../support/workloads/chaos-stream.ts';
 
-const durationMs = Number(process.env['QUORATE_WATCH_CHAOS_MS'] ?? 40_000);
+const durationMs = scaled(40_000);
 /** The run continues until more than this many members were killed. */
 const deathsMin = durationMs / 10_000;
 const writerCount = 6;

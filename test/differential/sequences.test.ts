@@ -8,7 +8,7 @@
  * Lanes run in parallel, each with its own pair of servers.
  */
 import { env } from 'node:process';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled, testScale, testSeed } from '@quorate/base/testing';
 import { type KvErrorCode, kvErrors } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -21,16 +21,15 @@ import type { Sequence } from './operations.ts';
 import { Pair } from './pair.ts';
 import { type Connect, NodeWire, OwnWire } from './wire.ts';
 
-const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_000);
-const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
-/** Set these to reproduce a failure: its lane and its fast-check path. */
-const onlyLane = env['QUORATE_DIFF_LANE'];
-const path = env['QUORATE_DIFF_PATH'];
+const runs = scaled(1_000);
+const seed = testSeed();
+/** Replays one failure, given as `LANE/PATH` with its fast-check path. */
+const [onlyLane, path] = env['QUORATE_REPLAY']?.split('/') ?? [];
 /**
  * The installed etcd to compare with: `3.4`, `3.5` or `3.7`. By default the newest is used, plus an
  * older one for a sample of sequences.
  */
-const wanted = env['QUORATE_DIFF_ETCD'];
+const wanted = env['QUORATE_ETCD_VERSION'];
 
 const operationsMin = 40;
 const laneCount = 4;
@@ -180,15 +179,14 @@ describe('kvd returns the same responses as etcd', needs(`etcd ${wanted ?? ''}`.
 function failureText(lane: number, details: fc.RunDetails<[Sequence]>, firstSeed = seed, etcd = wanted): string {
   const { counterexample, counterexamplePath, errorInstance } = details;
   const settings = [
-    `QUORATE_DIFF_SEED=${firstSeed}`,
-    `QUORATE_DIFF_LANE=${lane}`,
-    `QUORATE_DIFF_PATH=${counterexamplePath}`,
-    `QUORATE_DIFF_RUNS=${runs}`,
-    ...(etcd === undefined ? [] : [`QUORATE_DIFF_ETCD=${etcd}`]),
+    `QUORATE_SEED=${firstSeed}`,
+    `QUORATE_SCALE=${testScale}`,
+    `QUORATE_REPLAY=${lane}/${counterexamplePath}`,
+    ...(etcd === undefined ? [] : [`QUORATE_ETCD_VERSION=${etcd}`]),
   ];
   return [
     errorInstance instanceof Error ? errorInstance.message : String(errorInstance),
     counterexample === null ? 'no sequence' : sequenceText(counterexample[0]),
-    `reproduce with: ${settings.join(' ')} npm run test:differential`,
+    `reproduce with: ${settings.join(' ')} npx --no -- vitest run test/differential/sequences.test.ts`,
   ].join('\n');
 }

@@ -3,9 +3,8 @@
  * have the same result while users, roles, permissions and passwords change. A failure prints the
  * shrunk sequence and both responses.
  */
-import { env } from 'node:process';
 import { silentLogger } from '@quorate/base';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled, testSeed } from '@quorate/base/testing';
 import { systemClock } from '@quorate/client/internal';
 import {
   AuthenticateResponse,
@@ -29,8 +28,8 @@ import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts'
 import { KvdCluster } from '../support/servers/kvd-process.ts';
 import type { Result } from './wire.ts';
 
-const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_200);
-const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
+const runs = scaled(1_200);
+const seed = testSeed();
 /** Time limit for half of the sequences: ten times their duration on an idle host. */
 const limitMs = Math.max(1_200_000, runs * 600);
 /**

@@ -15,13 +15,11 @@ export interface Verdict {
   readonly failure: string | undefined;
 }
 
-/** Most mutants are detected by the first few seeds or not at all. */
-const fewSeeds = { QUORATE_CRASH_RUNS: '60' };
-
 const [, , test = '', ...ids] = process.argv;
 const root = process.cwd();
 let active: Mutant | undefined;
-process.env = { ...fewSeeds, ...process.env };
+// This slow test detects a mutant in its first few runs or not at all.
+if (test.includes('crash-replay')) process.env['QUORATE_SCALE'] ??= '0.2';
 
 const fromSource = { conditions: ['kvsource'] };
 const vitest = await createVitest(

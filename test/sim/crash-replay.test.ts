@@ -1,15 +1,17 @@
 /**
  * Repeatedly crashes one member at random crash points of the write path. After each crash, its
  * store must equal a replay of its log up to the consistent index, and every acknowledged write
- * must survive. `QUORATE_CRASH_RUNS` sets the number of runs (default: 300).
+ * must survive.
  */
+
 import { crashPointNames, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { Client, digestStore, replayLog, SimCluster } from '@quorate/sim';
 import { Wal, type WalRecovery } from '@quorate/wal';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
-const runs = Number(process.env['QUORATE_CRASH_RUNS'] ?? 300);
+const runs = scaled(300);
 
 const segmentSizeBytes = 4096;
 

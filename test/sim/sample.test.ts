@@ -1,9 +1,10 @@
-/** Runs a fixed sample of simulator seeds. `SIM_SEEDS` sets its size and `SIM_FIRST` its first seed. */
+/** Runs a fixed sample of simulator seeds. */
+import { scaled, testSeed } from '@quorate/base/testing';
 import { runSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
 
-const first = Number(process.env['SIM_FIRST'] ?? 1);
-const count = Number(process.env['SIM_SEEDS'] ?? 15);
+const first = testSeed();
+const count = scaled(15);
 
 test(`${count} seeds find no violation`, async () => {
   let faults = 0;

@@ -1,20 +1,22 @@
 /**
  * Restores snapshots of random stores with deep trees into etcd, which then deletes most rows,
- * compacts, defragments and restarts. `QUORATE_BACKUP_ROUNDS` sets the number, and
- * `QUORATE_BACKUP_SEED` the first seed.
+ * compacts, defragments and restarts.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { afterEach, expect, test } from 'vitest';
 import { tryBackup } from '../support/backup/etcd-after-restore.ts';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { quickDirectory } from '../support/quick-directory.ts';
 import { installedEtcds, needsEtcd } from '../support/servers/etcd-process.ts';
 import { KvdCluster } from '../support/servers/kvd-process.ts';
 
-const rounds = Number(process.env['QUORATE_BACKUP_ROUNDS'] ?? 500);
-const seed = Number(process.env['QUORATE_BACKUP_SEED'] ?? Date.now() % 1_000_000);
+const rounds = scaled(500);
+const seed = freshSeed();
 /** Concurrent rounds, which mostly wait for processes. */
 const callers = 3;
 const etcds = installedEtcds();

@@ -1,20 +1,22 @@
 /**
  * Takes snapshots of a three-member cluster with 40 MB of data under eight writers. Each must
  * restore to the state at its revision, and a corrupt copy must be rejected.
- * `QUORATE_BACKUP_ROUNDS` sets the number, and `QUORATE_BACKUP_SEED` the first seed.
  */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { afterEach, expect, test } from 'vitest';
 import { expectState, History, kvctl, restoreCluster, revisionOf, Writers } from '../support/backup/backup-scenario.ts';
 import { runKvctlHere } from '../support/cli/kvctl.ts';
 import { RawClient } from '../support/clients/raw-client.ts';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 
-const rounds = Number(process.env['QUORATE_BACKUP_ROUNDS'] ?? 20);
-const seed = Number(process.env['QUORATE_BACKUP_SEED'] ?? Date.now() % 1_000_000);
+const rounds = scaled(20);
+const seed = freshSeed();
 const writers = 8;
 const seededKeys = 20_000;
 const seededValueBytes = 2_000;
@@ -103,7 +105,7 @@ async function expectCorruptionRejected(file: string, random: SeededRandom): Pro
   flipped[at]! ^= 1 << random.below(8);
   const inserted = Buffer.concat([whole.subarray(0, at), Buffer.alloc(512), whole.subarray(at)]);
   for (const bytes of [flipped, whole.subarray(0, at), inserted]) {
-    const corrupted = `${file}.damaged`;
+    const corrupted = `${file}.corrupt`;
     writeFileSync(corrupted, bytes);
     const args = ['snapshot', 'restore', corrupted, '--data-dir', `${file}.dir`];
     expect({ at, ...(await runKvctlHere({ args }, '127.0.0.1:1')) }).toMatchObject({ at, code: 1, stdout: '' });

@@ -1,9 +1,10 @@
 /**
  * Measures how long a follower that missed 100,000 writes of 2 kB takes to catch up through a
- * snapshot, and the effect on put latency at the leader. `QUORATE_CATCH_UP_WRITES` sets the number
- * of writes.
+ * snapshot, and the effect on put latency at the leader.
  */
+
 import { setTimeout as pause } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { HashKVRequest, services } from '@quorate/proto';
 import { afterEach, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
@@ -11,7 +12,7 @@ import { leaderOf } from '../support/cluster/storm.ts';
 import { KvdCluster, type KvdProcess, waitFor } from '../support/servers/kvd-process.ts';
 import { OpenLoad, quantile } from '../support/workloads/open-load.ts';
 
-const writes = Number(process.env['QUORATE_CATCH_UP_WRITES'] ?? 100_000);
+const writes = scaled(100_000);
 const valueBytes = 2_000;
 const callers = 64;
 const perSecond = 200;

@@ -1,10 +1,12 @@
 /**
  * Runs deploy/compose.yaml and deploy/statefulset.yaml in containers, and in the Kubernetes cluster
  * of KUBECONFIG if there is one. Deletes one volume after another under writes, alternately the
- * leader's. `QUORATE_LOST_DISKS` sets the number. The first image build needs a registry.
+ * leader's. The first image build needs a registry.
  */
+
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { scaled } from '@quorate/base/testing';
 import type { IStatefulSet } from 'kubernetes-models/apps/v1/StatefulSet';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
@@ -14,7 +16,7 @@ import { needsKubernetes, StatefulSetMembers } from '../support/deploy/kubernete
 import { Pods } from '../support/deploy/pods.ts';
 import { freePorts } from '../support/ports.ts';
 
-const rounds = Number(process.env['QUORATE_LOST_DISKS'] ?? 20);
+const rounds = scaled(20);
 const timeout = (rounds + 1) * lossLimitMs;
 const project = `quorate-volumes-${process.pid}`;
 

@@ -1,14 +1,16 @@
 /**
  * Subjects a real member to repeated power failures on two file systems, and confirms that the test
- * detects a member that does not sync its WAL. `QUORATE_POWER_FAILURES` sets the number, and
- * `QUORATE_POWER_SEED` the timing.
+ * detects a member that does not sync its WAL.
  */
+
+import { scaled } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { type DiskFaultOptions, DiskFaultScenario } from '../support/storage/disk-fault-scenario.ts';
 import { type FileSystem, needsMounts } from '../support/storage/mounted-disk.ts';
 
-const failures = Number(process.env['QUORATE_POWER_FAILURES'] ?? 200);
-const seed = Number(process.env['QUORATE_POWER_SEED'] ?? Date.now() % 1_000_000);
+const failures = scaled(200);
+const seed = freshSeed();
 
 let scenario: DiskFaultScenario | undefined;
 afterEach(() => scenario?.close());

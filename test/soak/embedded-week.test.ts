@@ -1,11 +1,11 @@
 /**
  * Simulates a week of an embedded member with default options: 50 million updates of 1,000 keys.
- * `QUORATE_LIFE_UPDATES` overrides the number.
  */
+import { scaled } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { live } from '../support/embedded/embedded-long-run.ts';
 
-const updates = Number(process.env['QUORATE_LIFE_UPDATES'] ?? 50_000_000);
+const updates = scaled(50_000_000);
 const minutesPerWeek = 10_080;
 // Two busy cores manage about 10,000 updates/s.
 const timeout = 3 * 3_600_000;

@@ -2,9 +2,8 @@
  * Runs 12 processes on three to six hosts, all with the same `open()`, and without an operator. The
  * fleet scales down and up, every host is replaced once with an empty disk, and a random process is
  * killed every 5 s. No call may fail in a surviving process, and the history must be linearizable.
- *
- * `QUORATE_FLEET_SECONDS` sets the minimum duration, and `QUORATE_FLEET_SEED` the seed.
  */
+
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,13 +13,15 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { NetworkHosts, needsNetworkHosts } from '../support/network/network-hosts.ts';
 import { tally } from '../support/tally.ts';
 import { runPorcupine } from '../support/workloads/porcupine.ts';
 
-const durationMs = 1_000 * Number(process.env['QUORATE_FLEET_SECONDS'] ?? 1_200);
-const seed = Number(process.env['QUORATE_FLEET_SEED'] ?? Date.now() % 1_000_000);
+const durationMs = 1_000 * scaled(1_200);
+const seed = freshSeed();
 const program = fileURLToPath(new URL('../support/fleet/fleet-worker.mjs', import.meta.url));
 const hostNames = ['h1', 'h2', 'h3', 'h4', 'h5', 'h6'];
 const processCount = 12;

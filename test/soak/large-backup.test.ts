@@ -1,20 +1,20 @@
 /**
  * Saves, verifies and restores 1 GB snapshots of kvd and etcd with the tools of both. Our programs'
- * memory must not grow with the snapshot. `QUORATE_BACKUP_MB` sets the size.
+ * memory must not grow with the snapshot.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled } from '@quorate/base/testing';
 import { Client, op } from '@quorate/client';
 import { afterEach, expect, test } from 'vitest';
 import { restoredEtcd } from '../support/backup/etcd-after-restore.ts';
 import { type EtcdInstallation, installedEtcds } from '../support/servers/etcd-process.ts';
 import { KvdCluster, kvctlProgram } from '../support/servers/kvd-process.ts';
 
-const totalMb = Number(process.env['QUORATE_BACKUP_MB'] ?? 1_000);
+const totalMb = scaled(1_000);
 const valueBytes = 4_000;
 const keysPerTxn = 100;
 /** Memory limit of our programs, regardless of the snapshot's size. */

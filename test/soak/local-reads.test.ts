@@ -1,10 +1,10 @@
 /**
  * Three applications with embedded members mostly read, in process and over gRPC, while they are
  * killed, paused and partitioned. Porcupine must accept their history, by default and with local
- * reads. `QUORATE_READS_SECONDS` sets the duration of each.
+ * reads.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { FaultyCluster, memberNames } from '../support/cluster/faulty-cluster.ts';
 import { freshRandom } from '../support/cluster/storm.ts';
@@ -14,7 +14,7 @@ import { historyOf, readMostlyProgram as program } from '../support/workloads/re
 
 type Result = 'local' | 'fallback';
 
-const durationMs = 1_000 * Number(process.env['QUORATE_READS_SECONDS'] ?? 120);
+const durationMs = 1_000 * scaled(120);
 const options = { ...needs(porcupineProgram), timeout: durationMs + 300_000 };
 const scrapeEveryMs = 200;
 

@@ -1,13 +1,15 @@
 /**
  * Runs twenty rounds of membership changes under load and random SIGKILLs: three members are
- * replaced one by one, then a cluster grows from one to five and back. `QUORATE_MEMBER_ROUNDS` sets
- * the number, and `QUORATE_MEMBER_SEED` the first seed.
+ * replaced one by one, then a cluster grows from one to five and back.
  */
+
+import { scaled } from '@quorate/base/testing';
 import { afterEach, expect, test } from 'vitest';
 import { MembershipScenario } from '../support/cluster/membership-scenario.ts';
+import { freshSeed } from '../support/fresh-seed.ts';
 
-const rounds = Number(process.env['QUORATE_MEMBER_ROUNDS'] ?? 20);
-const seed = Number(process.env['QUORATE_MEMBER_SEED'] ?? Date.now() % 1_000_000);
+const rounds = scaled(20);
+const seed = freshSeed();
 
 const open: { life: MembershipScenario | undefined } = { life: undefined };
 afterEach(async () => {

@@ -1,16 +1,18 @@
 /**
  * Runs three members under write load, each in a cgroup with a 256 MB memory limit and no swap. No
- * member may be killed and no write may fail. `QUORATE_MEMORY_SECONDS` sets the duration of each
- * load. The cgroups are created below this process's own, or below `QUORATE_CGROUP`, which cgroup v2
- * needs because only a group without processes can delegate the memory controller.
+ * member may be killed and no write may fail. The cgroups are created below this process's own, or
+ * below `QUORATE_CGROUP`, which cgroup v2 needs because only a group without processes can delegate
+ * the memory controller.
  */
+
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { calm, KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
 
-const seconds = Number(process.env['QUORATE_MEMORY_SECONDS'] ?? 30);
+const seconds = scaled(30);
 const limitBytes = 256_000_000;
 const keyCount = 2_000;
 const loads = [

@@ -2,11 +2,12 @@
  * Overloads three members that are limited to 256 MB each. In each scenario, no member may be
  * killed, the leader must stay, a renewed lease must not expire, and all calls of a light client
  * must succeed. Then all members are killed and must recover within the limit.
- * `QUORATE_OVERLOAD_SECONDS` sets the duration of each load.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { silentLogger } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
+import { scaled } from '@quorate/base/testing';
 import { Client, CompactedError, op, Session } from '@quorate/client';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc';
@@ -14,7 +15,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { enforceLimit, limitedEnv as env } from '../support/servers/emulated-limit.ts';
 import { KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
 
-const seconds = Number(process.env['QUORATE_OVERLOAD_SECONDS'] ?? 60);
+const seconds = scaled(60);
 const megabyte = Buffer.alloc(1_000_000, 'v');
 
 interface Load {

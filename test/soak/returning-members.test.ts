@@ -1,10 +1,12 @@
 /**
  * Restarts a follower 50 times and pauses the leader 20 times, under steady load on two busy CPUs,
  * with etcd undergoing the same faults concurrently. Reports catch-up bytes, elections, memory and
- * time to healthy. `QUORATE_RETURNS` sets the numbers of restarts and pauses, as `50,20`.
+ * time to healthy.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { scaled } from '@quorate/base/testing';
 import { afterEach, expect, test } from 'vitest';
 import {
   type AnyMember,
@@ -19,7 +21,7 @@ import { EtcdProcess, installedEtcds, needsEtcd } from '../support/servers/etcd-
 import { KvdCluster } from '../support/servers/kvd-process.ts';
 import { quantile } from '../support/workloads/open-load.ts';
 
-const [restarts, pauses] = (process.env['QUORATE_RETURNS'] ?? '50,20').split(',').map(Number);
+const [restarts, pauses] = [scaled(50), scaled(20)];
 const busyCpus = 2;
 /** Writes made while a member is down, about four seconds' worth. */
 const missedWrites = 1_200;

@@ -1,13 +1,15 @@
 /**
  * Kills the owner of a shared data directory every two seconds while four processes increment one
- * counter. `QUORATE_SHARED_SECONDS` sets the duration.
+ * counter.
  */
+
 import { setTimeout } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { test } from 'vitest';
 import { SharedDirScenario } from '../support/embedded/shared-dir-scenario.ts';
 import { summarize, tally } from '../support/tally.ts';
 
-const durationMs = 1_000 * Number(process.env['QUORATE_SHARED_SECONDS'] ?? 300);
+const durationMs = 1_000 * scaled(300);
 const killIntervalMs = 2_000;
 
 test('no call fails, and no increment is lost or duplicated', { timeout: durationMs + 300_000 }, async () => {

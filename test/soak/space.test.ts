@@ -1,12 +1,12 @@
 /**
  * Compacts and then defragments a 1 GB store, mostly history, on three members under eight writers.
- * Checks latency, leader stability, file sizes and data integrity. `QUORATE_SPACE_MB` sets the
- * initial size.
+ * Checks latency, leader stability, file sizes and data integrity.
  */
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { scaled } from '@quorate/base/testing';
 import { afterEach, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
@@ -14,7 +14,7 @@ import { Ledger } from '../support/workloads/ledger.ts';
 import { load } from '../support/workloads/load.ts';
 import { quantile } from '../support/workloads/open-load.ts';
 
-const sizeBytes = Number(process.env['QUORATE_SPACE_MB'] ?? 1_000) * 1_000_000;
+const sizeBytes = scaled(1_000) * 1_000_000;
 const valueBytes = 4_000;
 const fillers = 64;
 const writers = 8;

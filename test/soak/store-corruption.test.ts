@@ -1,12 +1,12 @@
-/**
- * Runs the corruption test of test/e2e/storage/store-corruption.test.ts on thousands of stores.
- * `QUORATE_STORE_DAMAGE` sets the number, and `QUORATE_STORE_DAMAGE_SEED` the first seed.
- */
+/** Runs the corruption test of test/e2e/storage/store-corruption.test.ts on thousands of stores. */
+
+import { scaled } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
+import { freshSeed } from '../support/fresh-seed.ts';
 import { type CorruptionTotals, openCorrupted } from '../support/storage/store-corruption.ts';
 
-const copies = Number(process.env['QUORATE_STORE_DAMAGE'] ?? 5_000);
-const seed = Number(process.env['QUORATE_STORE_DAMAGE_SEED'] ?? Date.now() % 1_000_000);
+const copies = scaled(5_000);
+const seed = freshSeed();
 
 const sumsOf = ({ same, before, found, later, killed }: CorruptionTotals): number =>
   same + before + found + later + killed;

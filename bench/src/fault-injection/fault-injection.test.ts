@@ -91,3 +91,13 @@ test('the test files of all steps exist', () => {
   expect(files.length).toBeGreaterThan(0);
   expect(files.filter((file) => !existsSync(new URL(`../../../${file}`, import.meta.url)))).toEqual([]);
 });
+
+test('a step scales its test to the requested size', () => {
+  const commands = steps.map((step) => step.command({ seed: 1, size: 1, jobs: 1 }));
+  const matches = commands.flatMap((command) => [...command.matchAll(/QUORATE_SCALE=(0\.\d+) .*? (\S+\.test\.ts)/g)]);
+  expect(matches.length).toBeGreaterThan(0);
+  for (const [, scale, file] of matches) {
+    const source = readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8');
+    expect(source.replaceAll('_', ''), file).toContain(`scaled(${Math.round(1 / Number(scale))})`);
+  }
+});

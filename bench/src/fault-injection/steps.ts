@@ -83,8 +83,7 @@ export const steps: readonly Step[] = [
     unit: 'histories',
     size: 1_000,
     runs: 'parallel',
-    command: ({ seed, size }) =>
-      `QUORATE_RAFT_SEED=${seed} QUORATE_RAFT_RUNS=${size} ${tests('unit', 'packages/raft/src/chaos')}`,
+    command: ({ seed, size }) => tests(seed, size / 400, 'packages/raft/src/chaos'),
   },
   {
     id: 'linearizability',
@@ -94,7 +93,7 @@ export const steps: readonly Step[] = [
     unit: 'seconds of faults',
     size: 60,
     runs: 'serial',
-    command: ({ size }) => `QUORATE_JUDGED_MS=${size * 1_000} ${tests('crash', 'test/crash/linearizability')}`,
+    command: ({ seed, size }) => tests(seed, size / 5, 'test/crash/linearizability'),
   },
   {
     id: 'kills',
@@ -105,8 +104,7 @@ export const steps: readonly Step[] = [
     unit: 'kills',
     size: 40,
     runs: 'serial',
-    command: ({ size }) =>
-      `QUORATE_KILLS=${size} QUORATE_USERS_CHAOS_MS=20000 ${tests('crash', 'test/crash/kill-cluster', 'test/crash/users')}`,
+    command: ({ seed, size }) => tests(seed, size / 30, 'test/crash/kill-cluster', 'test/crash/users'),
   },
   {
     id: 'crash-points',
@@ -116,8 +114,7 @@ export const steps: readonly Step[] = [
     unit: 'rounds',
     size: 1,
     runs: 'serial',
-    command: ({ seed }) =>
-      `QUORATE_CRASH_SEED=${seed} ${tests('crash', 'test/crash/crash-points', 'test/crash/crash-points-cluster')}`,
+    command: ({ seed }) => tests(seed, 1, 'test/crash/crash-points', 'test/crash/crash-points-cluster'),
   },
   {
     id: 'membership',
@@ -128,7 +125,7 @@ export const steps: readonly Step[] = [
     unit: 'rounds',
     size: 1,
     runs: 'serial',
-    command: ({ seed }) => `QUORATE_MEMBER_SEED=${seed} ${tests('crash', 'test/crash/membership')}`,
+    command: ({ seed }) => tests(seed, 1, 'test/crash/membership'),
   },
   {
     id: 'chaos',
@@ -139,7 +136,7 @@ export const steps: readonly Step[] = [
     unit: 'rounds',
     size: 1,
     runs: 'serial',
-    command: () => tests('chaos', 'test/crash/watch-chaos', 'test/crash/lease-chaos'),
+    command: ({ seed }) => tests(seed, 1, 'test/crash/watch-chaos', 'test/crash/lease-chaos'),
   },
   {
     id: 'disk',
@@ -150,8 +147,7 @@ export const steps: readonly Step[] = [
     unit: 'power failures',
     size: 30,
     runs: 'serial',
-    command: ({ seed, size }) =>
-      `QUORATE_POWER_SEED=${seed} QUORATE_POWER_FAILURES=${size} ${tests('crash', 'test/crash/disk-faults')}`,
+    command: ({ seed, size }) => tests(seed, size / 3, 'test/crash/disk-faults'),
   },
   {
     id: 'differential',
@@ -162,8 +158,7 @@ export const steps: readonly Step[] = [
     unit: 'sequences',
     size: 1_000,
     runs: 'serial',
-    command: ({ seed, size }) =>
-      `QUORATE_DIFF_SEED=${seed} QUORATE_DIFF_RUNS=${size} ${tests('differential', 'test/differential/sequences', 'test/differential/users')}`,
+    command: ({ seed, size }) => tests(seed, size / 1_000, 'test/differential/sequences', 'test/differential/users'),
   },
   {
     id: 'standby',
@@ -173,7 +168,7 @@ export const steps: readonly Step[] = [
     unit: 'faults',
     size: 9,
     runs: 'serial',
-    command: ({ size }) => `QUORATE_STANDBY_ROUNDS=${size} ${tests('e2e', 'test/e2e/standby/standby-faults')}`,
+    command: ({ seed, size }) => tests(seed, size / 9, 'test/e2e/standby/standby-faults'),
   },
 ];
 
@@ -186,7 +181,11 @@ function totalScore(summaries: readonly string[]): readonly string[] {
   return scores.length === 0 ? summaries : [`found ${sum(1)} of ${sum(2)}`, ...others];
 }
 
-/** Returns the command that runs test files of one vitest project. Names omit `.test.ts`. */
-function tests(project: string, ...names: readonly string[]): string {
-  return `npx --no -- vitest run --project ${project} ${names.map((name) => `${name}.test.ts`).join(' ')}`;
+/**
+ * Returns the command that runs test files, named without `.test.ts`. `scale` is relative to the
+ * default size of the first one. They run on the default Node.js, whose version the results record.
+ */
+function tests(seed: number, scale: number, ...names: readonly string[]): string {
+  const settings = `QUORATE_NODES= QUORATE_SEED=${seed} QUORATE_SCALE=${scale}`;
+  return `${settings} npx --no -- vitest run ${names.map((name) => `${name}.test.ts`).join(' ')}`;
 }

@@ -3,7 +3,7 @@
  */
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, type CrashPoints, SimulatedCrash } from '@quorate/base';
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import { type Entry, EntryType, InternalRaftRequest, PutRequest } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -89,7 +89,7 @@ function isCrash(error: unknown): boolean {
 }
 
 test('a crash at any operation leaves a log prefix applied, and replay reaches the same final state', async () => {
-  const runs = randomRuns(50);
+  const runs = scaled(50);
   let deaths = 0;
   await fc.assert(
     fc.asyncProperty(
@@ -183,7 +183,7 @@ test('a power failure during commits also leaves a log prefix applied', async ()
       restarted.settle();
       expect(restarted.describe()).toBe(states[log.length]);
     }),
-    { numRuns: randomRuns(100) },
+    { numRuns: scaled(100) },
   );
 }, 60_000);
 
@@ -201,7 +201,7 @@ test('two members that apply the same log store identical bytes, regardless of t
       expect(two.backend.dump()).toBe(one.backend.dump());
       expect([...one.fatals, ...two.fatals]).toEqual([]);
     }),
-    { numRuns: randomRuns(100) },
+    { numRuns: scaled(100) },
   );
 }, 60_000);
 
@@ -218,6 +218,6 @@ test('a restart between any two entries changes nothing', async () => {
         expect(machine.describe()).toBe(states[i + 1]);
       }
     }),
-    { numRuns: randomRuns(40) },
+    { numRuns: scaled(40) },
   );
 }, 60_000);

@@ -1,6 +1,6 @@
 /** Differential test of the KV service against a simple reference model, over random histories. */
 import { finishSteps } from '@quorate/base';
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import {
   CompactionResponse,
   DeleteRangeResponse,
@@ -106,7 +106,7 @@ test('matches the reference model for any history of requests', async () => {
       expect(machine.store.currentRevision).toBe(reference.revision);
       expect(machine.store.compactRevision).toBe(reference.compacted);
     }),
-    { numRuns: randomRuns(400) },
+    { numRuns: scaled(400) },
   );
 }, 60_000);
 
@@ -134,7 +134,7 @@ test('an incremental range scan matches a one-step read despite concurrent write
         expect(sliced).toEqual(whole);
       },
     ),
-    { numRuns: randomRuns(150) },
+    { numRuns: scaled(150) },
   );
 }, 60_000);
 

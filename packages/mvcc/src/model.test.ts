@@ -1,6 +1,6 @@
 /** Compares the store with a naive model across random operations, restarts and crashes. */
 import { buckets } from '@quorate/backend';
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -311,7 +311,7 @@ describe('Store', () => {
           await pair.finish();
         },
       ),
-      { numRuns: randomRuns(150) },
+      { numRuns: scaled(150) },
     );
   }, 60_000);
 });

@@ -1,4 +1,4 @@
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import fc from 'fast-check';
 import protobuf from 'protobufjs';
 import { describe, expect, test } from 'vitest';
@@ -73,7 +73,7 @@ describe.each(codecs)('$name', (codec) => {
         expect(merged).toEqual(withoutDefaults(type, type.toObject(type.decode(both), { longs: String })));
       }),
       // Oneof fields have additional merge rules.
-      { numRuns: codec.fields.some((field) => field.oneof !== undefined) ? randomRuns(150) : 20 },
+      { numRuns: codec.fields.some((field) => field.oneof !== undefined) ? scaled(150) : 20 },
     );
   });
 });

@@ -1,5 +1,5 @@
 /**
- * The interface of the codecs that `npm run gen` generates in `packages/proto/src/gen`. Each
+ * The interface of the codecs that the build generates in `packages/proto/src/gen`. Each
  * protobuf message becomes an interface and a Codec object of the same name. Codecs include field
  * descriptions, so JSON and table printers need no reflection library.
  */

@@ -2,16 +2,15 @@
  * Randomized histories of a random cluster in both storage modes: crashes that lose unsynced
  * writes; dropped, duplicated, reordered and misrouted messages; partitions; compaction;
  * configuration changes; leadership transfers. Invariants R1 to R9 hold after every step, reads are
- * never stale, and the cluster recovers once the faults stop. Runs are deterministic:
- * QUORATE_RAFT_SEED selects other histories and QUORATE_RAFT_RUNS sets their number.
+ * never stale, and the cluster recovers once the faults stop. Runs are deterministic.
  */
-import { env } from 'node:process';
+import { scaled, testSeed } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type ChaosAction, ChaosCluster, type ChaosKind, type ChaosOptions } from './testing/chaos-cluster.ts';
 
-const runs = Number(env['QUORATE_RAFT_RUNS'] ?? 400);
-const seed = Number(env['QUORATE_RAFT_SEED'] ?? 1);
+const runs = scaled(400);
+const seed = testSeed();
 
 const weights: Record<ChaosKind, number> = {
   run: 16,

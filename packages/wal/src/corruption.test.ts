@@ -1,8 +1,10 @@
 /**
- * Corrupts logs and checks the outcome expected for each kind of corruption. `QUORATE_WAL_DAMAGE`
- * sets the number of randomly corrupted copies of each sample log. Failures report their seed.
+ * Corrupts logs and checks the outcome expected for each kind of corruption. Failures report their
+ * seed.
  */
+
 import { CorruptionError, type CrashPointName, type MemoryDisk, SeededRandom, UnsupportedError } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import { HardState } from '@quorate/proto';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { crc } from './crc.ts';
@@ -12,7 +14,7 @@ import { changedFiles, entries, metadata, outline, walOptions } from './testing/
 import { verifyWal } from './verify.ts';
 import { Wal } from './wal.ts';
 
-const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 500);
+const copies = scaled(500);
 
 async function expectRejected(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<CorruptionError> {
   const seen = await rejectionOf(disk, what, committedAtLeast);
@@ -65,7 +67,7 @@ describe.each([
 
   test('accepts an intact log in full', async () => {
     expect(verdictOn(log, log.files)).toBe(log.entries.length);
-    await expectAccepted(await diskWith(log.files), log, log.entries.length, 'undamaged');
+    await expectAccepted(await diskWith(log.files), log, log.entries.length, 'intact');
   });
 
   test(`${copies} corrupted copies each produce the expected outcome`, async () => {

@@ -3,7 +3,9 @@
  * older than the last acknowledged one. Checked with random workloads and repeated power failures
  * at any disk operation, including during recovery.
  */
+
 import { FatalError, MemoryDisk, SeededRandom } from '@quorate/base';
+import { scaled } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { FaultDisk, PowerFailure } from './testing/fault-disk.ts';
@@ -13,7 +15,7 @@ import { Workload } from './testing/workload.ts';
 import { verifyWal } from './verify.ts';
 import { Wal } from './wal.ts';
 
-const numRuns = Number(process.env['QUORATE_WAL_RUNS'] ?? 300);
+const numRuns = scaled(300);
 
 /**
  * Runs one process lifetime: open or create, write, crash. Returns the states that recovery may

@@ -151,7 +151,7 @@ describe('a backup taken under load', () => {
       empty: Buffer.alloc(0),
     };
     for (const [name, bytes] of Object.entries(copies)) {
-      const file = join(directory, `${name}.damaged`);
+      const file = join(directory, `${name}.corrupt`);
       writeFileSync(file, bytes);
       const before = readdirSync(directory);
       for (const command of [

@@ -2,16 +2,18 @@
  * Tests automatic bootstrap: members started with the same command form one cluster, and one that
  * loses its data directory rejoins automatically under writes.
  */
+
 import { mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { scaled } from '@quorate/base/testing';
 import { NameServer, type Zone } from 'kvd/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { loseDisks, lossLimitMs, whole } from '../../support/cluster/lost-disks.ts';
 import { freePorts } from '../../support/ports.ts';
 import { KvdProcess, waitFor } from '../../support/servers/kvd-process.ts';
 
-const rounds = Number(process.env['QUORATE_LOST_DISKS'] ?? 3);
+const rounds = scaled(3);
 const names = ['m1', 'm2', 'm3'];
 const flags = ['--discovery-srv', 'cluster.test', '--bootstrap-expect', '3', '--rejoin-after-data-loss'];
 

@@ -1,6 +1,6 @@
 /**
  * Saves screenshots of every dashboard view, in three widths and both color schemes, to the
- * directory in `QUORATE_PICTURES`. Review them after changing the dashboard.
+ * directory in `QUORATE_SCREENSHOTS`. Review them after changing the dashboard.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { DashboardPage, openBrowser } from '../../support/dashboard/dashboard-br
 import { fillForDashboard } from '../../support/dashboard/dashboard-data.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
 
-const directory = env['QUORATE_PICTURES'];
+const directory = env['QUORATE_SCREENSHOTS'];
 const views: Readonly<Record<string, string>> = {
   cluster: 'cluster',
   keys: 'keys?prefix=shop/',

@@ -15,12 +15,12 @@ const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 /** Writes with 16 callers, and prints the key and revision of each acknowledged write. */
-const writing = (life: number) => `
+const writing = (incarnation: number) => `
   import { open } from 'quorate';
   const db = await open({ dataDir: ${JSON.stringify(join(directory, 'killed'))} });
   const write = async (caller) => {
     for (let i = 0; ; i++) {
-      const key = '${life}/' + caller + '/' + i;
+      const key = '${incarnation}/' + caller + '/' + i;
       const { header } = await db.kv.put(key, 'v');
       console.log(key + ' ' + header.revision);
     }
@@ -54,7 +54,8 @@ async function linesOf(program: string, killAfter = Number.POSITIVE_INFINITY): P
 
 test('an embedded member that is killed under load keeps every acknowledged write at its revision', async () => {
   const acked: string[] = [];
-  for (const [life, count] of [50, 700, 2_000, 5].entries()) acked.push(...(await linesOf(writing(life), count)));
+  for (const [incarnation, count] of [50, 700, 2_000, 5].entries())
+    acked.push(...(await linesOf(writing(incarnation), count)));
   expect(acked.length).toBeGreaterThan(2_000);
   const there = new Set(await linesOf(reading));
   expect(acked.filter((line) => !there.has(line))).toEqual([]);

@@ -145,7 +145,7 @@ test(
   'as PID 1, kvd exits with the documented codes and logs the reason last',
   needs('unshare, ip and bash as root', canRun),
   async () => {
-    const segment = join(volume, 'damaged', 'wal', `${'1'.padStart(16, '0')}-${'1'.padStart(16, '0')}.wal`);
+    const segment = join(volume, 'corrupt', 'wal', `${'1'.padStart(16, '0')}-${'1'.padStart(16, '0')}.wal`);
     mkdirSync(dirname(segment), { recursive: true });
     writeFileSync(segment, 'no segment'.repeat(1_000));
     const owned = await acquireDataDir(join(volume, 'owned'), nodeClock);
@@ -161,7 +161,7 @@ test(
       }),
       logTail(on('ro'), ['--data-dir', join(volume, 'a', 'b')]),
       logTail('', ['--heartbeat-interval', 'soon']),
-      logTail('', ['--data-dir', join(volume, 'damaged')]),
+      logTail('', ['--data-dir', join(volume, 'corrupt')]),
       logTail(on('size=1m'), ['--data-dir', join(volume, 'a')]),
     ]);
     expect(outcomes).toEqual([

@@ -26,7 +26,7 @@ import { findProgram, needs } from '@quorate/base/testing';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CommandSession } from '../../support/cli/command-session.ts';
-import { type ExampleStage, exampleStories } from '../../support/deploy/example-checks.ts';
+import { type ExampleStage, exampleChecks } from '../../support/deploy/example-checks.ts';
 import {
   copyTemplate,
   linkPackages,
@@ -464,11 +464,11 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     cpSync(join(root, 'examples'), app, { recursive: true });
     const programs = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.mjs'));
     // A soak test runs lost-update.test.mjs.
-    expect([...Object.keys(exampleStories), simulationExample, 'lost-update.test.mjs'].toSorted()).toEqual(
+    expect([...Object.keys(exampleChecks), simulationExample, 'lost-update.test.mjs'].toSorted()).toEqual(
       programs.toSorted(),
     );
     await besideKvd(app, async (stage) => {
-      await Promise.all(Object.values(exampleStories).map((story) => story(stage)));
+      await Promise.all(Object.values(exampleChecks).map((check) => check(stage)));
     });
   });
 

@@ -5,8 +5,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { env } from 'node:process';
-import { needs } from '@quorate/base/testing';
+import { needs, scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { StandbyAdmin } from '@quorate/standby';
 import { describe, expect, test } from 'vitest';
@@ -17,7 +16,7 @@ import { KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 import { ownersIn, type ProgramStart, RunnerProcess, startsIn, uptime } from '../../support/standby/standby-runners.ts';
 
 /** Number of faults to inject, cycling through the kinds. */
-const rounds = Number(env['QUORATE_STANDBY_ROUNDS'] ?? 9);
+const rounds = scaled(9);
 const isLong = rounds > 9;
 /** In seconds. */
 const failoverDelay = 3;
@@ -119,7 +118,7 @@ class Group {
   }
 
   /** The last log lines of the runners. */
-  story(): string {
+  failureReport(): string {
     return [...this.runners.values()].map((runner) => runner.log().slice(-3_000)).join('\n---\n');
   }
 
@@ -285,7 +284,7 @@ describe.concurrent('runs the program on one host at a time, and fails over prom
       try {
         await play(group);
       } catch (error) {
-        throw new Error(group.story(), { cause: error });
+        throw new Error(group.failureReport(), { cause: error });
       } finally {
         await group.close();
       }

@@ -4,7 +4,7 @@
  * and the rest reach the new leader after seven seconds. Members that lose their role this way are
  * still active, so no successor may start until their program has stopped.
  */
-import { env } from 'node:process';
+import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import { expect, test } from 'vitest';
@@ -12,7 +12,7 @@ import { leaderOf } from '../../support/cluster/storm.ts';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';
 import { waitFor } from '../../support/servers/kvd-process.ts';
 
-const freezes = Number(env['QUORATE_FROZEN_LEADERS'] ?? 2);
+const freezes = scaled(2);
 /** Number of groups. Each member has its own lease. */
 const groups = Array.from({ length: 40 }, (_, i) => `group-${i}`);
 /** In seconds. */

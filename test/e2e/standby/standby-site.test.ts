@@ -3,9 +3,8 @@
  * No program may run twice, no address may be on two hosts for more than a second, and everything
  * must recover automatically. With watchdogs, that also holds after a host freezes.
  */
-import { env } from 'node:process';
 import { SeededRandom } from '@quorate/base';
-import { findProgram } from '@quorate/base/testing';
+import { findProgram, scaled, testSeed } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import { needsNetworkHosts } from '../../support/network/network-hosts.ts';
 import { installedEtcds } from '../../support/servers/etcd-process.ts';
@@ -14,9 +13,9 @@ import { siteFaults } from '../../support/standby/site-faults.ts';
 import { StandbySite } from '../../support/standby/standby-site.ts';
 
 /** Each round injects two faults. */
-const rounds = Number(env['QUORATE_STANDBY_SITE_ROUNDS'] ?? 1);
+const rounds = scaled(1);
 const isLong = rounds > 1;
-const seed = Number(env['QUORATE_STANDBY_SITE_SEED'] ?? 1);
+const seed = testSeed();
 const hosts = isLong ? ['a', 'b', 'c', 'd', 'e', 'f'] : ['a', 'b', 'c'];
 /** Settings by group. */
 const arrangement: Readonly<Record<string, readonly string[]>> = {

@@ -81,7 +81,7 @@ async function roles(members: readonly KvdProcess[]): Promise<{ leader: KvdProce
   return { leader, others: members.filter((member) => member !== leader) };
 }
 
-const noteOf = (member: KvdProcess): string => join(member.options.directory, 'store-damaged');
+const markerOf = (member: KvdProcess): string => join(member.options.directory, 'store-damaged');
 
 describe('a member whose store was corrupted while it was down', () => {
   test.each<CorruptPart>(['value', 'leafKey', 'branch', 'meta'])(
@@ -93,7 +93,7 @@ describe('a member whose store was corrupted while it was down', () => {
       corrupted.start();
       expect(await corrupted.exited()).toBe(3);
       expect(corrupted.log()).toContain('--rebuild-store=damaged');
-      expect(existsSync(noteOf(corrupted))).toBe(true);
+      expect(existsSync(markerOf(corrupted))).toBe(true);
       // The next startup must fail immediately.
       corrupted.start();
       expect(await corrupted.exited()).toBe(3);
@@ -102,7 +102,7 @@ describe('a member whose store was corrupted while it was down', () => {
       expect((await clientOf(two).range({ key: Buffer.from('the others') })).count).toBe(1);
       corrupted.start({ flags: ['--rebuild-store=damaged'] });
       await corrupted.healthy(limitMs);
-      expect(existsSync(noteOf(corrupted))).toBe(false);
+      expect(existsSync(markerOf(corrupted))).toBe(false);
       expect(existsSync(join(corrupted.options.directory, 'db.damaged'))).toBe(true);
       await expectCaughtUp([one, two, corrupted]);
       expect(await readEverything(clientOf(corrupted))).toBe(400);
@@ -141,7 +141,7 @@ describe('a member whose store is corrupted while it runs', () => {
       const response = clientOf(leader).range({ key: Buffer.from('needle') });
       await expect(response).rejects.toThrow();
       expect(await leader.exited()).toBe(3);
-      expect(existsSync(noteOf(leader))).toBe(true);
+      expect(existsSync(markerOf(leader))).toBe(true);
       await waitFor('another leader', limitMs, () =>
         clientOf(others[0]!)
           .put('the others', 'go on')
@@ -169,7 +169,7 @@ describe('a member whose store is corrupted while it runs', () => {
       expect(leader.log()).toContain('row does not match its checksum');
       // It receives its snapshot from the next leader.
       await late.healthy(limitMs);
-      expect(existsSync(noteOf(late))).toBe(false);
+      expect(existsSync(markerOf(late))).toBe(false);
       leader.start({ flags: ['--rebuild-store=damaged'] });
       await leader.healthy(limitMs);
       await expectCaughtUp(members);

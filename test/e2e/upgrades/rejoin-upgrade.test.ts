@@ -40,10 +40,10 @@ test(
       if (message === 'waiting for the cluster') reasons.push(JSON.stringify(fields));
     };
     const logger = { debug: () => {}, info: () => {}, warn, error: () => {} };
-    const options = (name: string, life = 1): OpenOptions => ({
+    const options = (name: string, incarnation = 1): OpenOptions => ({
       name,
-      dataDir: join(directory, `${name}-${life}`),
-      cluster: { members, ...(life > 1 ? { rejoinAfterDataLoss: true } : {}) },
+      dataDir: join(directory, `${name}-${incarnation}`),
+      cluster: { members, ...(incarnation > 1 ? { rejoinAfterDataLoss: true } : {}) },
       logger,
     });
     running.push(...(await Promise.all([open(options('m1')), earlierOpen!(options('m2')), open(options('m3'))])));

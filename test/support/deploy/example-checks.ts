@@ -47,7 +47,7 @@ async function printed({ folder, endpoint }: ExampleStage, ...args: string[]): P
   return (await run(process.execPath, args, { cwd: folder, env })).stdout;
 }
 
-export const exampleStories: Readonly<Record<string, (stage: ExampleStage) => Promise<void>>> = {
+export const exampleChecks: Readonly<Record<string, (stage: ExampleStage) => Promise<void>>> = {
   'config-service.mjs': async (stage) => {
     const service = new Running(stage, 'config-service.mjs');
     const [, port] = await service.prints(/serving on port (\d+)/);

@@ -2,7 +2,9 @@
  * The conformance suite for the Backend contract. Call {@link testBackend} with a function that
  * creates a factory. Random operation sequences are compared with a simple map model.
  */
+
 import type { Key } from '@quorate/base';
+import { scaled, testScale } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { Backend, BackendFactory, BackendView, Commit, Row, RowRange } from '../backend.ts';
@@ -491,12 +493,8 @@ export function testBackend(name: string, options: ConformanceOptions): void {
   });
 }
 
-/**
- * Declares only the randomized test. `QUORATE_CONFORMANCE_SCALE` multiplies the number of
- * sequences.
- */
+/** Declares only the randomized test. */
 export function testRandomSequences({ makeFactory, sequenceCount, sequenceLengthMax }: ConformanceOptions): void {
-  const scale = Number(process.env['QUORATE_CONFORMANCE_SCALE'] ?? 1);
   const sequences = fc.array(operation, { maxLength: sequenceLengthMax, size: 'max' });
   const followModel = async (operations: readonly Operation[]): Promise<void> => {
     const { factory, dispose } = await makeFactory();
@@ -509,9 +507,9 @@ export function testRandomSequences({ makeFactory, sequenceCount, sequenceLength
       await dispose();
     }
   };
-  const timeoutMs = 60_000 * scale;
+  const timeoutMs = 60_000 * Math.max(1, testScale);
   test('random operation sequences match a map model', { timeout: timeoutMs }, async () => {
-    await fc.assert(fc.asyncProperty(sequences, followModel), { numRuns: sequenceCount * scale });
+    await fc.assert(fc.asyncProperty(sequences, followModel), { numRuns: scaled(sequenceCount) });
   });
 }
 

@@ -1,5 +1,5 @@
 import { SeededRandom, unlessAborted } from '@quorate/base';
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import { SnapshotResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -102,7 +102,7 @@ describe('any history with any interruptions', () => {
           for (const revision of await revisionsOf(copy)) await expectRevision(copy, cluster, revision);
         },
       ),
-      { numRuns: randomRuns(60) },
+      { numRuns: scaled(60) },
     );
   });
 });

@@ -1,5 +1,5 @@
 import { SeededRandom, UnsupportedError } from '@quorate/base';
-import { applyEdits, edits, randomRuns } from '@quorate/base/testing';
+import { applyEdits, edits, scaled } from '@quorate/base/testing';
 import type { KeyValue } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
@@ -254,7 +254,7 @@ test('every exported state is one that the cluster had, whatever happens to it, 
       }
     },
   );
-  await fc.assert(property, { numRuns: randomRuns(100) });
+  await fc.assert(property, { numRuns: scaled(100) });
 });
 
 test('a single run gives up with an explanation when its connection keeps breaking', async () => {

@@ -4,6 +4,7 @@
  */
 import { createContext, Script } from 'node:vm';
 import fc, { type Arbitrary } from 'fast-check';
+import { scaled, testScale, testSeed } from './seed-and-scale.ts';
 
 /** Limits per input. A parser that trusts a length or count in its input far exceeds them. */
 const cpuMsMax = 2_000;
@@ -11,15 +12,14 @@ const memoryBytesMax = 128 * 1024 * 1024;
 /** Interrupts a synchronous endless loop, which the test runner's timeout cannot do. */
 const hangTimeoutMs = 30_000;
 
-const scale = Number(process.env['QUORATE_FUZZ_SCALE'] ?? 1);
-const seed = Number(process.env['QUORATE_FUZZ_SEED'] ?? 1);
-
 /** Test options for a test that calls {@link fuzz}: the timeout grows with the number of runs. */
-export const fuzzing: { readonly timeout: number } = { timeout: Math.min(120_000 * Math.max(1, scale), 2 ** 31 - 1) };
+export const fuzzing: { readonly timeout: number } = {
+  timeout: Math.min(120_000 * Math.max(1, testScale), 2 ** 31 - 1),
+};
 
 /**
  * Calls `check` with `runs` inputs, and rejects with a minimal input for which it throws or exceeds
- * a cap. `QUORATE_FUZZ_SCALE` multiplies `runs`, and `QUORATE_FUZZ_SEED` selects other inputs.
+ * a cap. `QUORATE_SCALE` multiplies `runs`, and `QUORATE_SEED` selects other inputs.
  */
 export async function fuzz<T>(inputs: Arbitrary<T>, runs: number, check: (input: T) => unknown): Promise<void> {
   const script = new Script('run()');
@@ -35,7 +35,7 @@ export async function fuzz<T>(inputs: Arbitrary<T>, runs: number, check: (input:
     const bytes = Math.max(after.allocatedBytes - before.allocatedBytes, after.peakBytes - before.peakBytes);
     if (bytes > memoryBytesMax) throw new Error(`one input took ${bytes} bytes of memory`);
   });
-  await fc.assert(property, { numRuns: Math.ceil(runs * scale), seed });
+  await fc.assert(property, { numRuns: scaled(runs), seed: testSeed() });
 }
 
 function usage(): { readonly cpuMs: number; readonly allocatedBytes: number; readonly peakBytes: number } {

@@ -4,5 +4,5 @@ export { fuzz, fuzzing } from './fuzz.ts';
 export { ManualClock, settled } from './manual-clock.ts';
 export { applyEdits, type Edit, edits, type MutationOptions, mutated } from './mutations.ts';
 export { findProgram, findPrograms, type Needs, needs } from './programs.ts';
-export { randomRuns } from './random-runs.ts';
 export { realClock } from './real-clock.ts';
+export { scaled, testScale, testSeed } from './seed-and-scale.ts';

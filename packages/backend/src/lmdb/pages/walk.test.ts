@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type DiskFile, MemoryDisk } from '@quorate/base';
-import { randomRuns } from '@quorate/base/testing';
+import { scaled } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { buckets } from '../../buckets.ts';
@@ -156,7 +156,7 @@ describe('walking a data file without lmdb', slow, () => {
           expect(wrong.length).toBeLessThanOrEqual(1);
         },
       ),
-      { numRuns: randomRuns(40) },
+      { numRuns: scaled(40) },
     );
   });
 
