@@ -23,7 +23,7 @@ export {
   withNeeded,
   withNewClusterMark,
 } from './membership-store.ts';
-export { measureRange, RangeScan, rangeResponse, type ScanStep } from './range.ts';
+export { isPointRead, measureRange, RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { ResponseLimit } from './response-limit.ts';

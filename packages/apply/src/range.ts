@@ -47,6 +47,11 @@ export function rangeResponse(view: ReadTxn, request: RangeRequest, headerPrefix
   return encodeRangeResponse({ headerPrefix, revision, kvs, more, count });
 }
 
+/** Whether `request` asks for the complete current record of one key. */
+export function isPointRead(request: RangeRequest): boolean {
+  return request.rangeEnd.length === 0 && request.revision <= 0 && isPlain(request);
+}
+
 /** Executes a range in one step. Throws the same errors as {@link rangeResponse}. */
 export function rangeParts(view: ReadTxn, request: RangeRequest): RangeOp {
   if (!isPlain(request)) {

@@ -151,8 +151,11 @@ export interface Defragmentation {
 }
 
 export interface Backend {
-  /** Returns the latest value, including staged changes, or undefined if the key does not exist. */
-  get(bucket: Bucket, key: Key): Buffer | undefined;
+  /**
+   * Returns the latest value, including staged changes, or undefined if the key does not exist. With
+   * `borrows`, the value is valid only until the next read of any backend.
+   */
+  get(bucket: Bucket, key: Key, borrows?: boolean): Buffer | undefined;
   /**
    * Returns rows in key order, including staged changes. It is synchronous, so keep `limit` small.
    */

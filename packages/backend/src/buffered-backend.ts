@@ -100,11 +100,11 @@ export class BufferedBackend implements Backend {
     });
   }
 
-  get(bucket: Bucket, key: Key): Buffer | undefined {
+  get(bucket: Bucket, key: Key, borrows = false): Buffer | undefined {
     this.#assertOpen();
     const change = this.#buffer.get(bucket, key);
     if (change !== undefined) return change ?? undefined;
-    return this.#engine.get(bucket, key);
+    return this.#engine.get(bucket, key, borrows);
   }
 
   range(bucket: Bucket, range: RowRange): Row[] {

@@ -10,8 +10,8 @@ import type { ChangeSet } from './write-buffer.ts';
 
 /** A store of committed rows. */
 export interface Engine {
-  /** Returns the committed value, which the caller owns. */
-  get(bucket: Bucket, key: Key): Buffer | undefined;
+  /** Returns the committed value, which the caller owns unless it `borrows` it until the next read. */
+  get(bucket: Bucket, key: Key, borrows?: boolean): Buffer | undefined;
   /**
    * Opens a cursor over the committed rows of a range, ignoring `limit`. It must be exhausted or
    * closed synchronously. With `borrows`, a value is valid only until the next row is read.

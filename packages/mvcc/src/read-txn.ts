@@ -103,6 +103,13 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
   }
 }
 
+/** Implements `Store.borrowRecord`. */
+export function borrowRecord({ index, rows, metrics, currentRevision }: StoreParts, key: Key): Buffer | undefined {
+  metrics.ranges.add();
+  const id = index.find(key, currentRevision);
+  return id === none ? undefined : rows.read(index.versions.main(id), index.versions.sub(id), true);
+}
+
 /** Implements {@link ReadTxn.versionOf}. */
 export function versionOf(source: RangeSource, key: Key): KeyVersion | undefined {
   const { index, revision, compactRevision } = source;

@@ -47,10 +47,11 @@ export class RowStore {
 
   /**
    * Returns the verified record of a version. Throws CorruptionError if it is missing or corrupt.
+   * With `borrows`, the record is valid only until the next read.
    */
-  read(main: number, sub: number): Buffer {
+  read(main: number, sub: number, borrows = false): Buffer {
     const key = rowKey(main, sub, false);
-    const row = this.#backend.get(buckets.key, key);
+    const row = this.#backend.get(buckets.key, key, borrows);
     if (row === undefined) throw new CorruptionError('backend', 'row is missing for an indexed version', { main, sub });
     return this.#reader.verify(main, sub, false, row);
   }

@@ -19,7 +19,7 @@ import { StoreMetrics } from './metrics.ts';
 import { type HistoryLimits, readChanges, readRest } from './past-changes.ts';
 import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
-import { type StoreParts, StoreReadTxn } from './read-txn.ts';
+import { borrowRecord, type StoreParts, StoreReadTxn } from './read-txn.ts';
 import { encodeMark } from './revision.ts';
 import { RowStore } from './row-store.ts';
 import { scrub, scrubOthers } from './scrub.ts';
@@ -138,6 +138,15 @@ export class Store {
   read(): ReadTxn {
     this.#checkOpen();
     return new StoreReadTxn(this.#parts);
+  }
+
+  /**
+   * Returns the current record of `key` without copying it, so it is valid only until the next read.
+   * Throws CorruptionError for a missing or corrupt row.
+   */
+  borrowRecord(key: Key): Buffer | undefined {
+    this.#checkOpen();
+    return borrowRecord(this.#parts, key);
   }
 
   /** A view at the current revision that no compaction can overtake. The caller must release it. */

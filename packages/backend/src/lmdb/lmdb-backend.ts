@@ -118,14 +118,14 @@ export class LmdbEngine implements Engine {
     this.#measure();
   }
 
-  get(bucket: Bucket, key: Key): Buffer | undefined {
+  get(bucket: Bucket, key: Key, borrows = false): Buffer | undefined {
     if (key.length > keyLengthMax) return undefined;
     this.#codec.bucketId = bucket.id;
     let stored: Buffer;
     try {
       const shared = this.#database.getBinaryFast(key);
       if (shared === undefined) return undefined;
-      stored = this.#values.read(shared);
+      stored = this.#values.read(shared, borrows);
     } catch (error) {
       throw readError(error);
     }
@@ -324,14 +324,14 @@ class ValueReader {
   /** A view of the shared buffer with its true length. */
   #whole: Buffer = Buffer.alloc(0);
 
-  read(value: SharedValue): Buffer {
+  read(value: SharedValue, borrows = this.borrows): Buffer {
     const sizeBytes = value.length;
     if (value !== this.#shared) {
       if (value.isGlobal !== true) return Buffer.from(value);
       this.#shared = value;
       this.#whole = Buffer.from(value.buffer, value.byteOffset, value.maxLength);
     }
-    if (this.borrows) return this.#whole.subarray(0, sizeBytes);
+    if (borrows) return this.#whole.subarray(0, sizeBytes);
     const copy = Buffer.allocUnsafe(sizeBytes);
     this.#whole.copy(copy, 0, 0, sizeBytes);
     return copy;

@@ -163,6 +163,16 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         view.close();
       });
 
+      test('of any size can be borrowed, which leaves earlier copies intact', async () => {
+        const values = [0, 3, 70_000, 1_572_864, 2].map((size, i) => Buffer.alloc(size, i + 1));
+        for (const [i, value] of values.entries()) backend.put(buckets.key, String(i), value);
+        await backend.commit().done;
+        const kept = backend.get(buckets.key, '1');
+        const matches = values.map((value, i) => backend.get(buckets.key, String(i), true)?.equals(value));
+        expect(matches).toEqual(values.map(() => true));
+        expect(kept).toEqual(values[1]);
+      });
+
       test('of any size are visited one by one until the visitor stops', async () => {
         const sizes = [0, 3, 4096, 70_000, 1_572_864, 2];
         sizes.forEach((size, i) => {

@@ -38,7 +38,7 @@ import { EndpointPool, type Slot } from './endpoint-pool.ts';
 import { type Authenticate, anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
 import { SharedLeases } from './ttl-leases.ts';
-import { isValuesOnly, withValuesOnlyHeader } from './values-only.ts';
+import { isValuesOnly, withoutMark, withValuesOnlyHeader } from './values-only.ts';
 import { type OpenSession, WriteSession } from './write-session.ts';
 
 /** Options of {@link Calls.embedded}. */
@@ -220,7 +220,7 @@ export class Calls implements Caller {
     const message = method.request.create(request);
     const isReadOnly = isRead(method, message);
     if (!isReadOnly && isUnconditionalWrite(method, message)) rejectCondition('a call', options);
-    const call = this.#begin(method, options, this.#timeoutMs);
+    const call = this.#begin(method, withoutMark(options), this.#timeoutMs);
     call.bytes = method.request.encode(message);
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
     call.mode = this.#isInternal ? 'never' : (call.options.retry ?? 'safe');

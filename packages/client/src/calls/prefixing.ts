@@ -59,21 +59,22 @@ const outward: Direction = {
 function translator(codec: Codec<unknown>, direction: Direction): Translator {
   const known = direction.translators.get(codec);
   if (known !== undefined) return known;
-  const changes: [property: string, change: Translator][] = [];
+  const changes: { readonly property: string; readonly change: Translator }[] = [];
   const translate: Translator = (prefix, message) => {
     if (changes.length === 0) return message;
-    const changed = { ...(message as Record<string, unknown>) };
-    for (const [property, change] of changes) {
-      if (changed[property] !== undefined) changed[property] = change(prefix, changed[property]);
+    const changed = codec.create(message as object) as Record<string, unknown>;
+    for (const { property, change } of changes) {
+      const field = (message as Record<string, unknown>)[property];
+      if (field !== undefined) changed[property] = change(prefix, field);
     }
-    return codec.create(changed);
+    return changed;
   };
   // Register the translator before visiting the fields, because transactions are recursive.
   direction.translators.set(codec, translate);
   try {
     for (const field of codec.fields) {
       const change = changeOf(field, codec.name, direction);
-      if (change !== undefined) changes.push([field.property, change]);
+      if (change !== undefined) changes.push({ property: field.property, change });
     }
   } catch (error) {
     // Discard the partially built translators.
@@ -109,6 +110,10 @@ export class Prefix {
     // Copy the bytes, because they are used for the lifetime of the namespace.
     this.#bytes = Buffer.from(bytes);
     this.#end = keyToBytes(prefixEnd(keyFromBytes(bytes)));
+  }
+
+  get hex(): string {
+    return this.#bytes.toString('hex');
   }
 
   /** Adds the prefix to a key. Throws `emptyKey` for the empty key, as members do. */

@@ -27,6 +27,11 @@ export function valuesOnly(call: CallOptions = noOptions): CallOptions {
   return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
 }
 
+/** Returns the options of a call that need parsing, which the mark alone does not. */
+export function withoutMark(call: CallOptions): CallOptions {
+  return call === onlyMark ? noOptions : call;
+}
+
 export function isValuesOnly(call: MarkedOptions | null): boolean {
   return call?.[mark] === true;
 }

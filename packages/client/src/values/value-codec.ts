@@ -45,10 +45,11 @@ export class InvalidValueError extends Error {
 export function readValue<Base, Value = Base>(
   codec: ValueCodec<Base>,
   { key, value, modRevision }: Pick<KeyValue, 'key' | 'value'> & Partial<Pick<KeyValue, 'modRevision'>>,
-  parse: (value: Base) => Value = (decoded) => decoded as unknown as Value,
+  parse?: (value: Base) => Value,
 ): Value {
   try {
-    return parse(codec.decode(value));
+    const decoded = codec.decode(value);
+    return parse === undefined ? (decoded as unknown as Value) : parse(decoded);
   } catch (error) {
     throw new InvalidValueError(String(key), error, modRevision);
   }

@@ -3,7 +3,7 @@
  * scans and watches.
  */
 import { inspect } from 'node:util';
-import type { Compare, KeyValue } from '@quorate/proto';
+import type { Compare, KeyValue, RangeResponse } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
 import { checkTtl, checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
 import { valuesOnly } from '../calls/values-only.ts';
@@ -135,6 +135,8 @@ export class Values<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
   readonly #updates: ValueUpdates<Base>;
+  /** Continues {@link get}, which would allocate three times as much as an async function. */
+  readonly #firstValue = ({ kvs }: RangeResponse): Base | undefined => kvs[0] && this.#read(kvs[0]);
 
   /** @internal */
   constructor(space: Space, codec: ValueCodec<Base>) {
@@ -144,15 +146,18 @@ export class Values<Base> {
   }
 
   /** Returns the value of a key, or undefined if it does not exist. */
-  async get<Value extends Base = Base>(
+  get<Value extends Base = Base>(
     key: Bytes,
     call: CallOptions = noOptions,
     ...extra: never[]
   ): Promise<Value | undefined> {
-    checkArgumentCount('get(key, options)', extra);
-    const parsed = parseStrictOptions('get', call, callNames);
-    const { kvs } = await this.#space.kv.get(key, undefined, valuesOnly(parsed));
-    return kvs[0] === undefined ? undefined : this.#read<Value>(kvs[0]);
+    try {
+      checkArgumentCount('get(key, options)', extra);
+      const response = this.#space.kv.get(key, undefined, valuesOnly(parseStrictOptions('get', call, callNames)));
+      return response.then(this.#firstValue) as Promise<Value | undefined>;
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**

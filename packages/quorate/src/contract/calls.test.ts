@@ -21,6 +21,7 @@ import { type Handle, handleKinds, type OpenHandle, openHandle } from '../testin
 
 const eventually = { timeout: 30_000 };
 const failureOf = (call: Promise<unknown>): Promise<unknown> => call.then(undefined, (error: unknown) => error);
+const withBigints = (_: string, value: unknown): unknown => (typeof value === 'bigint' ? `${value}n` : value);
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
@@ -251,6 +252,34 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
         const stack = expect.stringMatching(/saveOrder .*calls\.test\.ts/);
         expect(await failureOf(saveOrder(space))).toMatchObject({ code: 'emptyKey', stack });
       }
+    });
+  });
+
+  describe('a read of one key', () => {
+    test('returns the same response as a range of that key', async () => {
+      const { id: lease } = await db.lease.grant(600);
+      await db.kv.put('point/empty', '');
+      await db.kv.put('point/leased', 'x'.repeat(100_000), { lease });
+      for (const key of ['point/empty', 'point/leased', 'point/missing']) {
+        const [point, range] = await Promise.all([db.kv.get(key), db.kv.get(key, { prefix: true })]);
+        expect(JSON.stringify(point, withBigints)).toBe(JSON.stringify(range, withBigints));
+      }
+    });
+
+    test('returns a response that shares nothing with the store or with other reads', async () => {
+      await db.kv.put('point/own', 'abc');
+      const [first, second] = [await db.kv.get('point/own'), await db.kv.get('point/own')];
+      first.kvs[0]!.value.fill(0);
+      first.header.memberId = 0n;
+      for (const { header, kvs } of [second, await db.kv.get('point/own')])
+        expect([header.memberId === 0n, String(kvs[0]!.value)]).toEqual([false, 'abc']);
+    });
+
+    test('lets timers run during a loop of reads', async () => {
+      let hasFired = false;
+      setTimeout(() => (hasFired = true), 0);
+      for (let i = 0; i < 100_000 && !hasFired; i++) await db.text.get('point/missing');
+      expect(hasFired).toBe(true);
     });
   });
 

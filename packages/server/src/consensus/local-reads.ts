@@ -4,6 +4,7 @@
  * affect then runs on the applied state. Every other read falls back to {@link ReadIndex}.
  */
 import { type Clock, type Counter, type Key, type Meter, silentMeter } from '@quorate/base';
+import type { RangeRequest, TxnRequest } from '@quorate/proto';
 import { type RawNode, Role } from '@quorate/raft';
 import { PendingWrites } from './pending-writes.ts';
 import type { ReadDone, ReadIndex } from './read-index.ts';
@@ -55,15 +56,14 @@ export class LocalReads {
   }
 
   /**
-   * Calls `done` when a linearizable read may run, possibly before this returns. If `keysOf` returns
-   * keys, only those are then certain to be current, and the store's revision may be stale. It is
-   * called only while entries are pending.
+   * Calls `done` when a linearizable read may run, possibly before this returns. `valuesOnly` is the
+   * request of a caller that ignores the store's revision, which may then be stale.
    */
-  confirm(done: ReadDone, keysOf: () => readonly Key[] | undefined): void {
+  confirm(done: ReadDone, valuesOnly: RangeRequest | TxnRequest | undefined): void {
     const { clock, rawNode, lease, reads } = this.#options;
     const nowMs = clock.nowMs();
     const hasAllCommits = lease?.renew(nowMs) === true || rawNode.isOwnQuorum;
-    if (hasAllCommits && !this.#isStopped && this.#isCurrent(keysOf)) {
+    if (hasAllCommits && !this.#isStopped && this.#isCurrent(valuesOnly)) {
       this.#local.add();
       this.#run(done, nowMs);
     } else {
@@ -78,12 +78,12 @@ export class LocalReads {
   }
 
   /** Whether the applied state gives the same result as any entry that may be committed. */
-  #isCurrent(keysOf: () => readonly Key[] | undefined): boolean {
+  #isCurrent(valuesOnly: RangeRequest | TxnRequest | undefined): boolean {
     const { rawNode, state } = this.#options;
     if (rawNode.hasPendingSnapshot) return false;
     const lastIndex = rawNode.role === Role.leader ? rawNode.committedIndex : rawNode.lastIndex;
     if (state.appliedIndex >= lastIndex) return true;
-    const keys = keysOf();
+    const keys = valuesOnly && keysOf(valuesOnly);
     return keys !== undefined && !this.#pending.affect(keys, lastIndex);
   }
 
@@ -103,4 +103,17 @@ export class LocalReads {
     this.#deferred = [];
     for (const done of deferred) done(undefined);
   };
+}
+
+/** Returns the keys of a request that only reads single keys at the current revision. */
+function keysOf(request: RangeRequest | TxnRequest): Key[] | undefined {
+  if (!('compare' in request)) return isCurrentKey(request) ? [request.key.toString('latin1')] : undefined;
+  const ranges = request.success.map(({ requestRange }) => requestRange);
+  if (request.compare.length > 0 || !ranges.every((range) => range !== undefined && isCurrentKey(range)))
+    return undefined;
+  return ranges.map((range) => range!.key.toString('latin1'));
+}
+
+function isCurrentKey({ rangeEnd, revision }: RangeRequest): boolean {
+  return rangeEnd.length === 0 && revision <= 0;
 }

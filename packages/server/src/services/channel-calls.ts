@@ -9,7 +9,7 @@ import {
   ReadAhead,
   valuesOnlyHeader,
 } from '@quorate/client/internal';
-import { KvError, PutResponse, Status } from '@quorate/proto';
+import { KvError, PutResponse, RangeResponse, Status } from '@quorate/proto';
 import {
   CallGroup,
   type CallGroupOptions,
@@ -159,21 +159,25 @@ export class EncodedCall extends UnaryCall {
 
 /** A call through `InProcessChannel`. */
 export class DecodedCall extends UnaryCall {
-  readonly response: Promise<unknown>;
-  private resolve!: (response: unknown) => void;
   private readonly listener: AttemptListener;
+  /** The response or a promise of it, if the call has ended before {@link promise}. */
+  private outcome: unknown = undefined;
+  private resolve: ((outcome: unknown) => void) | undefined = undefined;
 
   constructor(calls: ChannelCalls, method: ServiceMethod, attempt: Attempt, listener: AttemptListener) {
     super(calls, method, attempt);
     this.listener = listener;
-    this.response = new Promise((resolve) => {
-      this.resolve = resolve;
-    });
   }
 
-  /** Messages other than the response of a put may share state with the member. */
+  /** The responses of other methods may share state with the member. */
   get takesMessages(): boolean {
-    return this.method.response === PutResponse;
+    const { response } = this.method;
+    return response === RangeResponse || response === PutResponse;
+  }
+
+  /** Returns the outcome. Call it once, after submitting the call: a local read is then complete. */
+  promise(): Promise<unknown> {
+    return this.outcome === undefined ? this.pending() : Promise.resolve(this.outcome);
   }
 
   override ok(response: unknown): void {
@@ -186,14 +190,25 @@ export class DecodedCall extends UnaryCall {
   }
 
   protected reject(error: unknown): void {
-    this.resolve(this.listener.failed(error));
+    this.settle(this.listener.failed(error));
   }
 
   private deliver(response: unknown): void {
     if (!this.respond()) return;
     this.close();
     this.listener.succeeded();
-    this.resolve(response);
+    this.settle(response);
+  }
+
+  private pending(): Promise<unknown> {
+    return new Promise((resolve) => {
+      this.resolve = resolve;
+    });
+  }
+
+  private settle(outcome: unknown): void {
+    if (this.resolve === undefined) this.outcome = outcome;
+    else this.resolve(outcome);
   }
 }
 

@@ -11,7 +11,7 @@ import {
   isReadonlyTxn,
   isSerializableTxn,
 } from '@quorate/apply';
-import type { Clock, Key, Logger, Meter, Problem } from '@quorate/base';
+import type { Clock, Logger, Meter, Problem } from '@quorate/base';
 import { valuesOnlyHeader } from '@quorate/client/internal';
 import {
   type CompactionRequest,
@@ -29,7 +29,7 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { putCost, txnCost } from '@quorate/quota';
-import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
+import type { Reply, ResponseMemory, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { MemberMemory } from '../common/member-memory.ts';
 import type { LocalReads } from '../consensus/local-reads.ts';
@@ -96,7 +96,7 @@ export class KvServer {
     }
     const timed = this.#times.range(reply);
     if (request.serializable) this.#range(request, timed, call);
-    else this.#linearizable(request, call, timed, () => this.#range(request, timed, call));
+    else this.#linearizable(request, call, (error) => (error ? timed.fail(error) : this.#range(request, timed, call)));
   }
 
   /** Like {@link range}, but streams the response in chunks. */
@@ -118,7 +118,7 @@ export class KvServer {
       }
     };
     if (request.serializable) run();
-    else this.#linearizable(request, call, stream, run);
+    else this.#linearizable(request, call, (error) => (error ? stream.fail(error) : run()));
   }
 
   put(request: PutRequest, reply: Reply<PutResponse>, call?: WriteCall): void {
@@ -161,7 +161,7 @@ export class KvServer {
       const read = (out: Reply<TxnResponse>): void => this.#readonlyTxn(request, out, call);
       const run = (): void => read(memory === undefined ? timed : new ReservedReply(memory, timed, call!, read));
       if (isSerializableTxn(request)) run();
-      else this.#linearizable(request, call, timed, run);
+      else this.#linearizable(request, call, (error) => (error ? timed.fail(error) : run()));
     } catch (error) {
       reply.fail(error);
     }
@@ -188,13 +188,19 @@ export class KvServer {
   }
 
   #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
-    const memory = call?.memory;
-    if (memory === undefined) {
-      this.#readRange(request, reply, reply, call);
-      return;
-    }
+    if (call?.memory === undefined) this.#readRange(request, reply, reply, call);
+    else this.#reserveRange(request, reply, call, call.memory);
+  }
+
+  /** A separate method, because its closure would make every read allocate its scope. */
+  #reserveRange(
+    request: RangeRequest,
+    reply: TimedReply<RangeResponse>,
+    call: Credentials & ReadCall,
+    memory: ResponseMemory,
+  ): void {
     const read = (reserved: Reply<RangeResponse>): void => this.#readRange(request, reply, reserved, call);
-    read(new ReservedReply(memory, reply, call!, read));
+    read(new ReservedReply(memory, reply, call, read));
   }
 
   #readRange(
@@ -214,18 +220,8 @@ export class KvServer {
     this.#ranges.range(request, reply, call);
   }
 
-  #linearizable(
-    request: RangeRequest | TxnRequest,
-    call: Credentials | undefined,
-    reply: Pick<Reply<unknown>, 'fail'>,
-    run: () => void,
-  ): void {
-    const done: ReadDone = (error) => {
-      if (error === undefined) run();
-      else reply.fail(error);
-    };
-    const keys = () => (call?.metadata.get(valuesOnlyHeader) === 'true' ? keysOf(request) : undefined);
-    this.#options.localReads.confirm(done, keys);
+  #linearizable(request: RangeRequest | TxnRequest, call: Credentials | undefined, done: ReadDone): void {
+    this.#options.localReads.confirm(done, call?.metadata.get(valuesOnlyHeader) === 'true' ? request : undefined);
   }
 
   #readonlyTxn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {
@@ -236,17 +232,4 @@ export class KvServer {
       reply.fail(error);
     }
   }
-}
-
-/** Returns the keys of a request that only reads single keys at the current revision. */
-function keysOf(request: RangeRequest | TxnRequest): Key[] | undefined {
-  if (!('compare' in request)) return isCurrentKey(request) ? [request.key.toString('latin1')] : undefined;
-  const ranges = request.success.map(({ requestRange }) => requestRange);
-  if (request.compare.length > 0 || !ranges.every((range) => range !== undefined && isCurrentKey(range)))
-    return undefined;
-  return ranges.map((range) => range!.key.toString('latin1'));
-}
-
-function isCurrentKey({ rangeEnd, revision }: RangeRequest): boolean {
-  return rangeEnd.length === 0 && revision <= 0;
 }

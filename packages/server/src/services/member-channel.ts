@@ -63,7 +63,7 @@ export class MemberChannel implements Channel, InProcessChannel {
   call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
     const call = new DecodedCall(this.#calls, this.#methodOf(path), attempt, listener);
     this.#submit(call, request);
-    return call.response;
+    return call.promise();
   }
 
   /** Starts a unary call for another thread, which knows it by `id`. */
@@ -105,8 +105,12 @@ export class MemberChannel implements Channel, InProcessChannel {
     if (!this.#mayStart(call)) return;
     if (!orderedWritePaths.has(call.path)) call.receive(request);
     else if (!call.needsAdmission) this.#writes.add(call, request);
-    // The caller holds the request anyway, so a write that waits takes no memory.
-    else call.admit(request.length, 0, () => this.#writes.add(call, request));
+    else this.#admit(call, request);
+  }
+
+  /** The caller holds the request anyway, so a write that waits takes no memory. */
+  #admit(call: ChannelCall, request: Buffer): void {
+    call.admit(request.length, 0, () => this.#writes.add(call, request));
   }
 
   /** Fails a call that must not start, and returns false. */

@@ -5,6 +5,7 @@
  * separate messages, paced by the client.
  */
 import {
+  isPointRead,
   measureRange,
   RangeScan,
   ResponseLimit,
@@ -20,12 +21,14 @@ import {
   encodeRangeResponse,
   encodeRangeStreamResponse,
   encodeRangeTail,
+  KeyValue,
   KvError,
   type RangeRequest,
   RangeRequestSortOrder,
   RangeRequestSortTarget,
   type RangeResponse,
   type RangeStreamResponse,
+  ResponseHeader,
   Status,
   type TxnRequest,
   type TxnResponse,
@@ -89,16 +92,17 @@ export class RangeServer {
   range(request: RangeRequest, reply: Reply<RangeResponse>, call?: ReadCall): void {
     try {
       const { headers, state } = this.#options;
-      if (request.rangeEnd.length === 0 || (request.countOnly && request.revision <= 0)) {
-        const view = state().store.read();
-        // While reads wait for the budget, a value would probably be read only to be discarded.
-        if (reply instanceof ReservedReply && reply.memory.isContended) {
-          reply.reserve(finishSteps(measureRange(view, request, 1, reply.bytesMax)), 'final');
-        }
-        reply.encoded(rangeResponse(view, request, headers.prefix()));
-      } else {
+      if (request.rangeEnd.length > 0 && !(request.countOnly && request.revision <= 0)) {
         this.#scan(request, reply, call);
+        return;
       }
+      const { store } = state();
+      // While reads wait for the budget, a value would probably be read only to be discarded.
+      if (reply instanceof ReservedReply && reply.memory.isContended) {
+        reply.reserve(finishSteps(measureRange(store.read(), request, 1, reply.bytesMax)), 'final');
+      }
+      if (isPointRead(request)) this.#pointRead(store, request.key, reply);
+      else reply.encoded(rangeResponse(store.read(), request, headers.prefix()));
     } catch (error) {
       reply.fail(error);
     }
@@ -145,6 +149,22 @@ export class RangeServer {
       this.#stream(request, call, stream);
     } catch (error) {
       stream.fail(error);
+    }
+  }
+
+  /** Copies the record once, from the store into the response. */
+  #pointRead(store: Store, key: Buffer, reply: Reply<RangeResponse>): void {
+    const headerPrefix = this.#options.headers.prefix();
+    const revision = store.currentRevision;
+    const record = store.borrowRecord(key.toString('latin1'));
+    const count = record === undefined ? 0 : 1;
+    if (reply.takesMessages === true) {
+      const header = ResponseHeader.create(headerPrefix.header);
+      header.revision = revision;
+      reply.ok({ header, kvs: record === undefined ? [] : [KeyValue.decode(Buffer.from(record))], more: false, count });
+    } else {
+      const kvs = record === undefined ? [] : [record];
+      reply.encoded(encodeRangeResponse({ headerPrefix, revision, kvs, more: false, count }));
     }
   }
 
