@@ -1,19 +1,20 @@
 /**
- * Copies the declarations that the public entry points reach, rewriting imports between
- * packages as relative paths. A name imported through a package's index is imported from its
- * declaring file instead, because the index would pull in many internal types.
+ * Copies the declarations that the public entry points reach, with imports between packages
+ * rewritten as relative paths. It drops unreached statements, because a file that declares a public
+ * option often also declares internal functions, whose types would pull in most of the server. For
+ * the same reason, a name is imported from its declaring file instead of a package's index.
+ *
+ * docs/internals/dependencies.md explains why no declaration bundler does this job.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { reachableDeclarations } from './reachable-declarations.mjs';
+import { parseSync } from 'rolldown/utils';
 
 const packages = fileURLToPath(new URL('../packages/', import.meta.url));
-/** These patterns match the exact formatting that tsc emits. */
-const namedImport = /^(import|export)( type)? \{([^}]*)\} from '([^']+)';/gm;
-const otherImport = /(\b(?:from |import |import\())'([^']+)'/g;
-const exportOfAll = /^export (?:type )?\* from '([^']+)';/gm;
-const declaration = /^export (?:declare )?(?:abstract )?(?:class|const|enum|function|interface|let|type) (\w+)/gm;
+/** Stands for all exports of a file. */
+const everything = '*';
+const parsedFiles = new Map();
 
 /**
  * Copies the declaration files `libraries` and everything they use into `target`. The copies are
@@ -21,7 +22,7 @@ const declaration = /^export (?:declare )?(?:abstract )?(?:class|const|enum|func
  * that `import` and `require` see the same classes. Libraries must have no default export.
  */
 export function copyDeclarations(libraries, target) {
-  for (const [file, text] of reachableDeclarations(libraries, withRelativePaths)) {
+  for (const [file, text] of reachableDeclarations(libraries)) {
     const destination = join(target, targetPathOf(file));
     mkdirSync(dirname(destination), { recursive: true });
     // These types are missing if the application's target is ES2021 or older.
@@ -35,66 +36,146 @@ export function copyDeclarations(libraries, target) {
   writeFileSync(join(target, 'package.json'), '{ "type": "commonjs" }\n');
 }
 
-/** Returns a file's text with its imports rewritten, and the file of each new specifier. */
-function withRelativePaths(file) {
-  const imported = new Map();
-  const pathTo = (other) => {
-    const path = relative(dirname(targetPathOf(file)), targetPathOf(other)).replaceAll(sep, '/');
-    const specifier = (path.startsWith('.') ? path : `./${path}`).replace(/\.d\.ts$/, '.js');
-    imported.set(specifier, other);
-    return `'${specifier}'`;
-  };
-  const text = readFileSync(file, 'utf8')
-    .replace(namedImport, (whole, verb, type = '', names, specifier) => {
-      const from = fileOf(file, specifier);
-      if (from === undefined) return whole;
-      const lines = namesIn(names).map(({ before, name, alias }) => {
-        const declared = declaredBy(from, name) ?? { file: from, name };
-        const renamed = declared.name === alias ? alias : `${declared.name} as ${alias}`;
-        return `${verb}${type} { ${before}${renamed} } from ${pathTo(declared.file)};`;
-      });
-      return lines.join('\n');
-    })
-    .replace(otherImport, (whole, before, specifier) => {
-      const from = fileOf(file, specifier);
-      return from === undefined ? whole : `${before}${pathTo(from)}`;
-    });
-  return { text: text.replace(/\n\/\/# sourceMappingURL=.*/, ''), imported };
+/** Returns the text of each file that the exports of `entries` reach, without its unreached statements. */
+function reachableDeclarations(entries) {
+  const files = new Map();
+  const reached = new Set();
+  const waiting = entries.map((file) => [file, everything]);
+  for (const [file, name] of waiting) {
+    if (!files.has(file)) files.set(file, statementsOf(file));
+    // A statement without names, such as `export *`, may provide any name.
+    const provides = ({ names, isExport }) =>
+      names.length === 0 || names.includes(name) || (name === everything && isExport);
+    for (const statement of files.get(file).filter((one) => !reached.has(one) && provides(one))) {
+      reached.add(statement);
+      waiting.push(...statement.uses);
+    }
+  }
+  const textOf = (statements) => statements.map((one) => (reached.has(one) ? one.text : '')).join('');
+  return [...files].map(([file, statements]) => [file, textOf(statements)]);
 }
 
-/** Parses an import list such as `type A, B as C`. A comment may precede each name. */
-function namesIn(text) {
-  const parts = [...text.matchAll(/((?:\/\*.*?\*\/ )?(?:type )?)(\w+)(?: as (\w+))?/g)];
-  return parts.map(([, before, name, alias = name]) => ({ before, name, alias }));
+/**
+ * Returns the statements of a file. Each has its rewritten `text`, including the comments above it,
+ * the `names` that it declares, and the `[file, name]` pairs that it `uses`.
+ */
+function statementsOf(file) {
+  const { source, body } = parse(file);
+  return body.flatMap((node, at) => {
+    const start = body[at - 1]?.end ?? 0;
+    if (!isNamedList(node)) return wholeStatement(file, node, start);
+    return node.specifiers.map((_, index) => {
+      const statement = singleNameStatement(file, node, index);
+      return { ...statement, text: (index === 0 ? source.slice(start, node.start) : '\n') + statement.text };
+    });
+  });
+}
+
+/** Returns whether a statement has the form `import { a, b } from` or `export { a, b } from`. */
+function isNamedList({ source, specifiers = [] }) {
+  const isNamed = ({ type }) => type === 'ImportSpecifier' || type === 'ExportSpecifier';
+  return Boolean(source) && specifiers.length > 0 && specifiers.every(isNamed);
+}
+
+function wholeStatement(file, statement, start) {
+  const { source } = parse(file);
+  const uses = [];
+  let text = '';
+  let copiedTo = start;
+  for (const node of descendantsOf(statement)) {
+    if (node.type === 'Identifier') uses.push([file, node.name]);
+    // Imports, re-exports and `import()` types have a source.
+    const from = node.source && fileOf(file, node.source.value);
+    if (!from) continue;
+    uses.push([from, everything]);
+    text += source.slice(copiedTo, node.source.start) + specifierOf(file, from);
+    copiedTo = node.source.end;
+  }
+  text += source.slice(copiedTo, statement.end);
+  return { text, names: declaredNames(statement), isExport: statement.type.startsWith('Export'), uses };
+}
+
+/** Turns one name of a list into a statement. It keeps the name's comment, such as `@deprecated`. */
+function singleNameStatement(file, list, index) {
+  const { source, comments } = parse(file);
+  const specifier = list.specifiers[index];
+  const isExport = specifier.type === 'ExportSpecifier';
+  const [{ name }, { name: alias }] = isExport
+    ? [specifier.local, specifier.exported]
+    : [specifier.imported, specifier.local];
+  const from = fileOf(file, list.source.value);
+  const origin = from && (declaredBy(from, name) ?? { file: from, name });
+  const previousEnd = list.specifiers[index - 1]?.end ?? list.start;
+  const comment = comments.findLast(({ start, end }) => start >= previousEnd && end <= specifier.start);
+  const isType = (node) => (node.exportKind ?? node.importKind) === 'type';
+  const original = origin?.name ?? name;
+  const words = [
+    isExport ? 'export' : 'import',
+    isType(list) && 'type',
+    '{',
+    comment?.type === 'Block' && source.slice(comment.start, comment.end),
+    isType(specifier) && 'type',
+    original === alias ? alias : `${original} as ${alias}`,
+    '} from',
+    origin ? specifierOf(file, origin.file) : list.source.raw,
+  ];
+  const uses = origin ? [[origin.file, origin.name]] : [];
+  return { text: `${words.filter(Boolean).join(' ')};`, names: [alias], isExport, uses };
 }
 
 /** Returns the file and original name of the declaration that `file` exports as `name`, if any. */
 function declaredBy(file, name) {
-  const text = readFileSync(file, 'utf8');
-  if ([...text.matchAll(declaration)].some(([, declared]) => declared === name)) return { file, name };
-  for (const [, verb, , names, specifier] of text.matchAll(namedImport)) {
-    const reexport = verb === 'export' && namesIn(names).find(({ alias }) => alias === name);
-    const from = reexport && fileOf(file, specifier);
-    if (from) return declaredBy(from, reexport.name);
+  const exports = parse(file).body.filter(({ type }) => type.startsWith('Export'));
+  if (exports.some((node) => declaredNames(node).includes(name))) return { file, name };
+  const reexports = exports.filter((node) => node.source && fileOf(file, node.source.value));
+  for (const { source, specifiers = [] } of reexports) {
+    const specifier = specifiers.find(({ exported }) => exported.name === name);
+    if (specifier) return declaredBy(fileOf(file, source.value), specifier.local.name);
   }
-  for (const [, specifier] of text.matchAll(exportOfAll)) {
-    const from = fileOf(file, specifier);
-    const found = from && declaredBy(from, name);
-    if (found) return found;
-  }
-  return undefined;
+  return reexports
+    .filter(({ type, exported }) => type === 'ExportAllDeclaration' && !exported)
+    .map(({ source }) => declaredBy(fileOf(file, source.value), name))
+    .find(Boolean);
 }
 
-/**
- * Resolves `specifier` in `file` to a declaration file of this workspace. Returns undefined for
- * third-party libraries and for paths that were already rewritten.
- */
+function declaredNames(statement) {
+  const node = statement.declaration ?? statement;
+  if (node.type === 'VariableDeclaration') return node.declarations.map(({ id }) => id.name);
+  if (node.type === 'ImportDeclaration') return node.specifiers.map(({ local }) => local.name);
+  // `declare global` and `declare module` take effect without being named.
+  return node.id && node.type !== 'TSModuleDeclaration' ? [node.id.name] : [];
+}
+
+/** Yields a syntax node and all nodes below it. */
+function* descendantsOf(node) {
+  if (typeof node?.type !== 'string') return;
+  yield node;
+  for (const child of Object.values(node).flat()) yield* descendantsOf(child);
+}
+
+function parse(file) {
+  if (!parsedFiles.has(file)) {
+    const source = readFileSync(file, 'utf8');
+    const { program, comments, errors } = parseSync(file, source);
+    if (errors.length > 0) throw new Error(`cannot parse ${file}: ${errors[0].message}`);
+    parsedFiles.set(file, { source, body: program.body, comments });
+  }
+  return parsedFiles.get(file);
+}
+
+/** Resolves `specifier` in `file` to a declaration file. Returns undefined for third-party libraries. */
 function fileOf(file, specifier) {
-  if (/^\..*\.ts$/.test(specifier)) return join(dirname(file), specifier.replace(/\.ts$/, '.d.ts'));
+  if (specifier.startsWith('.')) return join(dirname(file), specifier.replace(/\.[jt]s$/, '.d.ts'));
   if (!specifier.startsWith('@quorate/')) return undefined;
   const [, name, ...part] = specifier.split('/');
   const { exports } = JSON.parse(readFileSync(join(packages, name, 'package.json'), 'utf8'));
   return join(packages, name, exports[['.', ...part].join('/')].types);
+}
+
+/** Returns the quoted path by which the copy of `file` imports the copy of `other`. */
+function specifierOf(file, other) {
+  const path = relative(dirname(targetPathOf(file)), targetPathOf(other)).replaceAll(sep, '/');
+  return `'${(path.startsWith('.') ? path : `./${path}`).replace(/\.d\.ts$/, '.js')}'`;
 }
 
 /** `packages/client/dist/client.d.ts` becomes `client/client.d.ts`. */
