@@ -4,10 +4,12 @@
  * own line.
  */
 import { minifySync } from 'rolldown/utils';
+import { rewriteChunks } from './rewrite.mjs';
 
 /** The comment that rolldown puts above each source module. */
-const moduleComment = /^\/\/ (\S+\.[cm]?[jt]s)\n/m;
-const generatedModule = /\/proto\/src\/gen\//;
+const moduleComment = /^\/\/ \S+\.[cm]?[jt]s\n/gm;
+/** A generated module, from its comment to the next one or the end of the chunk. */
+const generatedModule = new RegExp(`^// \\S*/proto/src/gen/[^]*?(?=${moduleComment.source}|(?![^]))`, 'gm');
 /** A top-level declaration of several lines. It ends with brackets in the first column. */
 const longDeclaration = /^(?:const|function) .*[{[]\n[\s\S]*?^[}\])]+;?$/gm;
 /** rolldown indents with tabs and the sources with spaces, so this spares their template literals. */
@@ -20,18 +22,11 @@ export const compactChunks = {
   },
   // rolldown would reformat the result of `renderChunk`.
   generateBundle(_options, bundle) {
-    for (const chunk of Object.values(bundle)) if (chunk.type === 'chunk') chunk.code = compact(chunk.code);
+    rewriteChunks('minify the codecs', bundle, generatedModule, ([code]) => code.replace(longDeclaration, minified));
+    rewriteChunks('remove the module comments', bundle, moduleComment, '');
+    rewriteChunks('remove the indentation', bundle, indentation, '');
   },
 };
-
-function compact(code) {
-  // The parts alternate between code and the path of the module that follows.
-  const parts = code.split(moduleComment).map((part, at, all) => {
-    if (at % 2 === 1) return '';
-    return generatedModule.test(all[at - 1] ?? '') ? part.replace(longDeclaration, minified) : part;
-  });
-  return parts.join('').replace(indentation, '');
-}
 
 function minified(declaration) {
   const { code, errors } = minifySync('codec.js', declaration, { compress: false, mangle: { toplevel: false } });

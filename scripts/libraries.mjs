@@ -6,6 +6,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { basename, join } from 'node:path';
 import { build } from 'rolldown';
+import { rewriteChunks } from './rewrite.mjs';
 
 /** Id of a virtual empty module. */
 const nothing = '\0nothing';
@@ -59,11 +60,9 @@ function resolve(texts, id) {
  * `process.getBuiltinModule`. Only Node.js 21 and early 22 lack it.
  */
 function loadBuiltInsWithoutRequire(_options, bundle) {
-  for (const chunk of Object.values(bundle)) {
-    chunk.code = chunk.code.replace(/(?<![.\w])require\("([^"]+)"\)/g, (call, id) =>
-      isBuiltin(id) ? `(process.getBuiltinModule?.("${id}")??${call})` : call,
-    );
-  }
+  rewriteChunks('load built-ins without require', bundle, /(?<![.\w])require\("([^"]+)"\)/g, ([call, id]) =>
+    isBuiltin(id) ? `(process.getBuiltinModule?.("${id}")??${call})` : call,
+  );
 }
 
 /** Returns the license texts of the packages that contain these modules. */

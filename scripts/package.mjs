@@ -14,6 +14,7 @@ import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
 import { bundlePrograms, isThirdParty } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
+import { rewrite, rewriteChunks } from './rewrite.mjs';
 import { referToTracedFiles, writeTracedFiles } from './traced-files.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -44,11 +45,11 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
-/** Plugins shared by all bundles. */
+/** Plugins shared by all bundles. They edit the finished chunks, in this order. */
 const plugins = [
-  { name: 'old-node', renderChunk: checkNodeFirst },
-  { name: 'libraries-inside', renderChunk: findInside },
-  { name: 'shared-dashboard', resolveId: resolveDashboard, renderChunk: requireDashboard },
+  { name: 'old-node', generateBundle: checkNodeFirst },
+  { name: 'libraries-inside', generateBundle: findInside },
+  { name: 'shared-dashboard', resolveId: resolveDashboard, generateBundle: requireDashboard },
   compactChunks,
   referToTracedFiles,
 ];
@@ -119,7 +120,8 @@ function writeLauncher(name, load) {
   const text = readFileSync(join(packages, name, 'bin', `${name}.js`), 'utf8');
   const target = join(output, 'bin', `${name}.cjs`);
   mkdirSync(dirname(target), { recursive: true });
-  writeFileSync(target, text.replace("require('../dist/program.cjs')", load).replaceAll('../dist/', '../'));
+  const loading = rewrite(`make ${name} load its bundle`, text, "require('../dist/program.cjs')", load);
+  writeFileSync(target, rewrite(`move the compile cache of ${name}`, loading, '../dist/', '../'));
   chmodSync(target, 0o755);
 }
 
@@ -129,17 +131,18 @@ function resolveDashboard(id) {
 }
 
 /** Jest runs CommonJS without support for `import()`. */
-function requireDashboard(code, _chunk, { format }) {
-  if (format !== 'cjs') return undefined;
-  return code.replace('import("./dashboard.cjs")', 'Promise.resolve(require("./dashboard.cjs"))');
+function requireDashboard({ format }, bundle) {
+  if (format !== 'cjs') return;
+  const required = 'Promise.resolve(require("./dashboard.cjs"))';
+  rewriteChunks('load the dashboard with require', bundle, 'import("./dashboard.cjs")', required);
 }
 
-/** Rewrites a chunk's imports of bundled third-party libraries to their paths in the package. */
-function findInside(code, { fileName }) {
-  const folder = `${fileName.includes('/') ? '../' : './'}libraries`;
+/** Rewrites the imports of bundled third-party libraries to their paths in the package. */
+function findInside(_options, bundle) {
   // The pattern also matches `createRequire(…)("id")`.
-  return code.replace(/(?<=\b(?:from |import\(|require\()"|\)\(")[^"]+/g, (id) =>
-    librariesInside.includes(id) ? `${folder}/${fileOf(id)}` : id,
+  const specifier = /(?<=\b(?:from |import\(|require\()"|\)\(")[^"]+/g;
+  rewriteChunks('import the bundled libraries', bundle, specifier, ([id], { fileName }) =>
+    librariesInside.includes(id) ? `${fileName.includes('/') ? '../' : './'}libraries/${fileOf(id)}` : id,
   );
 }
 
@@ -148,12 +151,17 @@ function findInside(code, { fileName }) {
  * import that an old version lacks would fail before the check. Named imports of built-ins are
  * therefore rewritten as destructuring.
  */
-function checkNodeFirst(code, { name, isEntry }) {
-  const linkable = code.replace(/^import \{ (.*) \} from "(node:.*)";$/gm, (_, names, module) => {
+function checkNodeFirst({ format }, bundle) {
+  for (const name in libraries) {
+    const entry = bundle[`${name}.${format === 'es' ? 'js' : 'cjs'}`];
+    entry.code = `${nodeCheck}\n${entry.code}`;
+  }
+  if (format !== 'es') return;
+  const namedImport = /^import \{ (.*) \} from "(node:.*)";$/gm;
+  rewriteChunks('destructure the imports of built-ins', bundle, namedImport, ([, names, module]) => {
     const all = module.replace(/\W/g, '_');
     return `import ${all} from "${module}";\nconst { ${names.replaceAll(' as ', ': ')} } = ${all};`;
   });
-  return isEntry && name in libraries ? `${nodeCheck}\n${linkable}` : linkable;
 }
 
 function sourceOf(name, file) {

@@ -21,9 +21,9 @@ const libraryNames = { linux: ['node.napi.glibc.node', 'node.napi.musl.node'], o
 /** A rolldown plugin. It runs after tree shaking, which would remove the reference. */
 export const referToTracedFiles = {
   name: 'traced-files',
-  generateBundle(_options, bundle) {
-    for (const [file, reference] of Object.entries(references))
-      if (file in bundle) bundle[file].code += `\n${reference}\n`;
+  generateBundle({ format }, bundle) {
+    const file = format === 'es' ? 'quorate.js' : 'quorate.cjs';
+    bundle[file].code += `\n${references[file]}\n`;
   },
 };
 
