@@ -148,7 +148,7 @@ export class Quorate extends Services {
       await withSignal(limits, async (stop) => {
         await unlessAborted(replica.leave!(waitForSpare ? 'leave' : 'leaveIfSpare'), stop);
         if (waitForSpare) return;
-        // The missing voter may never return, so this wait is always limited, and its end is no error.
+        // The missing voter may never return, so this wait always has a timeout, which is not an error.
         const limit = {
           ...limits,
           signals: [stop],

@@ -59,7 +59,8 @@ export class KeyvStore extends EventEmitter {
     const success = [scope.values + key, scope.cleared, prefix + key].map((one) => op.get(one));
     const { responses } = await this.#db.kv.txn({ success }, valuesOnly());
     const [own, cleared, legacy] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
-    // Another namespace stores its keys as `NAMESPACE:KEY`, so a newer write need not be of 0.9.0.
+    // Another namespace stores its keys as `NAMESPACE:KEY`, so a newer key with a colon may be one of those
+    // instead of a write by version 0.9.0.
     if (String(key).includes(':')) return (own ?? (cleared === undefined ? legacy : undefined))?.value.toString();
     if (legacy === undefined || legacy.modRevision < Math.max(own?.modRevision ?? 0, cleared?.modRevision ?? 0))
       return own?.value.toString();

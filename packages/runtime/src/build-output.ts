@@ -12,7 +12,7 @@ interface BuildOutput {
 
 const outputs: readonly BuildOutput[] = [
   { framework: 'Next.js', name: '.next' },
-  // `distDir` renames it.
+  // The option `distDir` can rename `.next`, so a file in it identifies the directory.
   { framework: 'Next.js', marker: 'required-server-files.json' },
   { framework: 'Nuxt', name: '.nuxt' },
   { framework: 'Nuxt', name: '.output', marker: 'nitro.json' },

@@ -34,7 +34,7 @@ export class ClaimUpdates<Data> {
 
   updateData(data: Data): Promise<boolean> {
     const text = JSON.stringify({ ...this.claim.stored, data });
-    // The guard of such a claim is the revision of the record, which handlers may hold.
+    // An untracked claim is guarded by the record's revision, which handlers may hold and an update would change.
     if (!this.#isTracked) throw new KvError('noSpace', { cause: new Error('the job was claimed in a full store') });
     return this.#enqueue(async () => {
       const modRevision = await this.#put(this.#context.keys.job(this.claim.id), text);

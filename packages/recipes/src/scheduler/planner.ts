@@ -75,7 +75,7 @@ export class Planner {
     this.#activeSinceMs = Math.min(this.#activeSinceMs, nowMs);
     for (const ms of [last?.dueMs, last?.replacedMs])
       if (ms !== undefined && isPlausible(ms, nowMs)) this.#seenMs = Math.max(this.#seenMs, ms);
-    // Times of an expression cannot have been missed before any process had it.
+    // A new or changed cron expression has no missed runs from before this process started.
     const hasHistory = last !== undefined && isPlausible(last.dueMs, nowMs) && this.#hasOwnExpression(last);
     return hasHistory ? this.#seenMs : Math.max(this.#seenMs, this.#startedMs);
   }

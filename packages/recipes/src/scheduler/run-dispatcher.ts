@@ -140,7 +140,7 @@ export class RunDispatcher {
   async #create(signal: AbortSignal): Promise<void> {
     const { db } = this.#context;
     const isRegistered = await this.#participant.registration.write(signal);
-    // This time is later than any removal, so no run from before one is repeated.
+    // The clock is read after registering, so runs from before a removal of the schedule are not repeated.
     const plan = this.#planner.plan(undefined, db.clock.wallMs());
     const success = [op.put(this.#key, JSON.stringify(plan.record))];
     const conditions = [compare.version(this.#key, '=', 0), isRegistered];

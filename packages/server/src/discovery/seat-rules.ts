@@ -101,7 +101,8 @@ export function targetOf({ voters, members }: SeatView): number {
 export function hasFailed({ graceMs, candidates }: SeatView, member: SeatHolder): boolean {
   const { isLearner, absentMs } = member;
   if (absentMs === undefined) return false;
-  // A redeployment starts a new process. One that has outlived its member has set bad data aside.
+  // A redeployment starts a new process. So if the process at this address has been running for
+  // longer than its member has been absent, it must have set bad data aside.
   const hasHealed = candidates.some((one) => sharesAddress(member, one) && one.uptimeMs > absentMs + downMs);
   return isLearner || absentMs >= graceMs || hasHealed;
 }

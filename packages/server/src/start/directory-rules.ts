@@ -121,11 +121,11 @@ export function decideToContinue(
   running: Neighbors['running'],
   names: SettingNames,
 ): RunningDecision {
-  // That cluster would have stopped its startup, had it been reachable then.
+  // This member would have refused to start if the other cluster had been reachable at the time.
   const rival = running.find((member) => isForeign(own, member) && canServe(member));
   if (rival !== undefined && isUnexpectedlyAlone(own, settings))
     return reject(secondClusterText(describeMember(rival), names));
-  // Those may have applied entries of this member's log before it did.
+  // Skip peers that are ahead only by entries that this member has in its log but has not applied.
   const comparable = running.filter(
     ({ appliedIndex }) => appliedIndex <= own.appliedIndex || appliedIndex > own.lastIndex,
   );
