@@ -21,7 +21,7 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import '../packages/proto/scripts/generate.mjs';
 import { bundleDashboard, dashboardModule } from './dashboard.mjs';
-import { bundlePrograms, inOneFile, isThirdParty, programInputs } from './programs.mjs';
+import { bundlePrograms, inOneFile, isThirdParty, isWorkspace, programInputs } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -101,7 +101,7 @@ async function bundle(directory) {
   await build({
     input: Object.fromEntries(entries.map((file) => [file.slice(0, -'.ts'.length), join(source, file)])),
     platform: 'node',
-    external: (id) => isThirdParty(id) || id.startsWith('@quorate/'),
+    external: (id) => isThirdParty(id) || isWorkspace(id),
     output: { dir: output, sourcemap: true, comments: false, chunkFileNames: '[name].js' },
     logLevel: 'warn',
   });

@@ -10,6 +10,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseSync } from 'rolldown/utils';
+import { isWorkspace } from './programs.mjs';
 
 const packages = fileURLToPath(new URL('../packages/', import.meta.url));
 /** Stands for all exports of a file. */
@@ -166,8 +167,8 @@ function parse(file) {
 /** Resolves `specifier` in `file` to a declaration file. Returns undefined for third-party libraries. */
 function fileOf(file, specifier) {
   if (specifier.startsWith('.')) return join(dirname(file), specifier.replace(/\.[jt]s$/, '.d.ts'));
-  if (!specifier.startsWith('@quorate/')) return undefined;
-  const [, name, ...part] = specifier.split('/');
+  if (!isWorkspace(specifier)) return undefined;
+  const [name, ...part] = specifier.replace('@quorate/', '').split('/');
   const { exports } = JSON.parse(readFileSync(join(packages, name, 'package.json'), 'utf8'));
   return join(packages, name, exports[['.', ...part].join('/')].types);
 }

@@ -9,9 +9,14 @@ import { build } from 'rolldown';
 /** Files other than its sources whose changes require rebundling an executable. */
 export const programInputs = [fileURLToPath(import.meta.url)];
 
+/** Returns whether an import refers to a workspace package. Only `quorate` itself has no scope. */
+export function isWorkspace(id) {
+  return /^(?:@quorate\/|quorate(?:\/|$))/.test(id);
+}
+
 /** Returns whether an import refers to neither a file nor a workspace package. */
 export function isThirdParty(id) {
-  return !/^[.\0]/.test(id) && !isAbsolute(id) && !id.startsWith('@quorate/');
+  return !/^[.\0]/.test(id) && !isAbsolute(id) && !isWorkspace(id);
 }
 
 /**
