@@ -12,7 +12,8 @@ import { enableUsers } from '../support/security/users.ts';
 import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 
-const durationMs = scaled(10_000);
+/** A shorter run could check too few permissions. */
+const durationMs = Math.max(10_000, scaled(10_000));
 const users = ['a', 'b', 'c', 'd'];
 /** Each role may read the key with its own name. */
 const roles = ['p', 'q', 'r'];
