@@ -31,7 +31,7 @@ export const lockScenarios: readonly Scenario[] = [
   {
     operation: '`Mutex`',
     grows: 'waiters',
-    size: 1_000,
+    size: 300,
     async run(trial) {
       const sessions = await openSessions(trial);
       await queueUp(trial, async (i) => {
