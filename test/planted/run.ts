@@ -16,7 +16,7 @@ import { summarize } from '../support/tally.ts';
 import { otherNodes } from '../support/vitest/process-pool.ts';
 import { isClientSide, loadSets, type PlantedBug } from './planted-bug.ts';
 import { search } from './search.ts';
-import { bundleSimulator } from './simulator-process.ts';
+import { bundleSimulator, memoized } from './simulator-process.ts';
 
 const foundShareMin = 0.9;
 
@@ -42,10 +42,10 @@ process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'), 'junction');
 
-// Like `npm run test:sim`, prefer a newer Node.js, on which the simulator is faster.
+// Like the tests of the simulator, prefer a newer Node.js, on which the simulator is faster.
 const [newer] = otherNodes();
 const build = { root, directory, node: newer?.program ?? process.execPath };
-const withoutBug = (await bundleSimulator(build))!;
+const withoutBug = memoized((await bundleSimulator(build))!);
 const found = new Set<PlantedBug>();
 const unexplainedSeeds = new Set<number>();
 console.log(`searching for ${chosen.length} bugs, from seed ${firstSeed}`);

@@ -62,6 +62,16 @@ export async function bundleSimulator(
   return (seeds) => runProgram(node, join(directory, 'simulate.mjs'), seeds);
 }
 
+/** Runs each request only once. All searches start at the same seed, so many end at the same one. */
+export function memoized(simulator: Simulator): Simulator {
+  const outcomes = new Map<string, Promise<Outcome>>();
+  return (seeds) => {
+    const key = JSON.stringify(seeds);
+    if (!outcomes.has(key)) outcomes.set(key, simulator(seeds));
+    return outcomes.get(key)!;
+  };
+}
+
 /** Runs a program that reports its {@link Progress}. Rejects if it exits before its first seed. */
 export async function runProgram(node: string, program: string, limits: Seeds): Promise<Outcome> {
   const flags = limits.localReads === true ? ['--local-reads'] : [];

@@ -1,7 +1,7 @@
 /**
  * Measures which functions and blocks of the product run in simulator seeds.
  *
- *   npm run sim:coverage -- [--seeds 300] [--first N] [--uncovered PATH]
+ *   npm run sim:coverage -- [--seeds 300] [--cpu-seconds S] [--first N] [--uncovered PATH]
  */
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
@@ -13,6 +13,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { build } from 'rolldown';
 import { positiveInteger } from '../mutants/runner.ts';
+import { cpuSeconds } from '../support/cpu-time.ts';
 import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { executedOffsets, type Unit, unitsOf } from './code-coverage.ts';
 
@@ -27,11 +28,13 @@ const packageNames = ['client', 'recipes', 'server', 'quorate', 'standby'];
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '300' },
+    'cpu-seconds': { type: 'string', default: '86400' },
     first: { type: 'string', default: String(randomInt(1, 2 ** 40)) },
     uncovered: { type: 'string' },
   },
 });
-const count = positiveInteger('seeds', values.seeds);
+const countMax = positiveInteger('seeds', values.seeds);
+const cpuSecondsMax = positiveInteger('cpu-seconds', values['cpu-seconds']);
 const first = positiveInteger('first', values.first);
 const directory = realpathSync(mkdtempSync(join(tmpdir(), 'quorate-coverage-')));
 process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
@@ -48,6 +51,7 @@ await build({
   output: { file: bundle, sourcemap: 'hidden', comments: false, codeSplitting: false, minify: false },
   logLevel: 'silent',
 });
+let count = 0;
 const measured = await measure();
 if (values.uncovered !== undefined) printUncovered(resolve(values.uncovered));
 console.log(`${count} seeds from ${first}\n\n| package | functions | blocks |\n|---|---|---|`);
@@ -83,8 +87,8 @@ async function runSeeds({ runSeed }: typeof import('@quorate/sim')): Promise<voi
   tuneSimulatorHeap();
   // Crashed members leave rejected promises behind. `npm run sim` is the one that checks them.
   process.on('unhandledRejection', () => {});
-  for (let seed = first; seed < first + count; seed++) {
-    await runSeed({ seed }).catch((error: Error) => {
+  for (; count < countMax && cpuSeconds() < cpuSecondsMax; count++) {
+    await runSeed({ seed: first + count }).catch((error: Error) => {
       console.log(error.message.split('\n')[0]);
       process.exitCode = 1;
     });

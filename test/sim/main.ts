@@ -2,7 +2,16 @@
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { SimulatedCrash } from '@quorate/base';
-import { runSeed, SeedFailure, type SimCluster, SometimesTotals, shrinkSeed, workloadTypes } from '@quorate/sim';
+import {
+  kindsFor,
+  runSeed,
+  SeedFailure,
+  type SimCluster,
+  SometimesTotals,
+  seedKinds,
+  shrinkSeed,
+  workloadTypes,
+} from '@quorate/sim';
 import { cpuSeconds } from '../support/cpu-time.ts';
 import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { tally } from '../support/tally.ts';
@@ -15,6 +24,7 @@ const usage = `Usage: npm run sim -- [options]
   --cpu-seconds S   run seeds until the process has used this much CPU time
   --first N         start at seed N (default: a random one)
   --seed N          run only seed N
+  --kind NAME       run only seeds of this kind: ${seedKinds.join(', ')}
   --workload NAME   always include this workload: ${workloadTypes.map(({ name }) => name).join(', ')}
   --local-reads     turn local reads on in every seed, with their workload where it fits
   --tiny-budget     shrink the members' byte budgets in every seed that allows it, so that calls wait
@@ -40,6 +50,8 @@ if (only !== undefined && single === undefined) reject('--only requires --seed')
 if (flags.workload !== undefined && !workloadTypes.some(({ name }) => name === flags.workload)) {
   reject(`unknown workload ${flags.workload}`);
 }
+const kind = kindsFor(flags.workload).find((name) => name === flags.kind);
+if (kind !== flags.kind) reject(`--kind must be one of ${kindsFor(flags.workload).join(', ')}`);
 
 let current: SimCluster | undefined;
 // An unhandled rejection would end a real member, so it fails the seed.
@@ -51,8 +63,11 @@ const totals = new Map([
   ['clusters', 0],
   ['failures', 0],
 ]);
+const costs = new Map(seedKinds.map((name) => [name, { count: 0, seconds: 0 }]));
 const sometimes = new SometimesTotals();
 tuneSimulatorHeap();
+// Faults cause thousands of errors, and only the replay of one seed prints a stack.
+if (single === undefined) Error.stackTraceLimit = 0;
 const announce = startHangWatchdog(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
@@ -60,7 +75,12 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
   announce(seed);
   try {
     const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget } = flags;
-    const report = await runSeed({ seed, workload, localReads, tinyBudget, only, onCluster: (one) => (current = one) });
+    const options = { seed, kind, workload, localReads, tinyBudget, only };
+    const startSeconds = cpuSeconds();
+    const report = await runSeed({ ...options, onCluster: (one) => (current = one) });
+    const cost = costs.get(report.kind)!;
+    cost.count++;
+    cost.seconds += cpuSeconds() - startSeconds;
     for (const [name, value] of report.tallies) add(name, value);
     sometimes.add(report.sometimes);
   } catch (error) {
@@ -76,6 +96,8 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
     break;
   }
 }
+for (const [name, cost] of costs)
+  if (cost.count > 0) console.log(`${name}: ${cost.count} passed in ${cost.seconds.toFixed(1)} s of CPU`);
 if (flags.sometimes === true) console.log(sometimes.describe());
 for (const violation of sometimes.violations()) {
   console.log(violation);
@@ -92,6 +114,7 @@ function parseFlags() {
   } as const;
   const options = {
     ...numbers,
+    kind: { type: 'string' },
     workload: { type: 'string' },
     only: { type: 'string' },
     'local-reads': { type: 'boolean' },

@@ -35,8 +35,8 @@ Each verdict names the version and the date of the test's last published run. Th
 const caveats = `## What these tests do not show
 
 Randomized tests can find bugs, but cannot prove their absence. They can miss serious bugs,
-including store corruption. Long simulator runs [still find new failures](internals/testing.md#simulation). The simulator
-misses some of the planted bugs that it was tuned on, and [many of those that it was not](internals/testing.md#planted-bugs).
+including store corruption. Long simulator runs [still find new failures](internals/simulator-search.md#running-seeds). The simulator
+misses some of the planted bugs that it was tuned on, and [many of those that it was not](internals/simulator-search.md#planted-bugs).
 All members run on one host, so the tests do not cover real network hardware.`;
 
 export function pageText(rows: Rows): string {

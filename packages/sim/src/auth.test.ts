@@ -369,13 +369,13 @@ test('a watch gets no events from a snapshot in which its caller lost read permi
   const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
   const watching = begin('Watch/Watch', watch, await logIn('reader'), lagging);
   await cluster.runUntil('the watch to be created', () => watching.responses.length === 1, 10_000);
-  cluster.network.cut(cluster.members[leader]!.id!, cluster.members[lagging]!.id!);
+  cluster.network.disturbLink(cluster.members[leader]!.url, cluster.members[lagging]!.url, { isCut: true });
   await send('Auth/UserRevokeRole', { name: 'reader', role: 'reader' }, own, leader);
   for (let i = 0; i < 20; i++) await send('KV/Put', { key: key('/a/1'), value: key('secret') }, own, leader);
   await cluster.run(1_000);
   const installedBefore = cluster.hits.get('snapshotAfterSwap') ?? 0;
 
-  cluster.network.heal();
+  cluster.network.clearLinks();
   await cluster.runUntil('the member to catch up', () => cluster.converged(), 30_000);
   await cluster.run(100);
 

@@ -49,15 +49,12 @@ test.each([1, 2, 3])(
     initialMember.start();
     await holdBack(cluster, [machine(first), undecided], () => initialMember.running !== undefined);
     // The undecided member now sees only the initial member of the former cluster.
-    for (const { url } of [first, undecided]) {
-      cluster.network.disturbLink(initialMember.url, url, { isCut: true });
-      cluster.network.disturbLink(url, initialMember.url, { isCut: true });
-    }
+    cluster.network.partition([initialMember], [first, undecided]);
     undecided.start();
     first.start();
     await cluster.run(limitMs);
     expect(first.running?.leadership.leader).toBe(0n);
-    cluster.network.heal();
+    cluster.network.clearLinks();
     const isCaughtUp = (): boolean => {
       const leader = cluster.leader()?.running;
       return leader !== undefined && undecided.running?.appliedIndex === leader.appliedIndex;

@@ -19,6 +19,7 @@ export { Scheduler } from './scheduler.ts';
 export type { RunContext, SimulateOptions } from './simulate/options.ts';
 export { SimulationError, simulate } from './simulate/simulate.ts';
 export { runSeed, SeedFailure, type SeedOptions, type SeedReport, shrinkSeed } from './swarm/run-seed.ts';
+export { kindsFor, type SeedKind, seedKinds } from './swarm/seed-kinds.ts';
 export { drawSettings } from './swarm/settings.ts';
 export { operations as deployerOperations } from './workloads/deployer/operations.ts';
 export { Client } from './workloads/kv.ts';

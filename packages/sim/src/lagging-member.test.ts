@@ -23,7 +23,7 @@ async function withLaggingMember(script: (scene: Scene) => Promise<void>): Promi
     await cluster.waitFor(() => (cluster.members.every(({ isPublished }) => isPublished) ? undefined : 'startup'));
     const leader = await cluster.converge();
     const [other, lagging] = cluster.members.filter((member) => member !== leader) as [SimMember, SimMember];
-    for (const { id } of [leader, other]) cluster.network.cut(id!, lagging.id!);
+    for (const { url } of [leader, other]) cluster.network.disturbLink(url, lagging.url, { isCut: true });
     await script({ cluster, leader, other, lagging });
   });
 }
@@ -50,7 +50,7 @@ test('recovers from a power failure right after a snapshot replaced its store', 
     await outrun(scene);
     lagging.arm('snapshotAfterSwap', 1, 'power');
 
-    cluster.network.heal();
+    cluster.network.clearLinks();
     await cluster.waitFor(() => (lagging.alive ? 'the power failure' : undefined));
     lagging.start();
 
@@ -65,7 +65,7 @@ test('does not propose a write again that a snapshot from the next leader contai
     await outrun(scene);
     await cluster.requests.send(leader, services.maintenance.methods.moveLeader, { targetID: other.id! });
 
-    cluster.network.heal();
+    cluster.network.clearLinks();
     await cluster.converge();
     await cluster.requests.send(other, put, { key: Buffer.from('filler') });
     await written;
@@ -83,17 +83,17 @@ test('stores the new configuration when it applies a membership change that a pe
     // The member applies nothing until Raft has accepted a snapshot.
     let snapshotIndexMin = Number.POSITIVE_INFINITY;
     vi.spyOn(commits, 'isBehind', 'get').mockImplementation(() => member.raftStatus.committed < snapshotIndexMin);
-    cluster.network.heal();
+    cluster.network.clearLinks();
     // A membership change needs members that have been connected for five seconds.
     await cluster.scheduler.sleep(6_000);
     const request = { peerURLs: ['http://n1:2380'], isLearner: true };
     const { response } = await cluster.requests.send(leader, services.cluster.methods.memberAdd, request);
     await cluster.scheduler.sleep(500);
-    for (const { id } of [leader, other]) cluster.network.cut(id!, lagging.id!);
+    for (const { url } of [leader, other]) cluster.network.disturbLink(url, lagging.url, { isCut: true });
     await outrun(scene);
     snapshotIndexMin = member.raftStatus.committed + 1;
 
-    cluster.network.heal();
+    cluster.network.clearLinks();
     await cluster.waitFor(() => (cluster.hits.has('snapshotAfterSwap') ? undefined : 'a snapshot'));
 
     expect(applyLoop.confState.learners).toEqual([response!.member!.id]);

@@ -24,13 +24,7 @@ function put(member: SimMember, key: string, done: () => void): void {
 }
 
 function isolate({ members, network }: SimCluster, lone: SimMember): void {
-  const id = lone.running!.identity.memberId;
-  for (const { running } of members) {
-    const other = running!.identity.memberId;
-    if (other === id) continue;
-    network.cut(id, other);
-    network.cut(other, id);
-  }
+  network.partition([lone], members);
 }
 
 /** Runs until another member leads. */
@@ -134,7 +128,7 @@ test('a follower that was partitioned for 100 election timeouts changes neither 
   const lone = cluster.members.find((member) => member !== leader)!;
   isolate(cluster, lone);
   await cluster.run(100 * electionMs);
-  cluster.network.heal();
+  cluster.network.clearLinks();
   await cluster.run(5 * electionMs);
   expect(cluster.leader()).toBe(leader);
   expect(cluster.members.map(termOf)).toEqual([term, term, term]);
@@ -145,10 +139,8 @@ test('changes the leader at most once when the link between the leader and one f
   const cluster = await startedCluster(15);
   const leader = cluster.leader()!;
   const other = cluster.members.find((member) => member !== leader)!;
-  const [a, b] = [leader, other].map(({ running }) => running!.identity.memberId);
   const before = Math.max(...cluster.members.map(termOf));
-  cluster.network.cut(a!, b!);
-  cluster.network.cut(b!, a!);
+  cluster.network.partition([leader], [other]);
   await cluster.run(20 * electionMs);
   expect(Math.max(...cluster.members.map(termOf))).toBeLessThanOrEqual(before + 1);
   let written = 0;
@@ -224,8 +216,7 @@ test('replaces a leader whose disk hangs while it reaches only one of two health
   const cluster = await startedCluster(17);
   const hung = cluster.leader()!;
   const [near, far] = cluster.members.filter((member) => member !== hung) as [SimMember, SimMember];
-  cluster.network.cut(hung.id!, far.id!);
-  cluster.network.cut(far.id!, hung.id!);
+  cluster.network.partition([hung], [far]);
   hung.hangDisk(1_000 * electionMs);
   put(near, 'first', () => {});
   await successionOf(hung, cluster, 13 * electionMs);

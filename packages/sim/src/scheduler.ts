@@ -52,11 +52,6 @@ export class Scheduler {
     return this.#eventCount;
   }
 
-  /** Number of pending events, including canceled ones. */
-  get pendingCount(): number {
-    return this.#heap.size;
-  }
-
   after(delayMs: number, run: () => void): Timer {
     const event = { timeMs: this.#nowMs + Math.max(0, delayMs), sequence: this.#sequence++, run, cancelled: false };
     this.#heap.push(event);

@@ -40,9 +40,9 @@ test('names a member that ignores heartbeats, until it responds', async () => {
   deliver({ type: MSG_HEARTBEAT });
   await run(100);
   deliver({ type: MSG_HEARTBEAT });
-  expect(monitor.unanswered).toBe('m1 to respond to a heartbeat');
+  expect(monitor.missingResponse).toBe('m1 to respond to a heartbeat');
   send({ type: MSG_HEARTBEAT_RESP });
-  expect(monitor.unanswered).toBeUndefined();
+  expect(monitor.missingResponse).toBeUndefined();
 });
 
 test('reports a rejected pre-vote only if the candidate has a current log', async () => {

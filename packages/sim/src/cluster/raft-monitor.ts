@@ -48,7 +48,7 @@ export class RaftMonitor {
    * Names a member that ignores heartbeats, even those of a deposed leader. It may coalesce those
    * that arrive together, and drop one duplicate response.
    */
-  get unanswered(): string | undefined {
+  get missingResponse(): string | undefined {
     const host = this.#cluster.members.find(
       ({ running }) => running && [...this.#observationOf(running).owed.values()].some(({ size }) => size > 1),
     );

@@ -41,7 +41,7 @@ export class Requests {
   readonly #connections = new WeakMap<Member, CallGroup[]>();
 
   /** Describes the oldest request that is still open, if any. */
-  get unanswered(): string | undefined {
+  get missingResponse(): string | undefined {
     for (const { host, path } of this.#open) return `a response from ${host.name} to ${path}`;
     return undefined;
   }

@@ -30,6 +30,10 @@ export interface LinkFaults {
   readonly delayMs: number;
 }
 
+interface Host {
+  readonly url: string;
+}
+
 /** Receives each Raft message as it is sent, with the URLs of both hosts. */
 export type SendListener = (message: Message, from: string, to: string | undefined) => void;
 
@@ -80,7 +84,6 @@ export class SimNetwork {
   readonly trace: Trace;
   readonly #endpoints = new Map<MemberId, Endpoint>();
   readonly #newcomers = new Map<string, Newcomer>();
-  readonly #cut = new Set<string>();
   /** Faults by the URLs of the sending and the receiving host. */
   readonly #links = new Map<string, Map<string, LinkFaults>>();
   readonly #sendListeners: SendListener[] = [];
@@ -113,9 +116,9 @@ export class SimNetwork {
     return checkers[branch];
   }
 
-  /** Cuts the link from one member to another, in that direction only. */
-  cut(from: MemberId, to: MemberId): void {
-    this.#cut.add(linkName(from, to));
+  /** Cuts all links between two groups of hosts, in both directions. */
+  partition(side: readonly Host[], others: readonly Host[]): void {
+    for (const [from, to] of linksBetween(side, others)) this.disturbLink(from.url, to.url, { isCut: true });
   }
 
   /** Disturbs one direction between two hosts, regardless of which members run on them. */
@@ -132,11 +135,6 @@ export class SimNetwork {
   /** Whether messages from one host arrive at another. */
   connects(from: string, to: string): boolean {
     return this.#links.get(from)?.get(to)?.isCut !== true;
-  }
-
-  heal(): void {
-    this.#cut.clear();
-    this.clearLinks();
   }
 
   onSent(listener: SendListener): void {
@@ -191,7 +189,6 @@ export class SimNetwork {
   }
 
   #isCut(from: MemberId, to: MemberId): boolean {
-    if (this.#cut.size > 0 && this.#cut.has(linkName(from, to))) return true;
     const sender = this.#endpoints.get(from);
     const receiver = this.#endpoints.get(to);
     if (sender === undefined || receiver === undefined) return false;
@@ -240,7 +237,7 @@ export class SimNetwork {
   /** Returns a snapshot's receiver, and whether the stream must break. Throws if unreachable. */
   openSnapshotStream(from: MemberId, message: Message): { readonly target: Endpoint; readonly breaks: boolean } {
     const target = this.reached(from, message.to);
-    if (target === undefined || this.#isRefused(this.#endpoints.get(from), target)) {
+    if (target === undefined || this.#isRejected(this.#endpoints.get(from), target)) {
       throw new Error('peer is not reachable');
     }
     this.trace.add(`${this.nameOf(from)} sends a snapshot to ${this.nameOf(message.to)}`);
@@ -274,7 +271,7 @@ export class SimNetwork {
         return;
       }
       target.process.guard(() => {
-        if (this.#endpoints.get(to) !== target || this.#isRefused(sender, target)) lost();
+        if (this.#endpoints.get(to) !== target || this.#isRejected(sender, target)) lost();
         else {
           const message = Message.decode(bytes);
           if (sender !== undefined)
@@ -316,17 +313,17 @@ export class SimNetwork {
       if (newcomer !== undefined && 'calledByCluster' in newcomer) newcomer.calledByCluster(own!.home);
     }
     const target = this.#endpoints.get(to);
-    if (target !== undefined && this.reaches(from, to)) this.#isRefused(own, target);
+    if (target !== undefined && this.reaches(from, to)) this.#isRejected(own, target);
   }
 
   /** Whether either peer rejects the other when a stream opens. The rejected one is notified. */
-  #isRefused(sender: Endpoint | undefined, target: Endpoint): boolean {
+  #isRejected(sender: Endpoint | undefined, target: Endpoint): boolean {
     if (sender === undefined) return false;
     if (inDifferentClusters(sender, target)) return true;
-    return this.#refuses(target, sender) || this.#refuses(sender, target);
+    return this.#rejects(target, sender) || this.#rejects(sender, target);
   }
 
-  #refuses(one: Endpoint, other: Endpoint): boolean {
+  #rejects(one: Endpoint, other: Endpoint): boolean {
     const rejection = one.handler.rejectionOf({ ...speakerOf(other.identity), epoch: other.handler.epoch?.() });
     if (rejection === undefined) return false;
     const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, rejection));
@@ -353,6 +350,12 @@ export class SimNetwork {
   }
 }
 
+/** Lists both directions of each link between two groups. Hosts in both belong to `side`. */
+export function linksBetween<T>(side: readonly T[], others: readonly T[]): (readonly [from: T, to: T])[] {
+  const outside = others.filter((other) => !side.includes(other));
+  return side.flatMap((a) => outside.flatMap((b) => [[a, b] as const, [b, a] as const]));
+}
+
 /** All simulated members run the current version. */
 export function speakerOf({ memberId, incarnation }: PeerIdentity): PeerSender {
   return { from: memberId, incarnation, program: release.version };
@@ -365,8 +368,4 @@ export function originOf(url: string): string {
 
 function inDifferentClusters(one: Endpoint | undefined, other: Endpoint | undefined): boolean {
   return one !== undefined && other !== undefined && one.identity.clusterId !== other.identity.clusterId;
-}
-
-function linkName(from: MemberId, to: MemberId): string {
-  return `${from}>${to}`;
 }

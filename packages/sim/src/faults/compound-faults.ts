@@ -3,7 +3,9 @@ import { crashPointNames } from '@quorate/base';
 import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { probe } from '../cluster/requests.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 /** Faults that end a leader's term, for workloads whose state the leader manages. */
@@ -39,9 +41,7 @@ function failOver(context: FaultContext): string | undefined {
   const lagMs = logUniform(random, 10, cluster.config.electionMs / 2);
   const forMs = logUniform(random, 2, 5) * cluster.config.electionMs;
   cut(context, leader, [lagging], lagMs + forMs);
-  cluster.scheduler.after(lagMs, () => {
-    if (injector.isInjecting) cut(context, leader, followers, forMs);
-  });
+  injector.after(lagMs, () => cut(context, leader, followers, forMs));
   return `${leader.name} is cut off from ${lagging.name}, and ${lagMs} ms later from all members for ${forMs} ms`;
 }
 
@@ -58,16 +58,20 @@ function isolateLeader(context: FaultContext): string | undefined {
 /** Cuts off a follower briefly, while more entries are written than the log retains. */
 function leaveBehind(context: FaultContext): string | undefined {
   const { cluster, random } = context;
-  const { snapshotCount, snapshotCatchUpEntries, electionMs } = cluster.config;
   const leader = cluster.leader();
   const followers = cluster.members.filter((member) => member !== leader);
   if (leader === undefined || followers.length < 2) return undefined;
   const lagging = pick(random, followers);
-  const forMs = logUniform(random, 100, electionMs);
+  const forMs = logUniform(random, 100, cluster.config.electionMs);
   cut(context, leader, [lagging], forMs);
-  const count = Math.min(50, 2 * (snapshotCount + snapshotCatchUpEntries));
-  for (let i = 0; i < count; i++) void cluster.requests.send(leader, services.kv.methods.deleteRange, probe);
+  const count = overflowLog(cluster, leader).length;
   return `${lagging.name} is cut off from ${leader.name} for ${forMs} ms, and misses ${count} entries`;
+}
+
+/** Sends more writes than the log retains. */
+export function overflowLog({ config, requests }: SimCluster, leader: SimMember): Promise<unknown>[] {
+  const length = Math.min(50, 2 * (config.snapshotCount + config.snapshotCatchUpEntries));
+  return Array.from({ length }, () => requests.send(leader, services.kv.methods.deleteRange, probe));
 }
 
 /** Makes a lagging follower finish the work of one leader after it has heard from the next. */
@@ -79,14 +83,9 @@ function delayAndMoveLeader({ cluster, random, injector }: FaultContext): string
   const [lagging, successor] = [followers[0]!, followers.at(-1)!];
   const delayMs = logUniform(random, 100, cluster.config.electionMs);
   const isDisk = chance(random, 60);
-  const apply = (): void => {
-    if (isDisk) lagging.conditions.diskDelayMs = delayMs;
-    else cluster.network.disturbLink(leader.url, lagging.url, { delayMs });
-  };
-  injector.hold({ members: isDisk ? [lagging] : [leader, lagging], apply }, 2 * delayMs);
-  cluster.scheduler.after(random.below(delayMs), () => {
-    if (injector.isInjecting) void cluster.requests.moveLeader(leader, successor.id!);
-  });
+  if (isDisk) injector.impose(lagging, { diskDelayMs: delayMs }, 2 * delayMs);
+  else injector.disturb([[leader, lagging]], { delayMs }, 2 * delayMs);
+  injector.after(random.below(delayMs), () => cluster.requests.moveLeader(leader, successor.id!));
   const slow = isDisk ? `the disk of ${lagging.name}` : `the link ${leader.name}→${lagging.name}`;
   return `${slow} has ${delayMs} ms of delay, while leadership moves to ${successor.name}`;
 }
@@ -99,9 +98,7 @@ function moveLeaderAndBack({ cluster, random, injector }: FaultContext): string 
   const target = pick(random, others);
   const awayMs = logUniform(random, 30, 1_000);
   void cluster.requests.moveLeader(leader, target.id!);
-  cluster.scheduler.after(awayMs, () => {
-    if (injector.isInjecting) void cluster.requests.moveLeader(target, leader.id!);
-  });
+  injector.after(awayMs, () => cluster.requests.moveLeader(target, leader.id!));
   return `${leader.name} is asked to transfer leadership to ${target.name}, and to get it back after ${awayMs} ms`;
 }
 
@@ -115,13 +112,13 @@ function commitAndCrash({ cluster, random, victim, injector }: FaultContext): st
     const member = victim.serving;
     const commit = member?.state.backend.commit();
     const crash = (): void => {
-      if (!injector.isInjecting || victim.running !== member) return;
+      if (victim.running !== member) return;
       cluster.trace.addFault(`${victim.name} crashes after its commit at ${point}`);
       victim.crash('process');
     };
     // The member itself handles a failed commit.
     commit?.durable.then(
-      () => cluster.scheduler.after(0, crash),
+      () => injector.after(0, crash),
       () => {},
     );
   });
@@ -132,17 +129,10 @@ function commitAndCrash({ cluster, random, victim, injector }: FaultContext): st
 function dropLinks(context: FaultContext): string {
   const { cluster, random, victim } = context;
   const forMs = logUniform(random, 10, chance(random, 80) ? 100 : 300);
-  const others = cluster.members.filter((member) => member !== victim);
-  cut(context, victim, others, forMs);
+  cut(context, victim, cluster.members, forMs);
   return `the links of ${victim.name} are cut for ${forMs} ms`;
 }
 
-function cut({ cluster, injector }: FaultContext, one: SimMember, others: readonly SimMember[], forMs: number): void {
-  for (const other of others) {
-    const apply = (): void => {
-      cluster.network.disturbLink(one.url, other.url, { isCut: true });
-      cluster.network.disturbLink(other.url, one.url, { isCut: true });
-    };
-    injector.hold({ members: [one, other], apply }, forMs);
-  }
+function cut({ injector }: FaultContext, one: SimMember, others: readonly SimMember[], forMs: number): void {
+  injector.disturb(linksBetween([one], others), { isCut: true }, forMs);
 }

@@ -1,31 +1,16 @@
 /** Faults of disks that leave their data intact: slow, stalled, full and failing ones. */
 import { logUniform } from '../cluster/random.ts';
 import type { FaultContext, FaultType } from './injector.ts';
+import { hostCondition } from './process-faults.ts';
 
 export const diskFaults: readonly FaultType[] = [
   { name: 'slow-disk', weight: 8, inject: slowDisk },
-  { name: 'stalled-disk', weight: 5, inject: stalledDisk },
-  { name: 'full-disk', weight: 3, restarts: true, inject: fullDisk },
-  { name: 'failed-sync', weight: 3, restarts: true, inject: failedSync },
+  { name: 'stalled-disk', weight: 5, inject: hostCondition({ isDiskStalled: true }, 'has a stalled disk') },
+  { name: 'full-disk', weight: 3, restarts: true, inject: hostCondition({ isDiskFull: true }, 'has a full disk') },
+  { name: 'failed-sync', weight: 3, restarts: true, inject: hostCondition({ failsSyncs: true }, 'fails its syncs') },
 ];
 
-function slowDisk({ victim, random, injector, forMs, cluster }: FaultContext): string {
-  const delayMs = logUniform(random, 5, cluster.config.electionMs);
-  injector.hold({ members: [victim], apply: () => (victim.conditions.diskDelayMs = delayMs) }, forMs);
-  return `the disk of ${victim.name} takes ${delayMs} ms per sync for ${forMs} ms`;
-}
-
-function stalledDisk({ victim, injector, forMs }: FaultContext): string {
-  injector.hold({ members: [victim], apply: () => (victim.conditions.isDiskStalled = true) }, forMs);
-  return `the disk of ${victim.name} stalls for ${forMs} ms`;
-}
-
-function fullDisk({ victim, injector, forMs }: FaultContext): string {
-  injector.hold({ members: [victim], apply: () => (victim.conditions.isDiskFull = true) }, forMs);
-  return `the disk of ${victim.name} is full for ${forMs} ms`;
-}
-
-function failedSync({ victim, injector, forMs }: FaultContext): string {
-  injector.hold({ members: [victim], apply: () => (victim.conditions.failsSyncs = true) }, forMs);
-  return `syncs on ${victim.name} fail for ${forMs} ms`;
+function slowDisk(context: FaultContext): string {
+  const diskDelayMs = logUniform(context.random, 5, context.cluster.config.electionMs);
+  return hostCondition({ diskDelayMs }, `takes ${diskDelayMs} ms per sync`)(context);
 }

@@ -10,7 +10,9 @@ import { chance, pick, shuffled } from '../cluster/random.ts';
 import { probe } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultInjector } from './injector.ts';
+import { describeLinks } from './network-faults.ts';
 
 const pollMs = 100;
 
@@ -93,28 +95,18 @@ export class HealthyQuorum {
    */
   async disturbMinority(random: Random): Promise<void> {
     const cluster = this.#cluster;
-    const { members, network, config } = cluster;
+    const { members, config } = cluster;
     this.#keepLeader();
     const leader = this.#kept?.leader;
     if (leader === undefined || !config.preVote || members.length < 3) return;
     const followers = members.filter((member) => member !== leader);
     const minority = shuffled(random, followers).slice(0, Math.floor((members.length - 1) / 2));
-    const links = minority.flatMap((one) =>
-      members.flatMap((other) => {
-        const percent = other === leader ? 80 : 25;
-        return other === one
-          ? []
-          : [[one, other] as const, [other, one] as const].filter(() => chance(random, percent));
-      }),
-    );
+    const links = minority
+      .flatMap((one) => linksBetween([one], members))
+      .filter((link) => chance(random, link.includes(leader) ? 80 : 25));
     const forMs = 3 * config.electionMs;
-    const apply = (): void => {
-      for (const [from, to] of links) network.disturbLink(from.url, to.url, { isCut: true });
-    };
-    cluster.trace.addFault(
-      `the links ${links.map(([from, to]) => `${from.name}→${to.name}`).join(', ')} are cut for ${forMs} ms`,
-    );
-    this.#injector.hold({ members: minority, apply }, forMs);
+    cluster.trace.addFault(`the links ${describeLinks(links)} are cut for ${forMs} ms`);
+    this.#injector.disturb(links, { isCut: true }, forMs);
     await cluster.scheduler.sleep(forMs + config.electionMs);
     await cluster.converge();
   }
@@ -127,21 +119,16 @@ export class HealthyQuorum {
 
   /** Gives some members outside the quorum a lasting partition, since most faults end quickly. */
   #cutOutsiders(random: Random): void {
-    const { members, network, trace } = this.#cluster;
+    const { members, trace } = this.#cluster;
     for (const outsider of members.filter((member) => !this.#members.includes(member) && chance(random, 60))) {
       const [outbound, inbound] = [pick(random, [0, 50, 100, 100]), pick(random, [0, 50, 100, 100])];
-      const others = members.filter((member) => member !== outsider);
-      const links = [
-        ...others.filter(() => chance(random, outbound)).map((other) => [outsider, other] as const),
-        ...others.filter(() => chance(random, inbound)).map((other) => [other, outsider] as const),
-      ];
+      const links = linksBetween([outsider], members).filter(([from]) =>
+        chance(random, from === outsider ? outbound : inbound),
+      );
       if (links.length === 0) continue;
-      const apply = (): void => {
-        for (const [from, to] of links) network.disturbLink(from.url, to.url, { isCut: true });
-      };
-      trace.addFault(`the links ${links.map(([from, to]) => `${from.name}→${to.name}`).join(', ')} are cut`);
+      trace.addFault(`the links ${describeLinks(links)} are cut`);
       // Healing the quorum makes the condition permanent.
-      this.#injector.hold({ members: [outsider], apply }, 1);
+      this.#injector.disturb(links, { isCut: true }, 1);
       if (chance(random, 30)) this.#transferTo(outsider);
     }
   }

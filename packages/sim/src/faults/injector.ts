@@ -8,7 +8,8 @@ import type { Message } from '@quorate/proto';
 import type { EventSource, ProcessEvent } from '../cluster/process-events.ts';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import type { SimMember } from '../cluster/sim-member.ts';
+import type { HostConditions, SimMember } from '../cluster/sim-member.ts';
+import type { LinkFaults } from '../cluster/sim-network.ts';
 import { ClientTriggers } from './client-triggers.ts';
 import { type Trigger, TriggerDetector } from './triggers.ts';
 
@@ -63,6 +64,8 @@ export interface Condition {
   end?(): void;
 }
 
+export type Link = readonly [from: SimMember, to: SimMember];
+
 /** Interval at which crashed members are restarted. */
 const restartMs = 200;
 
@@ -110,6 +113,23 @@ export class FaultInjector {
     // A triggered fault can strike a member that has just left the cluster.
     for (const member of condition.members) this.#affected.add(member);
     this.#refresh();
+  }
+
+  /** Holds a condition for each of `links`. */
+  disturb(links: readonly Link[], faults: Partial<LinkFaults>, forMs: number): void {
+    const { network } = this.#cluster;
+    for (const [from, to] of links)
+      this.hold({ members: [from, to], apply: () => network.disturbLink(from.url, to.url, faults) }, forMs);
+  }
+
+  /** Sets conditions of a host. */
+  impose(member: SimMember, conditions: Partial<HostConditions>, forMs: number): void {
+    this.hold({ members: [member], apply: () => Object.assign(member.conditions, conditions) }, forMs);
+  }
+
+  /** Runs the next step of a fault after a delay, unless {@link heal} has been called by then. */
+  after(delayMs: number, step: () => unknown): void {
+    this.#cluster.scheduler.after(delayMs, () => this.#isInjecting && step());
   }
 
   /**

@@ -1,10 +1,8 @@
 /** Faults of the network between members: partitions of every shape, delays and packet loss. */
 import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { LinkFaults } from '../cluster/sim-network.ts';
-import type { FaultContext, FaultType } from './injector.ts';
-
-type Link = readonly [from: SimMember, to: SimMember];
+import { type LinkFaults, linksBetween } from '../cluster/sim-network.ts';
+import type { FaultContext, FaultType, Link } from './injector.ts';
 
 export const networkFaults: readonly FaultType[] = [
   { name: 'partition', weight: 14, inject: partition },
@@ -14,12 +12,15 @@ export const networkFaults: readonly FaultType[] = [
   { name: 'packet-loss', weight: 6, inject: packetLoss },
 ];
 
+export const cloggedLinks: FaultType = { name: 'clogged-links', weight: 6, inject: clog };
+export const distantMember: FaultType = { name: 'distant-member', weight: 1, inject: distance };
+
 /** Separates the victim, and sometimes more of a minority, from the other members. */
 function partition(context: FaultContext): string | undefined {
   const { victim, random } = context;
   const others = shuffled(random, othersOf(context));
   const side = [victim, ...others.splice(0, others.length > 2 ? random.below(2) : 0)];
-  const links = side.flatMap((a) => others.flatMap((b) => bothWays(a, b)));
+  const links = linksBetween(side, others);
   return disturb(context, links, { isCut: true }, `${namesOf(side)} cannot reach or hear ${namesOf(others)}`);
 }
 
@@ -36,18 +37,42 @@ function partialPartition(context: FaultContext): string | undefined {
   const others = othersOf(context);
   if (others.length === 0) return undefined;
   const all = cluster.members.flatMap((a) => cluster.members.filter((b) => a !== b).map((b): Link => [a, b]));
-  const links = chance(random, 50) ? bothWays(victim, pick(random, others)) : all.filter(() => chance(random, 40));
-  return disturb(context, links, { isCut: true }, `the links ${describe(links)} are cut`);
+  const links = chance(random, 50)
+    ? linksBetween([victim], [pick(random, others)])
+    : all.filter(() => chance(random, 40));
+  return disturb(context, links, { isCut: true }, `the links ${describeLinks(links)} are cut`);
 }
 
 /** Delays messages, so that they arrive after the state that they refer to has changed. */
 function slowLink(context: FaultContext): string | undefined {
   const { victim, random, cluster } = context;
   const delayMs = logUniform(random, 10, 3 * cluster.config.electionMs);
-  const links = othersOf(context)
-    .flatMap((other) => bothWays(victim, other))
-    .filter(() => chance(random, 50));
-  return disturb(context, links, { delayMs }, `the links ${describe(links)} have ${delayMs} ms of delay`);
+  const links = linksBetween([victim], cluster.members).filter(() => chance(random, 50));
+  return disturb(context, links, { delayMs }, `the links ${describeLinks(links)} have ${delayMs} ms of delay`);
+}
+
+/** Makes a follower lag behind the others for a long time, but too little to cause an election. */
+function distance(context: FaultContext): string | undefined {
+  const { random, cluster } = context;
+  const followers = cluster.members.filter((member) => member !== cluster.leader());
+  if (followers.length === 0) return undefined;
+  const [distant, delayMs] = [pick(random, followers), logUniform(random, 20, 200)];
+  const text = `the links of ${distant.name} have ${delayMs} ms of delay`;
+  return disturb({ ...context, forMs: 10_000 }, linksBetween([distant], cluster.members), { delayMs }, text);
+}
+
+/**
+ * Clogs the links of one member one by one, like FoundationDB's swizzle clogging. Unlike a
+ * partition, this loses nothing: messages arrive late, possibly after an election.
+ */
+function clog({ cluster, victim, random, injector, forMs }: FaultContext): string | undefined {
+  const { electionMs } = cluster.config;
+  const links = linksBetween([victim], cluster.members);
+  for (const link of links) {
+    const delayMs = logUniform(random, electionMs, 3 * electionMs);
+    injector.after(random.below(electionMs / 2), () => injector.disturb([link], { delayMs }, forMs));
+  }
+  return links.length === 0 ? undefined : `the links of ${victim.name} clog one by one, each for ${forMs} ms`;
 }
 
 function packetLoss({ cluster, random, injector, forMs }: FaultContext): string {
@@ -66,15 +91,12 @@ function packetLoss({ cluster, random, injector, forMs }: FaultContext): string 
 }
 
 function disturb(
-  context: FaultContext,
+  { injector, forMs }: FaultContext,
   links: readonly Link[],
   faults: Partial<LinkFaults>,
   text: string,
 ): string | undefined {
-  const { cluster, injector, forMs } = context;
-  for (const [from, to] of links) {
-    injector.hold({ members: [from, to], apply: () => cluster.network.disturbLink(from.url, to.url, faults) }, forMs);
-  }
+  injector.disturb(links, faults, forMs);
   return links.length === 0 ? undefined : `${text} for ${forMs} ms`;
 }
 
@@ -82,17 +104,10 @@ function othersOf({ cluster, victim }: FaultContext): SimMember[] {
   return cluster.members.filter((member) => member !== victim);
 }
 
-function bothWays(a: SimMember, b: SimMember): Link[] {
-  return [
-    [a, b],
-    [b, a],
-  ];
-}
-
-function namesOf(members: readonly SimMember[]): string {
+export function namesOf(members: readonly SimMember[]): string {
   return members.map(({ name }) => name).join(', ');
 }
 
-function describe(links: readonly Link[]): string {
+export function describeLinks(links: readonly Link[]): string {
   return links.map(([from, to]) => `${from.name}→${to.name}`).join(', ');
 }

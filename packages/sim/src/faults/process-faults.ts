@@ -1,7 +1,7 @@
 /** Faults of processes and hosts: crashes, power failures, restarts, pauses and wrong clocks. */
 import { crashPointNames } from '@quorate/base';
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import type { CrashKind, SimMember } from '../cluster/sim-member.ts';
+import type { CrashKind, HostConditions, SimMember } from '../cluster/sim-member.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 /** The largest deviation of a drifting clock's rate from virtual time. */
@@ -19,20 +19,26 @@ export const processFaults: readonly FaultType[] = [
   },
   { name: 'crash-point', weight: 16, restarts: true, inject: armCrashPoint },
   { name: 'restart', weight: 4, restarts: true, inject: restart },
-  { name: 'pause', weight: 8, inject: pause },
+  { name: 'pause', weight: 8, inject: hostCondition({ isPaused: true }, 'pauses') },
   { name: 'clock-drift', weight: 2, inject: drift },
   { name: 'clock-jump', weight: 2, inject: jump },
 ];
 
-/** Keeps the supervisor from restarting `member` for the duration of the fault. */
-export function keepDown({ injector, forMs }: FaultContext, member: SimMember, end?: () => void): void {
-  injector.hold({ members: [member], apply: () => (member.conditions.isDown = true), end: () => end?.() }, forMs);
+export function hostCondition(conditions: Partial<HostConditions>, text: string): (context: FaultContext) => string {
+  return ({ victim, injector, forMs }) => {
+    injector.impose(victim, conditions, forMs);
+    return `${victim.name} ${text} for ${forMs} ms`;
+  };
 }
 
 function crash(context: FaultContext, members: readonly SimMember[], kind: CrashKind): string {
   for (const [i, member] of members.entries()) {
     member.crash(kind);
-    keepDown(i === 0 ? context : { ...context, forMs: context.random.below(2 * context.forMs) }, member);
+    context.injector.impose(
+      member,
+      { isDown: true },
+      i === 0 ? context.forMs : context.random.below(2 * context.forMs),
+    );
   }
   const who = members.length === 1 ? members[0]!.name : 'every member';
   return `${who} ${kind === 'power' ? 'loses power' : 'crashes'} and is down for ${context.forMs} ms`;
@@ -41,10 +47,7 @@ function crash(context: FaultContext, members: readonly SimMember[], kind: Crash
 /** A disk is idle most of the time, so a power failure at a random time rarely tears a write. */
 function interruptSync(context: FaultContext): string {
   const { victim, cluster, injector } = context;
-  const losePower = (): void => {
-    if (injector.isInjecting) cluster.trace.addFault(crash(context, [victim], 'power'));
-  };
-  victim.at('sync', () => cluster.scheduler.after(0, losePower));
+  victim.at('sync', () => injector.after(0, () => cluster.trace.addFault(crash(context, [victim], 'power'))));
   return `${victim.name} will lose power during its next sync`;
 }
 
@@ -63,17 +66,11 @@ function armCrashPoint(context: FaultContext): string {
   return `${members.map((member) => member.name).join(', ')} will crash at ${name}, hit ${nth} (${kind})`;
 }
 
-function restart(context: FaultContext): string | undefined {
-  const { victim, forMs } = context;
+function restart({ victim, injector, forMs }: FaultContext): string | undefined {
   if (victim.running === undefined) return undefined;
   victim.shutDown();
-  keepDown(context, victim);
+  injector.impose(victim, { isDown: true }, forMs);
   return `${victim.name} shuts down gracefully for ${forMs} ms`;
-}
-
-function pause({ victim, forMs, injector }: FaultContext): string {
-  injector.hold({ members: [victim], apply: () => (victim.conditions.isPaused = true) }, forMs);
-  return `${victim.name} pauses for ${forMs} ms`;
 }
 
 function drift({ victim, random, cluster }: FaultContext): string {

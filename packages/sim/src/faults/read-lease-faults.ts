@@ -2,7 +2,6 @@
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { LinkFaults } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType } from './injector.ts';
-import { keepDown } from './process-faults.ts';
 
 /** Faults that keep a holder from learning of writes while it believes that its lease is valid. */
 export const holderFaults: readonly FaultType[] = [
@@ -45,20 +44,21 @@ function disturbInbound(
   faults: Partial<LinkFaults>,
   effect: string,
 ): string {
-  for (const from of cluster.members.filter((member) => member !== victim)) {
-    const apply = (): void => cluster.network.disturbLink(from.url, victim.url, faults);
-    injector.hold({ members: [from, victim], apply }, forMs);
-  }
+  const senders = cluster.members.filter((member) => member !== victim);
+  injector.disturb(
+    senders.map((from) => [from, victim]),
+    faults,
+    forMs,
+  );
   return `messages to ${victim.name} ${effect} for ${forMs} ms`;
 }
 
-function toggle(context: FaultContext): string | undefined {
-  const { victim, random } = context;
+function toggle({ victim, random, injector }: FaultContext): string | undefined {
   if (victim.running === undefined) return undefined;
   const localReads = !victim.config.localReads;
   Object.assign(victim.config, { localReads });
   if (chance(random, 70)) victim.shutDown();
   else victim.crash('process');
-  keepDown({ ...context, forMs: logUniform(random, 1, 500) }, victim);
+  injector.impose(victim, { isDown: true }, logUniform(random, 1, 500));
   return `${victim.name} restarts with local reads ${localReads ? 'on' : 'off'}`;
 }

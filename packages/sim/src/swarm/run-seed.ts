@@ -16,6 +16,7 @@ import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
 import { RecoveryDrills } from './recovery-drills.ts';
+import type { SeedKind } from './seed-kinds.ts';
 import { drawSettings, type ForcedSettings, type SeedSettings } from './settings.ts';
 
 export interface SeedOptions extends ForcedSettings {
@@ -29,6 +30,7 @@ export interface SeedOptions extends ForcedSettings {
 }
 
 export interface SeedReport {
+  readonly kind: SeedKind;
   /** Counts of faults, operations and notable events, by name. */
   readonly tallies: ReadonlyMap<string, number>;
   /** Number of injected faults by type. */
@@ -50,6 +52,7 @@ export class SeedFailure extends Error {
     const { seed, workload, only } = options;
     const violation = cause instanceof Error ? cause.message : String(cause);
     const flags = [`--seed ${seed}`];
+    if (options.kind !== undefined) flags.push(`--kind ${options.kind}`);
     if (workload !== undefined) flags.push(`--workload ${workload}`);
     if (options.localReads === true) flags.push('--local-reads');
     if (options.tinyBudget === true) flags.push('--tiny-budget');
@@ -58,6 +61,7 @@ export class SeedFailure extends Error {
       `seed ${seed} failed: ${violation}`,
       `members: ${settings.size}; workloads: ${settings.workloads.map(({ name }) => name).join(', ') || 'none'}`,
       ...(settings.tinyBudget === undefined ? [] : [`budget: ${JSON.stringify(settings.tinyBudget)}`]),
+      ...(settings.kind === 'remote' ? [`load: ${JSON.stringify(settings.load)}`] : []),
       cluster.trace.timeline(),
       `at ${(cluster.scheduler.nowMs / 1_000).toFixed(3)} s: ${cluster.describe()}`,
       `replay: npm run sim -- ${flags.join(' ')}`,
@@ -129,7 +133,7 @@ class SeedRun {
   async runPhases(): Promise<void> {
     const { cluster } = this;
     const { scheduler, trace } = cluster;
-    const { workloads, faultsMs, plan } = this.#settings;
+    const { kind, workloads, load, faultsMs, plan } = this.#settings;
     const random = cluster.fork('phases');
     const tally = (name: string, count = 1): void => this.#tally(name, count);
     this.#workloads = workloads.map((type) =>
@@ -138,6 +142,7 @@ class SeedRun {
         scheduler,
         trace,
         injector: this.#injector,
+        load,
         faultsMs,
         tally,
         random: cluster.fork(`workload ${type.name}`),
@@ -156,24 +161,23 @@ class SeedRun {
     await this.#waitForWorkloads();
 
     quorum.healAll();
-    for (const workload of this.#workloads) workload.stop();
+    for (const workload of this.#workloads) workload.stop?.();
     await this.#waitForWorkloads();
-    await cluster.waitFor(() => cluster.requests.unanswered ?? this.#monitor.unanswered);
+    await cluster.waitFor(() => cluster.requests.missingResponse ?? this.#monitor.missingResponse);
     await cluster.converge();
     if (chance(random, 35)) await quorum.disturbMinority(random);
     quorum.release();
     await this.#checkMembers();
 
     for (const workload of this.#workloads) await workload.probe?.();
-    if (chance(random, 30)) await this.#maintain(random);
-    const testsClient = workloads.some((type) => type.testsClient === true);
+    if (chance(random, 30) && kind !== 'remote') await this.#maintain(random);
     const drills = new RecoveryDrills(cluster, cluster.fork('drills'));
-    await (testsClient ? drills.restart() : drills.changeAndRestart());
+    await (kind === 'core' ? drills.changeAndRestart() : drills.restart());
     for (const workload of this.#workloads) assertNoViolations((await workload.check?.()) ?? []);
     for (const workload of this.#workloads) await workload.drill?.();
     await this.#checkMembers();
     assertNoViolations(cluster.checkAll());
-    if (!testsClient) await drills.corruptLog();
+    if (kind === 'core') await drills.corruptLog();
   }
 
   report(): SeedReport {
@@ -184,7 +188,8 @@ class SeedRun {
     this.#tally('revisions', cluster.truth.lastRevision);
     this.#tally('virtual seconds', Math.round(cluster.scheduler.nowMs / 1_000));
     const { hits, sometimes, trace } = cluster;
-    return { tallies: this.#tallies, faults, hits, sometimes: sometimes.outcomes, digest: trace.digest };
+    const { kind } = this.#settings;
+    return { kind, tallies: this.#tallies, faults, hits, sometimes: sometimes.outcomes, digest: trace.digest };
   }
 
   async #waitForWorkloads(): Promise<void> {

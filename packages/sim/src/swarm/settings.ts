@@ -5,53 +5,52 @@
 import type { Random } from '@quorate/base';
 import { memberDefaults } from '@quorate/server';
 import { connectionFaults } from '../apps/connection-faults.ts';
-import { chance, evenChance, forkRandom, logUniform, pick, shuffled } from '../cluster/random.ts';
+import { chance, forkRandom, logUniform, pick } from '../cluster/random.ts';
 import type { SimConfig } from '../cluster/sim-cluster.ts';
 import { drawTinyBudget, type TinyBudget } from '../cluster/tiny-budget.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
 import { addClientTriggers, drawFaultTypes, planFaults, planReactions } from '../faults/plan.ts';
+import { drawLoadShape, type LoadShape, steadyLoad } from '../workloads/client/load-shape.ts';
 import { calmWorkload } from '../workloads/topology/calm.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
-import { workloadTypes } from '../workloads/workload-types.ts';
+import { drawKind, drawWorkloads, kindsFor, type SeedKind } from './seed-kinds.ts';
 
 export interface SeedSettings {
+  readonly kind: SeedKind;
   readonly size: number;
   readonly config: SimConfig;
   readonly isLowLatency: boolean;
   readonly variesDisks: boolean;
   readonly tinyBudget: TinyBudget | undefined;
   readonly workloads: readonly WorkloadType[];
+  readonly load: LoadShape;
   readonly faultsMs: number;
   readonly plan: readonly PlannedFault[];
 }
 
 /** Settings that apply even if the seed does not draw them. */
 export interface ForcedSettings {
+  readonly kind?: SeedKind | undefined;
   /** Turns on local reads and their workload. */
   readonly localReads?: boolean | undefined;
   /** Shrinks the members' byte budgets, so that calls wait for memory. */
   readonly tinyBudget?: boolean | undefined;
 }
 
-/**
- * The kinds of seeds, and the share of each in percent. `core` sends requests straight to the
- * members. The client workloads run with `remote` clients, or over the topology of that name. Any
- * other kind is a workload that runs alone. Seeds that cost more CPU time get a smaller share.
- */
-const seedKinds = { core: 36, remote: 20, embedded: 4, 'shared-directory': 14, fleet: 10, deployer: 5, standby: 11 };
-const clientKinds: readonly string[] = ['remote', 'embedded', 'shared-directory', 'fleet'];
+/** Cluster sizes. One member is the cheapest, so client workloads that need more ask for them. */
+const sizesByKind = { core: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5], remote: [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 3] };
 /** In bytes, ascending. A member's other memory limits scale with its log window. */
 const logWindowSizes = [500, 4_000, 2 ** 26];
 
 /** `required` names a workload that must run. */
 export function drawSettings(seed: number, required?: string, forced: ForcedSettings = {}): SeedSettings {
   const { localReads = false } = forced;
-  const workloads = drawWorkloads(seed, required, localReads);
+  const kind = forced.kind ?? drawKind(seed, kindsFor(required));
+  const workloads = drawWorkloads(seed, kind, [required, localReads ? 'local-reads' : undefined]);
   const random = forkRandom(seed, 'settings');
-  const testsClient = workloads.some((type) => type.testsClient === true);
-  const sizes = testsClient ? [1, 1, 1, 2, 3, 3] : [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5];
-  const size = pick(random, workloads.find((type) => type.sizes !== undefined)?.sizes ?? sizes);
+  const [testsClient, isRemote] = [kind !== 'core', kind === 'remote'];
+  const size = pick(random, workloads.find(({ sizes }) => sizes)?.sizes ?? sizesByKind[isRemote ? 'remote' : 'core']);
   const overrides = workloads.map((type) => type.settings?.(forkRandom(seed, `settings of ${type.name}`)));
   const config: SimConfig = Object.assign(
     drawConfig(random),
@@ -59,33 +58,39 @@ export function drawSettings(seed: number, required?: string, forced: ForcedSett
     { localReads: localReads || chance(forkRandom(seed, 'local reads'), 20) },
     ...overrides,
   );
-  // Clients have faults of their own, and only idle while the members are down.
-  const drawnMs = logUniform(random, 3_000, testsClient ? 7_000 : 10_000);
-  const faultsMs = Math.max(drawnMs, ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
+  const scale = isRemote ? Math.max(...workloads.map(({ remoteScale = 1 }) => remoteScale)) : 1;
+  const drawnMs = scale * logUniform(random, 3_000, testsClient && !isRemote ? 7_000 : 10_000);
+  const activeMs = Math.max(drawnMs, ...workloads.map(({ faultsMsMin = 0 }) => faultsMsMin));
+  // Clients have faults of their own, and only wait while their only member is down.
+  const sparesMembers = isRemote && size === 1 && chance(random, 60);
   const mayRestart = chance(random, 65);
   const allowed = faultTypes
     .filter(({ restarts = false }) => mayRestart || !restarts)
     .filter(({ name }) => !workloads.some(({ excludes }) => excludes?.includes(name)));
   const types = balanced(
-    drawFaultTypes(random, allowed),
+    drawFaultTypes(random, sparesMembers ? [] : allowed),
     drawFaultTypes(random, [...new Set(workloads.flatMap(({ faults }) => faults ?? []))]),
   );
   // Rare events need a cluster that makes progress, so some seeds that wait for them are calmer.
   const reacts = size > 1 && chance(random, 60);
-  const gapMs = logUniform(random, testsClient ? 600 : 150, testsClient ? 2_000 : 1_000);
+  const gapMs = testsClient ? logUniform(random, 600, isRemote ? 4_000 : 2_000) : logUniform(random, 150, 1_000);
   // Without a calm start, few faults would hit a settled leader or state that takes time to build.
-  const calmMs = Math.round(faultsMs * pick(random, [0, 0.2, 0.4]));
-  const durationMs = faultsMs - calmMs;
+  const calmMs = Math.round(activeMs * pick(random, [0, 0.2, 0.4]));
+  const durationMs = activeMs - calmMs;
   const count = Math.ceil(durationMs / gapMs / (reacts ? pick(random, [1, 2, 4]) : 1));
   let plan = planFaults(random, { types, count, durationMs }).map((fault) => ({
     ...fault,
     atMs: calmMs + fault.atMs,
   }));
   // A fault that is in progress when the quorum is healed stays in place outside of it.
-  if (chance(random, 50)) plan.push({ ...plan.pop()!, atMs: faultsMs - logUniform(random, 1, 300) });
-  if (reacts) plan.push(...planReactions(random, { types, durationMs: faultsMs }, plan.length));
-  if (testsClient) plan = addClientTriggers(random, plan, { types: connectionFaults, durationMs: faultsMs });
+  if (chance(random, 50) && plan.length > 0) plan.push({ ...plan.pop()!, atMs: activeMs - logUniform(random, 1, 300) });
+  if (reacts) plan.push(...planReactions(random, { types, durationMs: activeMs }, plan.length));
+  if (testsClient) plan = addClientTriggers(random, plan, { types: connectionFaults, durationMs: activeMs });
   if (workloads.includes(calmWorkload)) plan = [];
+  const load = isRemote ? drawLoadShape(random, activeMs) : steadyLoad;
+  // No planned fault starts in an idle period, so that sessions and connections can grow old.
+  const { atMs: idleAtMs = 0, forMs: idleMs = 0 } = load.idle ?? {};
+  plan = plan.map((fault) => (fault.atMs < idleAtMs ? fault : { ...fault, atMs: fault.atMs + idleMs }));
   const isLowLatency = chance(random, 20);
   // A slow store with the smallest write buffers applies less than the client workloads write. Its
   // member would lag more and more, and an application that embeds it could never complete a call.
@@ -95,7 +100,18 @@ export function drawSettings(seed: number, required?: string, forced: ForcedSett
     (chance(budgetRandom, 37) || forced.tinyBudget === true) &&
     !workloads.some((type) => type.needsFullBudget === true);
   const tinyBudget = isTiny ? drawTinyBudget(budgetRandom) : undefined;
-  return { size, config, isLowLatency, variesDisks, tinyBudget, workloads, faultsMs, plan };
+  return {
+    kind,
+    size,
+    config,
+    isLowLatency,
+    variesDisks,
+    tinyBudget,
+    workloads,
+    load,
+    faultsMs: activeMs + idleMs,
+    plan,
+  };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */
@@ -105,58 +121,6 @@ function balanced(a: readonly FaultType[], b: readonly FaultType[]): FaultType[]
     return types.map((type) => ({ ...type, weight: type.weight * factor }));
   };
   return [...scaled(a, b), ...scaled(b, a)];
-}
-
-function drawWorkloads(seed: number, required: string | undefined, localReads: boolean): WorkloadType[] {
-  const chosen = workloadTypes.filter(({ name }) => name === required);
-  if (required !== undefined && chosen.length === 0) {
-    throw new Error(`unknown workload ${required}; use one of ${workloadTypes.map(({ name }) => name).join(', ')}`);
-  }
-  const kind = drawKind(seed, chosen[0]);
-  const isClientSeed = clientKinds.includes(kind);
-  chosen.push(...workloadTypes.filter((type) => type.name === kind && type !== chosen[0]));
-  const random = forkRandom(seed, 'workloads');
-  const candidates = workloadTypes.filter(
-    ({ name, testsClient = false, excludes = [] }) =>
-      testsClient === isClientSeed && !(name in seedKinds) && !excludes.includes(kind),
-  );
-  const drawn = candidates.filter(
-    (type) =>
-      evenChance(seed, workloadTypes.indexOf(type) + 1, type.percent) || (localReads && type.name === 'local-reads'),
-  );
-  // A workload with few companions goes first, or the others would nearly always rule it out.
-  const rankOf = (type: WorkloadType): number => (type.companions === undefined && type !== calmWorkload ? 1 : 0);
-  for (const type of shuffled(random, drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
-    if (chosen.every((other) => areCompatible(type, other))) chosen.push(type);
-  }
-  return workloadTypes.filter((type) => chosen.includes(type));
-}
-
-/** Draws one of the kinds in which `required` can run, evenly spread over consecutive seeds. */
-function drawKind(seed: number, required: WorkloadType | undefined): string {
-  if (required !== undefined && required.name in seedKinds) return required.name;
-  if (required !== undefined && required.testsClient !== true) return 'core';
-  const fits = (kind: string): boolean =>
-    required === undefined ||
-    (clientKinds.includes(kind) &&
-      required.excludes?.includes(kind) !== true &&
-      workloadTypes.every((type) => type.name !== kind || areCompatible(type, required)));
-  const kinds = Object.entries(seedKinds).filter(([kind]) => fits(kind));
-  const total = kinds.reduce((sum, [, percent]) => sum + percent, 0);
-  let sum = 0;
-  for (const [kind, percent] of kinds) {
-    sum += percent;
-    if (evenChance(seed, 0, (100 * sum) / total)) return kind;
-  }
-  return kinds[0]![0];
-}
-
-function areCompatible(a: WorkloadType, b: WorkloadType): boolean {
-  const rulesOut = (one: WorkloadType, other: WorkloadType): boolean =>
-    one.excludes?.includes(other.name) === true ||
-    one.companions?.includes(other.name) === false ||
-    (other.changesMembers === true && (one.changesMembers === true || one.needsFixedMembers === true));
-  return a !== b && !rulesOut(a, b) && !rulesOut(b, a);
 }
 
 function drawClientConfig(random: Random): SimConfig {

@@ -1,4 +1,4 @@
-/** Adds the faults that damage data directories. The other workloads check their effects. */
+/** Adds the faults that corrupt or lose data directories. The other workloads check their effects. */
 import { dataFaults } from '../faults/data-faults.ts';
 import type { WorkloadType } from './workload.ts';
 

@@ -45,8 +45,6 @@ class Hosts implements Workload {
     return this.#areAllVoters() ? undefined : 'all hosts to be voters';
   }
 
-  stop(): void {}
-
   async check(): Promise<string[]> {
     const { cluster, random } = this.#context;
     await this.#returnDisk();

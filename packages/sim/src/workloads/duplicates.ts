@@ -33,7 +33,7 @@ export const duplicateWorkload: WorkloadType = {
   start(context) {
     const { cluster, scheduler, faultsMs } = context;
     cluster.spawn(sendDuplicates(context, () => scheduler.nowMs < faultsMs + 1_000));
-    return { stop: () => {}, check: () => checkSessions(cluster) };
+    return { check: () => checkSessions(cluster) };
   },
 };
 

@@ -47,7 +47,7 @@ const valueBytesMax = 1_500;
 const quotaFraction = 0.25;
 
 /** Time after which a client sends its next call. A later response is still recorded. */
-const patienceMs = 500;
+const responseTimeoutMs = 500;
 
 export const kvWorkload: WorkloadType = {
   name: 'kv',
@@ -174,7 +174,7 @@ export class Client {
       if (!hasMovedOn) this.#rest();
       hasMovedOn = true;
     };
-    const timeout = scheduler.after(patienceMs, moveOn);
+    const timeout = scheduler.after(responseTimeoutMs, moveOn);
     const { response: result, error } = await send(cluster, host, call);
     timeout.cancel();
     moveOn();

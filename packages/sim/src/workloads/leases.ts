@@ -332,8 +332,6 @@ class LongLeases implements Workload {
     return this.#isAged ? undefined : 'the TTL of long leases to count down';
   }
 
-  stop(): void {}
-
   async check(): Promise<string[]> {
     const { cluster, random, trace } = this.#context;
     const [idle, renewed] = this.#leases as [Lease, Lease];

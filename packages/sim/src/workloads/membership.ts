@@ -61,8 +61,6 @@ export class Operator implements Workload {
     return this.#current;
   }
 
-  stop(): void {}
-
   /** Restarts all removed members with their old data, and checks that they stay out. */
   async check(): Promise<string[]> {
     const { cluster, scheduler } = this.#context;

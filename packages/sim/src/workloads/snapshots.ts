@@ -1,9 +1,7 @@
 /** Makes snapshot transfers frequent, and disturbs them. The other workloads check the effects. */
-import { services } from '@quorate/proto';
 import { logUniform } from '../cluster/random.ts';
-import { probe } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import { snapshotFaults } from '../faults/compound-faults.ts';
+import { overflowLog, snapshotFaults } from '../faults/compound-faults.ts';
 import type { WorkloadType } from './workload.ts';
 
 export const snapshotWorkload: WorkloadType = {
@@ -20,7 +18,6 @@ export const snapshotWorkload: WorkloadType = {
     const installed = cluster.sometimes.declare('snapshots: one is installed during the faults', 15);
     return {
       healed: () => installed(cluster.hits.has('snapshotAfterSwap')),
-      stop: () => {},
       probe: () => leaveEachBehind(cluster),
     };
   },
@@ -28,16 +25,14 @@ export const snapshotWorkload: WorkloadType = {
 
 /** Requires that each follower can still catch up after it missed more than the log retains. */
 async function leaveEachBehind(cluster: SimCluster): Promise<void> {
-  const { members, network, requests, config, trace } = cluster;
+  const { members, network, config, trace } = cluster;
   if (members.length < 3) return;
   for (const member of members) {
     const leader = await cluster.converge();
     if (member === leader) continue;
     trace.addFault(`${member.name} misses more entries than the log of ${leader.name} retains`);
     network.disturbLink(leader.url, member.url, { isCut: true });
-    const write = () => requests.send(leader, services.kv.methods.deleteRange, probe);
-    const count = Math.min(50, 2 * (config.snapshotCount + config.snapshotCatchUpEntries));
-    await cluster.within(config.electionMs / 2, Promise.all(Array.from({ length: count }, write)));
+    await cluster.within(config.electionMs / 2, Promise.all(overflowLog(cluster, leader)));
     await cluster.scheduler.sleep(config.electionMs / 4);
     network.clearLinks();
   }

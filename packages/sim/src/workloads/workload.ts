@@ -5,19 +5,22 @@ import type { SimMember } from '../cluster/sim-member.ts';
 import type { Trace } from '../cluster/trace.ts';
 import type { FaultInjector, FaultType } from '../faults/injector.ts';
 import type { Scheduler } from '../scheduler.ts';
+import type { LoadShape } from './client/load-shape.ts';
 
 export interface WorkloadType {
   readonly name: string;
   /** Whether it tests the client library. A seed runs either such workloads or the others. */
   readonly testsClient?: boolean;
-  /** Share of the seeds of its kind that run it. */
+  /** Whether it changes how the client workloads run, instead of being one. */
+  readonly isModifier?: boolean;
+  /** Share of the seeds of its kind that run it. In remote seeds, the weight of a client workload. */
   readonly percent: number;
-  /** Names of the workloads and fault types that cannot run in the same seed. */
+  /** Names of the seed kinds, workloads and fault types with which it cannot run. */
   readonly excludes?: readonly string[];
-  /** Names of the only workloads that can run in the same seed. Default: all but `excludes`. */
-  readonly companions?: readonly string[];
   /** Minimum duration of the fault phase, if it needs a long one. */
   readonly faultsMsMin?: number;
+  /** Factor on that duration in remote seeds, for a workload that completes few steps per second. */
+  readonly remoteScale?: number;
   /**
    * Whether it adds, removes or replaces members. The healthy quorum is then the whole cluster, and
    * the leader may change. At most one such workload runs in a seed.
@@ -47,6 +50,7 @@ export interface WorkloadContext {
   readonly random: Random;
   readonly trace: Trace;
   readonly injector: FaultInjector;
+  readonly load: LoadShape;
   /** Duration of the fault phase. */
   readonly faultsMs: number;
   /** Adds to a count in the report, such as `leases granted`. */
@@ -71,7 +75,7 @@ export interface Workload {
    */
   waitingFor?(): string | undefined;
   /** Starts no more operations. All members are healthy from now on. */
-  stop(): void;
+  stop?(): void;
   /**
    * Rejects if the faults have left a member unable to do its duties. Called once the cluster has
    * converged, and before a restart could hide that.

@@ -19,7 +19,7 @@ import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { ReferenceHistory } from '../../cluster/reference-history.ts';
 import { type Device, drawAtomicBytes, latencyShares, SimDisk } from '../../cluster/sim-disk.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload, clientWorkload, remoteOnly } from './client-workload.ts';
 
 type Series = Awaited<ReturnType<typeof selectSeries>>[number];
 
@@ -225,4 +225,4 @@ export function trueKeys(truth: ReferenceHistory, revision: number): string {
     .join();
 }
 
-export const backupWorkload: WorkloadType = clientWorkload('client-backup', 25, Backups);
+export const backupWorkload: WorkloadType = { ...clientWorkload('client-backup', 10, Backups), ...remoteOnly };

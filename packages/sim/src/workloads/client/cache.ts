@@ -82,7 +82,8 @@ class Caches extends ClientWorkload {
       const limiter = new RateLimiter(actor.space, 'l', bucket);
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a cached read', () => this.#get(actor, cache));
       this.repeat(actor, 'an invalidation', () => this.#invalidate(actor, cache), 3_000);
-      this.repeat(actor, 'consuming points', () => this.#consumeConcurrently(actor, limiter), 3_000);
+      const consume = (): Promise<boolean> => this.#consume(actor, limiter);
+      this.repeat(actor, 'consuming points', () => this.concurrently(1 + this.random.below(3), consume), 3_000);
       return this.#checkFinalValues(actor, cache);
     });
   }
@@ -155,7 +156,7 @@ class Caches extends ClientWorkload {
     while (this.phase !== 'stopped') await sleep(actor.clock, 250);
     const check = async (entry: Entry): Promise<void> => {
       for (; ; await sleep(actor.clock, 250)) {
-        const value = await cache.get(entry.key).catch((error: unknown) => this.tolerate(error));
+        const value = await this.attempt(cache.get(entry.key));
         if (value === undefined || this.#isCurrent(entry, value)) return;
       }
     };
@@ -171,13 +172,6 @@ class Caches extends ClientWorkload {
   #isStale({ id, version = Number.POSITIVE_INFINITY }: Cached, invalidations: readonly Invalidation[]): boolean {
     const revision = this.#stored.get(id) ?? Number.POSITIVE_INFINITY;
     return invalidations.some((one) => version < one.version || revision <= one.revision);
-  }
-
-  async #consumeConcurrently(actor: Actor, limiter: RateLimiter): Promise<boolean> {
-    const calls = Array.from({ length: 1 + this.random.below(3) }, () =>
-      this.#consume(actor, limiter).catch((error: unknown) => this.tolerate(error)),
-    );
-    return (await Promise.all(calls)).includes(true);
   }
 
   async #consume(actor: Actor, limiter: RateLimiter): Promise<boolean> {
@@ -212,4 +206,4 @@ function newEntry(key: string): Entry {
   return { key, version: 0, invalidations: [], loaders: new Map(), invalidatingMs: 0 };
 }
 
-export const cacheWorkload: WorkloadType = clientWorkload('client-cache', 25, Caches);
+export const cacheWorkload: WorkloadType = clientWorkload('client-cache', 10, Caches);

@@ -181,4 +181,4 @@ class Calls extends ClientWorkload {
   }
 }
 
-export const callWorkload: WorkloadType = clientWorkload('client-calls', 35, Calls);
+export const callWorkload: WorkloadType = clientWorkload('client-calls', 12, Calls);

@@ -19,11 +19,14 @@ import { RemoteClients } from '../topology/remote-clients.ts';
 import { embeddedTopologies, type Handle, type Topology } from '../topology/topology.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { KeyHistory } from './key-history.ts';
+import { idleLeftMs, untilActiveMs } from './load-shape.ts';
 
 /** One process of an application. */
 export interface Actor extends Handle {
   /** The workload's own keys. */
   readonly space: Namespace;
+  /** Scales its think times and critical sections during the fault phase. */
+  readonly pace: number;
 }
 
 /** Something that a process does repeatedly. */
@@ -43,11 +46,17 @@ export const promptMs = 1_000;
 /** Timers fire up to this late, because they take whole milliseconds. */
 export const timerSlackMs = 2;
 
+/** Interval at which a long think time checks whether it must end early. */
+const thinkStepMs = 250;
+
 /** The longest TTL of the leases that workloads wait for. */
 const shortTtl = 5;
 
 /** Errors that no fault explains, because every application has the permissions that it needs. */
 const unexpectedCodes: readonly KvErrorCode[] = ['permissionDenied', 'userEmpty', 'authFailed', 'learner'];
+
+/** For a workload that brings its own cluster or needs a remote client. */
+export const remoteOnly: Pick<WorkloadType, 'excludes'> = { excludes: ['embedded', 'shared-directory', 'fleet'] };
 
 export function clientWorkload(
   name: string,
@@ -77,6 +86,8 @@ export abstract class ClientWorkload implements Workload {
   protected readonly callFaults: CallFaults;
   /** False for a workload that checks the client's own retries, which call faults bypass. */
   protected readonly hasCallFaults: boolean = true;
+  /** Number of steps after which a dense load slows down, which bounds the cost of a seed. */
+  protected denseStepsLeft = 40;
   readonly #name: string;
   readonly #loops: Loop[] = [];
   /** Share of the delays that are drawn around the product's timers. */
@@ -165,11 +176,13 @@ export abstract class ClientWorkload implements Workload {
 
   /** Starts `count` applications. `main` runs in each of their processes. */
   protected spawn(role: string, count: number, main: (actor: Actor) => unknown, isReliable = false): void {
+    const { load } = this.context;
     for (let i = 1; i <= count; i++) {
+      const pace = Math.min(2, load.pace * (load.skew > 1 ? logUniform(this.random, 1, load.skew) : 1));
       this.topology.run({
         name: `${role}${i}`,
         isReliable,
-        main: async (handle) => void (await main({ ...handle, space: this.#spaceOf(handle, isReliable) })),
+        main: async (handle) => void (await main({ ...handle, pace, space: this.#spaceOf(handle, isReliable) })),
       });
     }
   }
@@ -188,10 +201,12 @@ export abstract class ClientWorkload implements Workload {
     this.#loops.push(loop);
     this.runIn(actor, async () => {
       for (;;) {
-        await this.rest(actor, loop.hasSucceeded ? 4 * restMsMax : restMsMax, () => this.phase === 'stopped');
+        const maxMs = this.#paced(actor, loop.hasSucceeded ? 4 * restMsMax : restMsMax);
+        await this.think(actor, maxMs, () => this.phase === 'stopped');
         if (this.phase === 'stopped') break;
         const isHealed = this.phase === 'healed';
-        const isSuccess = await step().catch((error: unknown) => this.tolerate(error));
+        const isSuccess = await this.attempt(step());
+        this.denseStepsLeft--;
         if (isSuccess) this.context.tally(`${this.#name} steps`);
         loop.hasSucceeded ||= isHealed && isSuccess === true;
       }
@@ -231,8 +246,10 @@ export abstract class ClientWorkload implements Workload {
       await sleep(actor.clock, forMs + this.random.below(400) - 200);
     } else {
       this.disturb(actor);
-      await this.rest(actor, maxMs);
+      await this.rest(actor, this.#paced(actor, maxMs));
     }
+    const { load } = this.context;
+    if (load.idle?.holds === true) await sleep(actor.clock, idleLeftMs(load, this.nowMs));
   }
 
   /** Injects a fault into a process now. */
@@ -281,12 +298,29 @@ export abstract class ClientWorkload implements Workload {
     );
   }
 
-  /** Sleeps for up to `maxMs`, usually for much less, or until `isOver` returns true. */
-  protected async rest(actor: Actor, maxMs: number, isOver?: () => boolean): Promise<void> {
-    const stepMs = isOver === undefined ? Number.POSITIVE_INFINITY : 250;
-    for (let leftMs = this.drawMs(actor, maxMs); leftMs > 0 && isOver?.() !== true; leftMs -= stepMs) {
-      await sleep(actor.clock, Math.min(leftMs, stepMs));
-    }
+  /** Sleeps for up to `maxMs`, usually for much less. */
+  protected rest(actor: Actor, maxMs: number): Promise<void> {
+    return sleep(actor.clock, this.drawMs(actor, maxMs));
+  }
+
+  /** Rests until `isOver` returns true at the latest, and then waits until the load lets work start. */
+  protected async think(actor: Actor, maxMs: number, isOver: () => boolean): Promise<void> {
+    const { load, faultsMs } = this.context;
+    for (let leftMs = this.drawMs(actor, maxMs); leftMs > 0 && !isOver(); leftMs -= thinkStepMs)
+      await sleep(actor.clock, Math.min(leftMs, thinkStepMs));
+    const waitMs = Math.min(untilActiveMs(load, this.nowMs), faultsMs - this.nowMs);
+    if (waitMs > 0 && !isOver()) await sleep(actor.clock, waitMs);
+  }
+
+  /** Starts `count` steps in the same turn. Resolves with whether any of them succeeded. */
+  protected async concurrently(count: number, step: () => Promise<boolean>): Promise<boolean> {
+    const steps = Array.from({ length: count }, () => this.attempt(step()));
+    return (await Promise.all(steps)).includes(true);
+  }
+
+  /** Resolves with undefined if `task` fails with an error that faults explain. */
+  protected attempt<T>(task: Promise<T>): Promise<T | undefined> {
+    return task.catch((error: unknown) => this.tolerate(error));
   }
 
   /** Sleeps until the workload's processes have started `count` more calls, or for `maxMs`. */
@@ -364,6 +398,10 @@ export abstract class ClientWorkload implements Workload {
 
   protected log({ id }: Actor, text: string): void {
     this.context.trace.add(`${id} ${text}`);
+  }
+
+  #paced({ pace }: Actor, maxMs: number): number {
+    return this.phase === 'faults' && (pace > 1 || this.denseStepsLeft > 0) ? Math.ceil(pace * maxMs) : maxMs;
   }
 
   #spaceOf(handle: Handle, isReliable: boolean): Namespace {

@@ -63,7 +63,7 @@ export abstract class Contenders extends ClientWorkload {
       do {
         await this.stayInSection(actor, this.phase === 'faults' && chance(this.random, 15) ? 5_000 : 200);
         const write = { compare: [hold.isOwner], success: [op.put(`fenced/${name}`, String(token))] };
-        const response = await actor.space.kv.txn(write, { timeoutMs: 1_000 }).catch((error) => this.tolerate(error));
+        const response = await this.attempt(actor.space.kv.txn(write, { timeoutMs: 1_000 }));
         if (response?.succeeded === false)
           this.expectSoonNot(() => hold.isBelieved(), `${actor.id} holds ${name}, but is not its owner`);
       } while (chance(this.random, 25));
@@ -153,9 +153,7 @@ export abstract class Contenders extends ClientWorkload {
         compare.createRevision(key, '=', createRevision),
       );
       this.log(actor, `deletes ${waiter.key}`);
-      await actor.space.kv
-        .txn({ compare: unchanged, success: [op.delete(waiter.key)] })
-        .catch((error) => this.tolerate(error));
+      await this.attempt(actor.space.kv.txn({ compare: unchanged, success: [op.delete(waiter.key)] }));
     }
   }
 

@@ -38,7 +38,7 @@ class Elections extends Contenders {
       const token = election.position!.revision;
       const isBelieved = (): boolean => election.isLeader && election.position?.revision === token;
       const hold: Hold = { actor, name, token, isOwner: election.isOwner(), isBelieved };
-      await Promise.all([this.hold(hold), this.#proclaim(actor, election).catch((error) => this.tolerate(error))]);
+      await Promise.all([this.hold(hold), this.attempt(this.#proclaim(actor, election))]);
       hasLed = true;
       await this.release(hold, () => election.resign(this.limits(actor)));
     } while (this.phase === 'faults' && session.isAlive && chance(this.random, 70));
@@ -78,4 +78,4 @@ class Elections extends Contenders {
   }
 }
 
-export const electionWorkload: WorkloadType = clientWorkload('client-elections', 25, Elections);
+export const electionWorkload: WorkloadType = clientWorkload('client-elections', 10, Elections);

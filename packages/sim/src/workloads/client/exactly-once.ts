@@ -70,8 +70,7 @@ class ExactlyOnce extends ClientWorkload {
 
   async #writeSome(actor: Actor): Promise<boolean> {
     if (this.#knowsOutcomes && !this.#offersSessions()) return this.#hasFaultyMember;
-    const writes = Array.from({ length: pick(this.random, [1, 1, 1, 4]) }, () => this.#write(actor));
-    return (await Promise.all(writes)).includes(true);
+    return this.concurrently(pick(this.random, [1, 1, 1, 4]), () => this.#write(actor));
   }
 
   async #write(actor: Actor): Promise<boolean> {
@@ -196,6 +195,8 @@ function overwriting<Result>(key: string, value: string, call: (key: Buffer, val
 }
 
 export const exactlyOnceWorkload: WorkloadType = {
-  ...clientWorkload('exactly-once', 35, ExactlyOnce),
+  ...clientWorkload('exactly-once', 16, ExactlyOnce),
+  // A retry may go to another member.
+  sizes: [1, 2, 3],
   settings: drawSessionLimits,
 };

@@ -9,7 +9,7 @@ import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
-import { clientWorkload } from './client-workload.ts';
+import { clientWorkload, remoteOnly } from './client-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
 class FullStore implements Workload {
@@ -28,8 +28,6 @@ class FullStore implements Workload {
   waitingFor(): string | undefined {
     return this.#isDone ? undefined : 'client-full-store: its jobs to complete';
   }
-
-  stop(): void {}
 
   #spawn(name: string, main: (app: AppContext) => Promise<void>): void {
     const app = new SimApp(this.#store, { name, main });
@@ -103,4 +101,8 @@ class FullStore implements Workload {
   }
 }
 
-export const fullStoreWorkload: WorkloadType = { ...clientWorkload('client-full-store', 15, FullStore), faults: [] };
+export const fullStoreWorkload: WorkloadType = {
+  ...clientWorkload('client-full-store', 3, FullStore),
+  ...remoteOnly,
+  faults: [],
+};

@@ -64,7 +64,7 @@ class Operators extends ClientWorkload {
     queue.work(handler, { ttl: 2, onFailed: ignore, onProblem: ignore });
     // A pause with an unknown outcome can take effect at any later time.
     for (; ; await this.rest(actor, 3_000)) {
-      if (this.#isPaused) await queue.resume().catch((error: unknown) => this.tolerate(error));
+      if (this.#isPaused) await this.attempt(queue.resume());
     }
   }
 
@@ -194,4 +194,4 @@ class Operators extends ClientWorkload {
   }
 }
 
-export const jobAdminWorkload: WorkloadType = clientWorkload('client-job-admin', 10, Operators);
+export const jobAdminWorkload: WorkloadType = clientWorkload('client-job-admin', 5, Operators);

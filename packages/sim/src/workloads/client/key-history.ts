@@ -18,6 +18,7 @@ export class KeyHistory {
   readonly changes: KeyChange[] = [];
   /** The latest version of each existing key. */
   readonly live: Map<string, KeyChange> = new Map();
+  readonly #versions = new Map<string, KeyChange[]>();
   readonly #listeners: ((changes: readonly KeyChange[]) => void)[] = [];
 
   constructor(truth: ReferenceHistory, prefix: string) {
@@ -46,7 +47,7 @@ export class KeyHistory {
 
   /** Returns every value that `key` had from `revision` on. Undefined stands for no value. */
   valuesSince(key: string, revision: number): (string | undefined)[] {
-    const own = this.changes.filter((change) => change.key === key);
+    const own = this.#versions.get(key) ?? [];
     const later = own.filter((change) => change.revision > revision);
     return [own[own.length - later.length - 1], ...later].map((change) => change?.value);
   }
@@ -54,6 +55,7 @@ export class KeyHistory {
   #add(version: Omit<KeyChange, 'previous'>): KeyChange {
     const change = { ...version, previous: this.live.get(version.key) };
     this.changes.push(change);
+    if (this.#versions.get(change.key)?.push(change) === undefined) this.#versions.set(change.key, [change]);
     if (change.value === undefined) this.live.delete(change.key);
     else this.live.set(change.key, change);
     return change;

@@ -6,6 +6,7 @@
 import { sleep } from '@quorate/base';
 import { type CallOptions, Client, KvError, RpcError, Session, StatusCode } from '@quorate/client';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { distantMember } from '../../faults/network-faults.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { Aborted, type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
 
@@ -32,6 +33,12 @@ class LockServices extends ClientWorkload {
 
   constructor(context: WorkloadContext, workload: string) {
     super(context, workload);
+    const { injector, cluster } = context;
+    // Calls for one key race only if their members make progress at different speeds.
+    if (this.calm === undefined && this.topology.isRemote && chance(this.random, 80)) {
+      const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
+      injector.after(2 * cluster.config.electionMs, () => injector.inject(fault));
+    }
     this.spawn('caller', 2 + this.random.below(2), (actor) => {
       const acquire = pick(this.random, [this.#lock, this.#campaign]);
       this.repeat(actor, 'a Lock or Campaign call', () => this.#contend(actor, acquire), 300);
@@ -95,24 +102,24 @@ class LockServices extends ClientWorkload {
     const { actor, session, key } = caller;
     for (let attempt = 1; attempt <= attemptsMax && session.isAlive; attempt++) {
       const earlier = this.history.live.get(key);
-      const isPatient = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
+      const isLong = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
       try {
-        const release = await acquire(caller, this.#callOptions(actor, isPatient));
+        const release = await acquire(caller, this.#callOptions(actor, isLong));
         this.#adopted(earlier !== undefined && earlier.createRevision === this.history.live.get(key)?.createRevision);
         return release;
       } catch (error) {
         this.tolerate(error);
         this.log(actor, `fails to acquire ${key}: ${error}`);
       }
-      if (chance(this.random, 15)) break;
+      if (chance(this.random, this.isCalm ? 50 : 15)) break;
     }
     await this.#expectWithdrawal(caller);
     return undefined;
   }
 
   /** Most limits are as short as a commit, so that they interrupt every step of a call. */
-  #callOptions({ db, clock }: Actor, isPatient: boolean): CallOptions {
-    const limitMs = isPatient ? 4_000 : logUniform(this.random, 1, 300);
+  #callOptions({ db, clock }: Actor, isLong: boolean): CallOptions {
+    const limitMs = isLong ? 4_000 : logUniform(this.random, 1, 300);
     const picksMember = db instanceof Client && this.phase === 'faults' && chance(this.random, 60);
     const member = picksMember ? { endpoint: pick(this.random, db.endpoints) } : {};
     if (chance(this.random, 60)) return { ...member, timeoutMs: limitMs };
@@ -142,6 +149,8 @@ class LockServices extends ClientWorkload {
       await this.stayInSection(actor, 400);
       // Only a long hold shows whether the waiters that gave up have left the queue.
       if (this.isCalm && chance(this.random, 15)) await sleep(actor.clock, 2 * promptMs);
+      // The cleanup of an earlier call can take a few round trips to arrive.
+      else if (this.phase === 'faults' && chance(this.random, 50)) await sleep(actor.clock, 300);
       const isLost = caller.hasLease() && !this.history.live.has(key);
       this.expect(!isLost, () => `${key} was deleted while ${actor.id} held it with a live lease`);
     } finally {
@@ -150,4 +159,7 @@ class LockServices extends ClientWorkload {
   }
 }
 
-export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', 20, LockServices);
+export const lockServiceWorkload: WorkloadType = {
+  ...clientWorkload('lock-services', 16, LockServices),
+  sizes: [3],
+};

@@ -7,6 +7,7 @@ import { Aborted, type Actor, clientWorkload, promptMs } from './client-workload
 import { Contenders, type Hold } from './contenders.ts';
 
 class Locks extends Contenders {
+  protected override denseStepsLeft = 400;
   readonly #names: readonly string[];
 
   constructor(context: WorkloadContext, name: string) {
@@ -21,11 +22,8 @@ class Locks extends Contenders {
   }
 
   /** Starts calls in the same turn, so that they share a lease and batches. */
-  async #withLocks(actor: Actor): Promise<boolean> {
-    const calls = Array.from({ length: pick(this.random, [1, 1, 1, 3, 3, 6]) }, () =>
-      this.#withLock(actor).catch((error: unknown) => this.tolerate(error)),
-    );
-    return (await Promise.all(calls)).includes(true);
+  #withLocks(actor: Actor): Promise<boolean> {
+    return this.concurrently(pick(this.random, [1, 1, 1, 3, 3, 6]), () => this.#withLock(actor));
   }
 
   async #withLock(actor: Actor): Promise<boolean> {
@@ -92,4 +90,4 @@ class Locks extends Contenders {
   }
 }
 
-export const lockWorkload: WorkloadType = clientWorkload('client-locks', 35, Locks);
+export const lockWorkload: WorkloadType = { ...clientWorkload('client-locks', 26, Locks), remoteScale: 2 };

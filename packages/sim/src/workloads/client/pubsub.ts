@@ -45,7 +45,9 @@ class PubSub extends ClientWorkload {
       }
     });
     this.spawn('messenger', 2, (actor) => {
-      for (let i = 0; i < 2; i++) this.repeat(actor, 'publishing', () => this.#publishSome(actor));
+      const publishSome = (): Promise<boolean> =>
+        this.concurrently(1 + this.random.below(3), () => this.#publish(actor));
+      for (let i = 0; i < 2; i++) this.repeat(actor, 'publishing', publishSome);
       this.repeat(actor, 'subscribing', () => this.#subscribe(actor));
     });
   }
@@ -56,13 +58,6 @@ class PubSub extends ClientWorkload {
       (reader) => reader.actor.process.alive && !reader.actor.isClosing() && this.#firstOwed(reader) !== undefined,
     );
     return lagging && `${lagging.actor.id} to receive m${this.#firstOwed(lagging)}`;
-  }
-
-  async #publishSome(actor: Actor): Promise<boolean> {
-    const calls = Array.from({ length: 1 + this.random.below(3) }, () =>
-      this.#publish(actor).catch((error: unknown) => this.tolerate(error)),
-    );
-    return (await Promise.all(calls)).includes(true);
   }
 
   async #publish(actor: Actor): Promise<boolean> {
@@ -116,4 +111,4 @@ class PubSub extends ClientWorkload {
   }
 }
 
-export const pubSubWorkload: WorkloadType = clientWorkload('client-pubsub', 10, PubSub);
+export const pubSubWorkload: WorkloadType = clientWorkload('client-pubsub', 5, PubSub);

@@ -186,13 +186,13 @@ class Dispatch extends ClientWorkload {
       open.changeCount++;
       open.changedMs = this.nowMs;
     };
-    for (; this.phase === 'faults'; await this.rest(actor, 8_000, () => this.phase !== 'faults'))
+    for (; this.phase === 'faults'; await this.think(actor, 8_000, () => this.phase !== 'faults'))
       if (this.#hasControls && chance(random, 30)) control(chance(random, 30), 1 + random.below(slots));
     if (this.#hasControls) control(false, slots);
     // A deep backlog would not drain within the recovery limit. A late request can add one.
     for (; ; await sleep(actor.clock, 500)) {
       if (this.#index.waitingCount > 2 * smallBacklog && open === this.#liveWorkers()[0])
-        await queue.clear({ state: 'ready' }).catch((error: unknown) => this.tolerate(error));
+        await this.attempt(queue.clear({ state: 'ready' }));
     }
   }
 
@@ -211,7 +211,7 @@ class Dispatch extends ClientWorkload {
       const untilMs = this.nowMs + pick(random, [500, 3_000, 20_000]);
       this.context.scheduler.after(untilMs - this.nowMs, () => (this.#hasLongJob = false));
       while (this.nowMs < untilMs && !isOver()) await sleep(actor.clock, 250);
-    } else if (jobMsMax > 0) await this.rest(actor, jobMsMax, isOver);
+    } else if (jobMsMax > 0) await this.rest(actor, jobMsMax);
     const isCanceled = signal.reason instanceof JobCanceledError;
     this.#aborted(isCanceled);
     this.expect(!isCanceled || tracked.end === 'canceled', () => `job ${id} is aborted, but was not canceled`);
@@ -315,6 +315,7 @@ class Dispatch extends ClientWorkload {
       job.end = ownKeys.some(({ key, value: put }) => key.includes('/cancel/') && put === '') ? 'canceled' : 'other';
       const isExplained =
         claim === undefined || dead !== undefined || job.isCanceling || job.handled.has(claim.createRevision);
+      if (claim !== undefined && dead === undefined) this.context.tally('dispatched jobs');
       this.expect(isExplained, () => `job ${id} was deleted while it was running`);
     }
     const [before, after] = [dataOf(previous), value === undefined && !dead ? undefined : dataOf(dead ?? change)];
@@ -344,4 +345,4 @@ function dataOf({ value }: KeyChange): Step {
   return (JSON.parse(value!) as { data: Step }).data;
 }
 
-export const dispatchWorkload: WorkloadType = clientWorkload('client-dispatch', 10, Dispatch);
+export const dispatchWorkload: WorkloadType = { ...clientWorkload('client-dispatch', 8, Dispatch), remoteScale: 2 };

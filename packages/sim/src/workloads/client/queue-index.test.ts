@@ -13,7 +13,7 @@ test.for<[string[], string | undefined]>([
   [['job/a'], 'job a has the keys job'],
   [['delayed/1-4999-a'], 'job a has the keys delayed'],
   [['job/a', 'ready/4999-1-a', 'active/w/a'], 'job a has the keys active,job,ready'],
-])('judges the keys %j', ([keys, violation]) => {
+])('checks the keys %j', ([keys, violation]) => {
   const index = new QueueIndex(new KeyHistory(new ReferenceHistory(), ''));
   expect(index.apply(keys.map(created))).toBe(violation);
 });

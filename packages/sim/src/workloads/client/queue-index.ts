@@ -13,6 +13,8 @@ export class QueueIndex {
   readonly #history: KeyHistory;
   /** The kinds of keys that each job has. */
   readonly #kinds = new Map<string, string[]>();
+  /** The number of keys of each kind. */
+  readonly #counts = new Map<string, number>();
 
   constructor(history: KeyHistory) {
     this.#history = history;
@@ -32,15 +34,14 @@ export class QueueIndex {
       const kind = (record ?? index ?? claim)!;
       const kinds = this.#kinds.get(id) ?? [];
       this.#kinds.set(id, value === undefined ? kinds.toSpliced(kinds.indexOf(kind), 1) : [...kinds, kind].sort());
+      this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + (value === undefined ? -1 : 1));
       changed.add(id);
     }
-    const all = [...this.#kinds.values()].flat();
-    const count = (...kinds: string[]): number => all.filter((kind) => kinds.includes(kind)).length;
-    this.waitingCount = count('ready', 'delayed');
+    const count = (kind: string): number => this.#counts.get(kind) ?? 0;
+    this.waitingCount = count('ready') + count('delayed');
     this.counts.push(describeCounts(this.waitingCount, count('active'), count('dead')));
     const valid = ['', 'dead', 'job,ready', 'delayed,job', 'active,job'];
     const broken = [...changed].find((id) => !valid.includes(this.#kinds.get(id)!.join()));
-    for (const id of changed) if (id !== broken && this.#kinds.get(id)!.length === 0) this.#kinds.delete(id);
     return broken && `job ${broken} has the keys ${this.#kinds.get(broken)}`;
   }
 }

@@ -19,6 +19,7 @@ import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
+import { steadyLoad } from './load-shape.ts';
 import { describeCounts, QueueIndex, queuePrefix } from './queue-index.ts';
 import { wrongQueueStep } from './queue-steps.ts';
 import { startStubWorker } from './stub-worker.ts';
@@ -73,11 +74,12 @@ const waitingKey = /^queue\/q\/(?:ready\/\d+-|delayed\/)(\d+)-/;
 const startupMs = 2 * promptMs;
 /** Recovery waits for up to a second, then reads twice and writes. A running scan goes first. */
 const recoveryMs = 1_000 + 2 * promptMs;
-/** Producers wait at this backlog, so that slow workers can drain it within the recovery limit. */
-const backlogMax = 15;
 const longKeepMs = 600_000;
 
 class Jobs extends ClientWorkload {
+  protected override denseStepsLeft = 100;
+  /** A deep backlog comes with bulk additions and more slots, so that claims and completions share writes. */
+  readonly #isDeep = this.context.load.backlogMax > steadyLoad.backlogMax;
   readonly #jobs = new Map<string, Tracked>();
   readonly #index = new QueueIndex(this.history);
   readonly #workers = new Set<OpenWorker>();
@@ -96,7 +98,7 @@ class Jobs extends ClientWorkload {
   readonly #percents = {
     keep: pick(this.random, [20, 70]),
     reuse: pick(this.random, [15, 50]),
-    close: pick(this.random, [15, 15, 50]),
+    close: pick(this.random, [3, 15, 50]),
   };
   /** When a job was last claimed, or the queue paused or resumed. */
   #busyMs = Number.NEGATIVE_INFINITY;
@@ -117,12 +119,10 @@ class Jobs extends ClientWorkload {
         actor,
         'adding jobs',
         async () => {
-          if (this.#index.waitingCount >= backlogMax) return false;
-          const adds = Array.from({ length: pick(this.random, [1, 1, 3]) }, async () => {
-            await this.rest(actor, 10);
-            return this.#add(actor, queue).catch((error: unknown) => this.tolerate(error));
-          });
-          return (await Promise.all(adds)).includes(true);
+          if (this.#isBacklogFull) return false;
+          const add = (): Promise<boolean> => this.#add(actor, queue);
+          if (this.#isDeep && this.phase === 'faults') return this.concurrently(logUniform(this.random, 2, 25), add);
+          return this.concurrently(pick(this.random, [1, 1, 3]), () => this.rest(actor, 10).then(add));
         },
         2_500,
       );
@@ -155,6 +155,11 @@ class Jobs extends ClientWorkload {
       .under(recordPrefix)
       .find(({ createRevision }) => this.phase === 'stopped' || createRevision <= this.healedRevision);
     return open && `job ${nameOf(open)} to complete`;
+  }
+
+  /** Slow workers must be able to drain the backlog within the recovery limit. */
+  get #isBacklogFull(): boolean {
+    return this.#index.waitingCount >= (this.phase === 'faults' ? this.context.load : steadyLoad).backlogMax;
   }
 
   async #add(actor: Actor, queue: Queue<string>): Promise<boolean> {
@@ -222,7 +227,7 @@ class Jobs extends ClientWorkload {
    */
   async #crashStubs(actor: Actor): Promise<boolean> {
     const { random } = this;
-    if (this.#index.waitingCount >= backlogMax) return false;
+    if (this.#isBacklogFull) return false;
     const jobs = Array.from({ length: pick(random, [1, 2, 2, 3]) }, (): Tracked => {
       const traits = { attempts: 1 + random.below(2), backoffMs: logUniform(random, 1, 300), isAtomic: false };
       return { name: this.newId(actor).replaceAll('/', '-'), ...traits, isStub: true, dueMs: this.nowMs, runs: [] };
@@ -230,7 +235,7 @@ class Jobs extends ClientWorkload {
     for (const job of jobs) this.#jobs.set(job.name, job);
     const leases = await Promise.all(jobs.map((job) => startStubWorker(actor.space, job)));
     for (const lease of leases) {
-      this.runIn(actor, () => actor.space.lease.revoke(lease).catch((error: unknown) => this.tolerate(error)));
+      this.runIn(actor, () => this.attempt(actor.space.lease.revoke(lease)));
       await (chance(random, 70) ? this.restForCalls(actor, 1 + random.below(3), 400) : this.rest(actor, 400));
     }
     const isClaimed = ({ name }: Tracked): boolean => this.history.live.has(`${claimPrefix}${name}/${name}`);
@@ -245,7 +250,7 @@ class Jobs extends ClientWorkload {
     // A pause can take effect long after its call has failed.
     while (!this.#isOver) {
       await this.rest(actor, 1_000);
-      if (this.#index.isPaused) await queue.resume().catch((error: unknown) => this.tolerate(error));
+      if (this.#index.isPaused) await this.attempt(queue.resume());
     }
   }
 
@@ -290,7 +295,7 @@ class Jobs extends ClientWorkload {
     const queue = new Queue<string>(actor.space, 'q');
     this.#working.add(actor);
     while (!this.#isOver && !actor.isClosing()) {
-      const concurrency = 1 + this.random.below(3);
+      const concurrency = 1 + this.random.below(this.#isDeep ? 12 : 3);
       const running = new Set<Job<string>>();
       const open = { actor, concurrency, running, readyMs: this.nowMs + startupMs, freeSinceMs: this.nowMs };
       let isClosed = false;
@@ -324,7 +329,7 @@ class Jobs extends ClientWorkload {
       const worker = queue.work(handler, { concurrency, ttl: 2, waitForTimedOutHandlers: true, ...listeners });
       this.#workers.add(open);
       const isEnding = (): boolean => this.#isFilling || this.#isOver;
-      do await this.rest(actor, 8_000, isEnding);
+      do await this.think(actor, 8_000, isEnding);
       while (!isEnding() && (this.phase !== 'faults' || !chance(this.random, this.#percents.close)));
       await this.#fill(open, queue);
       this.#workers.delete(open);
@@ -354,7 +359,7 @@ class Jobs extends ClientWorkload {
       if (running.size === concurrency || this.#index.waitingCount >= concurrency) continue;
       const job = { name: this.newId(actor), attempts: 1, backoffMs: 1, isAtomic: false, dueMs: this.nowMs };
       this.#jobs.set(job.name, { ...job, runs: [] });
-      await queue.add(job.name, { attempts: job.attempts }).catch((error: unknown) => this.tolerate(error));
+      await this.attempt(queue.add(job.name, { attempts: job.attempts }));
     }
   }
 
@@ -367,11 +372,14 @@ class Jobs extends ClientWorkload {
     this.#recovered(tracked.runs.some((earlier) => !earlier.actor.process.alive && earlier.state === 'running'));
     const timeoutAtMs = this.nowMs + (tracked.attemptTimeoutMs ?? Number.POSITIVE_INFINITY) + timerSlackMs;
     const startedMs = this.nowMs;
-    await this.stayInSection(actor, this.phase === 'faults' && chance(this.random, 20) ? 5_000 : 100);
+    await this.stayInSection(
+      actor,
+      this.phase === 'faults' && chance(this.random, this.#isDeep ? 5 : 20) ? 5_000 : 100,
+    );
     while (this.#isFilling) await sleep(actor.clock, 50);
     const isOverdue = this.nowMs > timeoutAtMs && this.hasAccurateClocks && this.hasRunSince(actor, startedMs);
     this.expect(!isOverdue || job.signal.aborted, () => `job ${job.data} has outlasted its timeout`);
-    const dice = this.random.below(10);
+    const dice = this.random.below(this.#isDeep ? 30 : 10);
     if (dice < 2) {
       run.state = 'failed';
       if (!job.signal.aborted) run.failedMs = this.nowMs;
@@ -501,4 +509,4 @@ function nameOf({ value }: KeyChange): string {
   return (JSON.parse(value!) as { data: string }).data;
 }
 
-export const queueWorkload: WorkloadType = clientWorkload('client-queue', 40, Jobs);
+export const queueWorkload: WorkloadType = clientWorkload('client-queue', 24, Jobs);

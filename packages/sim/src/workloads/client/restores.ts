@@ -11,7 +11,7 @@ import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
-import { clientWorkload } from './client-workload.ts';
+import { clientWorkload, remoteOnly } from './client-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
 class Restores implements Workload {
@@ -36,8 +36,6 @@ class Restores implements Workload {
   waitingFor(): string | undefined {
     return this.#isDone ? undefined : 'client-restores: its clients to catch up';
   }
-
-  stop(): void {}
 
   async check(): Promise<string[]> {
     const violations: string[] = [];
@@ -158,4 +156,8 @@ class Restores implements Workload {
   }
 }
 
-export const restoreWorkload: WorkloadType = { ...clientWorkload('client-restores', 20, Restores), faults: [] };
+export const restoreWorkload: WorkloadType = {
+  ...clientWorkload('client-restores', 6, Restores),
+  ...remoteOnly,
+  faults: [],
+};

@@ -43,7 +43,7 @@ class Schedules extends ClientWorkload {
   /** When the first process with each expression started, on the wall clock. */
   readonly #startedMs = new Map<string, number>();
   readonly #attempts = pick(this.random, [2, manyAttempts, manyAttempts]);
-  readonly #longRunPercent = pick(this.random, [25, 70]);
+  readonly #longRunPercent = pick(this.random, this.context.load.pace < 0.1 ? [5, 25] : [25, 70]);
   readonly #running = new Map<Run, Actor>();
   /** The processes that have not closed their schedule for good. */
   readonly #open = new Set<Actor>();
@@ -128,12 +128,12 @@ class Schedules extends ClientWorkload {
       this.#schedules.add(open);
       const staysPercent = this.#periodsMs.length === 1 ? 90 : 50;
       do {
-        await this.rest(actor, 8_000, isStopped);
+        await this.think(actor, 8_000, isStopped);
         if (this.#usesControl()) this.runIn(actor, () => this.#request(actor, running));
         if (this.#usesControl()) this.runIn(actor, () => this.#remove(actor));
       } while (this.phase === 'healed' || (this.phase === 'faults' && chance(this.random, staysPercent)));
       this.#schedules.delete(open);
-      await running.close(this.limits(actor)).catch((error: unknown) => this.tolerate(error));
+      await this.attempt(running.close(this.limits(actor)));
       if (this.#usesControl()) await this.#remove(actor);
     }
     await Promise.all(idle.map((one) => one.close()));
@@ -156,7 +156,7 @@ class Schedules extends ClientWorkload {
   }
 
   async #remove(actor: Actor): Promise<void> {
-    await removeSchedule(actor.space, 'tick', this.limits(actor)).catch((error: unknown) => this.tolerate(error));
+    await this.attempt(removeSchedule(actor.space, 'tick', this.limits(actor)));
   }
 
   async #run(actor: Actor, run: Run): Promise<void> {
@@ -262,4 +262,4 @@ function cronOf(periodMs: number): string {
   return `*/${periodMs / 1_000} * * * * *`;
 }
 
-export const schedulerWorkload: WorkloadType = clientWorkload('client-scheduler', 25, Schedules);
+export const schedulerWorkload: WorkloadType = { ...clientWorkload('client-scheduler', 18, Schedules), remoteScale: 3 };

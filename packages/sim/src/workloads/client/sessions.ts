@@ -103,4 +103,4 @@ class Sessions extends ClientWorkload {
   }
 }
 
-export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', 25, Sessions);
+export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', 10, Sessions);

@@ -37,13 +37,9 @@ class Updates extends ClientWorkload {
   }
 
   /** Starts updates close together, so that they share batches. */
-  async #updateConcurrently(actor: Actor): Promise<boolean> {
+  #updateConcurrently(actor: Actor): Promise<boolean> {
     const key = `list/${this.random.below(4) === 0 ? 1 : 0}`;
-    const updates = Array.from({ length: 1 + this.random.below(4) }, async () => {
-      await this.rest(actor, 30);
-      return this.#update(actor, key).catch((error: unknown) => this.tolerate(error));
-    });
-    return (await Promise.all(updates)).includes(true);
+    return this.concurrently(1 + this.random.below(4), () => this.rest(actor, 30).then(() => this.#update(actor, key)));
   }
 
   async #update(actor: Actor, key: string): Promise<boolean> {
@@ -159,4 +155,4 @@ function listOf(change: KeyChange | undefined): string[] {
   return JSON.parse(change?.value ?? '[]');
 }
 
-export const updateWorkload: WorkloadType = clientWorkload('client-updates', 25, Updates);
+export const updateWorkload: WorkloadType = clientWorkload('client-updates', 8, Updates);

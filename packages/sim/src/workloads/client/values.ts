@@ -37,7 +37,7 @@ class Values extends ClientWorkload {
           .then(() => true);
       this.repeat(actor, 'a change of a value', step, restMsMax);
       while (this.phase !== 'stopped' && !actor.isClosing()) {
-        await this.#watch(actor).catch((error: unknown) => this.tolerate(error));
+        await this.attempt(this.#watch(actor));
         await this.rest(actor, 500);
       }
     });
@@ -153,4 +153,4 @@ class Values extends ClientWorkload {
   }
 }
 
-export const valueWorkload: WorkloadType = clientWorkload('client-values', 15, Values);
+export const valueWorkload: WorkloadType = clientWorkload('client-values', 5, Values);

@@ -79,7 +79,7 @@ class Watches extends ClientWorkload {
   async #keepWatching(actor: Actor): Promise<void> {
     while (this.phase !== 'stopped') {
       await this.rest(actor, 1_000);
-      await this.#watch(actor).catch((error: unknown) => this.tolerate(error));
+      await this.attempt(this.#watch(actor));
     }
   }
 
@@ -225,4 +225,4 @@ function describe(key: string, value: string | undefined, revision: number): str
   return `${key} ${value === undefined ? 'deleted' : `= ${value}`} at ${revision}`;
 }
 
-export const clientWatchWorkload: WorkloadType = clientWorkload('client-watches', 35, Watches);
+export const clientWatchWorkload: WorkloadType = clientWorkload('client-watches', 16, Watches);

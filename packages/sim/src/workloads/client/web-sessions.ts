@@ -77,4 +77,4 @@ class WebSessions extends ClientWorkload {
   }
 }
 
-export const webSessionWorkload: WorkloadType = clientWorkload('client-web-sessions', 10, WebSessions);
+export const webSessionWorkload: WorkloadType = clientWorkload('client-web-sessions', 3, WebSessions);

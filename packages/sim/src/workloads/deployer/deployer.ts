@@ -3,8 +3,7 @@
  * it from a single member, and goes through a few operations and incidents under writes.
  */
 import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
-import { networkFaults } from '../../faults/network-faults.ts';
-import { processFaults } from '../../faults/process-faults.ts';
+import { genericFaults } from '../../faults/fault-types.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import type { ShutdownCode } from './container.ts';
 import { DeploymentChecks } from './deployment-checks.ts';
@@ -14,7 +13,6 @@ import { Orchestrator } from './orchestrator.ts';
 import { expectZoneStatus, settled } from './settled.ts';
 import { Traffic } from './traffic.ts';
 
-const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
 /** Faults must end, because voters that keep restarting never see a grace period expire. */
 const faultsPerOperationMs = 120_000;
 
@@ -23,7 +21,6 @@ export const deployerWorkload: WorkloadType = {
   percent: 100,
   testsClient: true,
   changesMembers: true,
-  companions: [],
   sizes: [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5],
   start: (context) => new Deployer(context),
 };
@@ -120,9 +117,8 @@ class Deployer implements Workload {
 
   /** The planned faults end long before the operations do, so more follow at a lower rate. */
   #injectLater(gapMs: number): void {
-    const { scheduler, random, injector } = this.#context;
-    scheduler.after(random.below(2 * gapMs), () => {
-      if (!injector.isInjecting) return;
+    const { random, injector } = this.#context;
+    injector.after(random.below(2 * gapMs), () => {
       injector.inject({ type: pickWeighted(random, genericFaults), seed: random.below(2 ** 30) });
       this.#injectLater(gapMs);
     });

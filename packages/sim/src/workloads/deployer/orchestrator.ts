@@ -130,15 +130,8 @@ export class Orchestrator implements Site {
 
   /** Cuts `side` off from all other containers, also from future ones. Returns the repair. */
   partition(side: readonly Container[]): () => void {
-    const { network } = this.cluster;
-    return this.hold(() => {
-      for (const { sim: other } of this.containers.filter((container) => !side.includes(container))) {
-        for (const { sim } of side) {
-          network.disturbLink(sim.url, other.url, { isCut: true });
-          network.disturbLink(other.url, sim.url, { isCut: true });
-        }
-      }
-    });
+    const hostsOf = (containers: readonly Container[]) => containers.map(({ sim }) => sim);
+    return this.hold(() => this.cluster.network.partition(hostsOf(side), hostsOf(this.containers)));
   }
 
   /** Turns off the hosts of `containers`. Returns the repair. */

@@ -5,6 +5,7 @@
  */
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
+import type { SimMember } from '../../cluster/sim-member.ts';
 import type { MarkReached } from '../../cluster/sometimes.ts';
 import { ServiceCheck, serviceMsMax } from '../topology/service-check.ts';
 import type { WorkloadContext } from '../workload.ts';
@@ -240,21 +241,15 @@ export class FleetDrills {
     // Without pre-vote, a voter that still reaches a learner can depose each leader.
     const isPartial = voterHosts.includes(host) && cluster.config.preVote && chance(random, 65);
     trace.addFault(`${host.sim.name} is partitioned from ${isPartial ? 'the voters' : 'all hosts'}`);
-    const apply = (): void => {
-      for (const { sim } of (isPartial ? voterHosts : hosts).filter((other) => other !== host)) {
-        cluster.network.disturbLink(host.sim.url, sim.url, { isCut: true });
-        cluster.network.disturbLink(sim.url, host.sim.url, { isCut: true });
-      }
-    };
-    injector.hold({ members: [], apply }, foreverMs);
+    const others = (): SimMember[] => (isPartial ? voterHosts : hosts).map(({ sim }) => sim);
+    injector.hold({ members: [], apply: () => cluster.network.partition([host.sim], others()) }, foreverMs);
   }
 
   #keepDown(host: ReplicaHost): void {
     const { injector, trace } = this.#context;
-    const { sim } = host;
-    trace.addFault(`${sim.name} loses power and stays down`);
+    trace.addFault(`${host.sim.name} loses power and stays down`);
     host.losePower();
-    injector.hold({ members: [sim], apply: () => (sim.conditions.isDown = true) }, foreverMs);
+    injector.impose(host.sim, { isDown: true }, foreverMs);
   }
 
   #addHost(processCount?: number): ReplicaHost {

@@ -7,8 +7,10 @@
 import type { Random } from '@quorate/base';
 import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import type { SimMember } from '../../cluster/sim-member.ts';
+import { genericFaults } from '../../faults/fault-types.ts';
 import type { FaultContext, FaultType } from '../../faults/injector.ts';
-import { networkFaults } from '../../faults/network-faults.ts';
+import { namesOf } from '../../faults/network-faults.ts';
 import { processFaults } from '../../faults/process-faults.ts';
 import { calmOf } from '../topology/calm.ts';
 import { handleFaults, interruptWrites } from '../topology/handle-faults.ts';
@@ -20,7 +22,6 @@ import { checkSpares, expectStatus, unsettled } from './settled-fleet.ts';
 import { SimFleet } from './sim-fleet.ts';
 
 const sparesMax = 3;
-const genericFaults = [...processFaults, ...networkFaults].map((type) => [type, type.weight] as const);
 const crashFault = processFaults.find(({ name }) => name === 'crash')!;
 const fleets = new WeakMap<SimCluster, SimFleet>();
 
@@ -101,14 +102,13 @@ function fleetFault(
 function disturbHandovers(fleet: SimFleet, context: FaultContext): void {
   const { cluster, random, injector } = context;
   const strike = (): void => {
-    if (!injector.isInjecting) return;
     const victim = (chance(random, 60) ? cluster.leader() : undefined) ?? pick(random, fleet.hosts).sim;
     const type = chance(random, 60) ? crashFault : pickWeighted(random, genericFaults);
     record(fleet, type.inject({ ...context, victim }));
   };
   let left = random.below(4);
   fleet.onStep = () => {
-    if (chance(random, 50) && left-- > 0) cluster.scheduler.after(logUniform(random, 1, 100), strike);
+    if (chance(random, 50) && left-- > 0) injector.after(logUniform(random, 1, 100), strike);
   };
 }
 
@@ -178,9 +178,9 @@ function longAbsence(fleet: SimFleet, context: FaultContext): string | undefined
   if (host === undefined) return undefined;
   const { sim } = host;
   const forMs = Math.round((fleet.settings.graceMs * (50 + random.below(200))) / 100);
-  if (chance(random, 50)) return isolate(fleet, [host], { ...context, forMs });
+  if (chance(random, 50)) return isolate(fleet, [sim], { ...context, forMs });
   sim.crash('process');
-  injector.hold({ members: [sim], apply: () => (sim.conditions.isDown = true) }, forMs);
+  injector.impose(sim, { isDown: true }, forMs);
   return `${sim.name} crashes and is down for ${forMs} ms`;
 }
 
@@ -188,24 +188,14 @@ function longAbsence(fleet: SimFleet, context: FaultContext): string | undefined
 function isolateNewcomers(fleet: SimFleet, context: FaultContext): string | undefined {
   const { voters } = fleet.settings;
   if (fleet.hosts.length > voters + 1) return undefined;
-  const newcomers = Array.from({ length: voters }, () => fleet.addHost());
+  const newcomers = Array.from({ length: voters }, () => fleet.addHost().sim);
   return `new hosts ${isolate(fleet, newcomers, { ...context, forMs: 4_000 + context.forMs })}`;
 }
 
-function isolate(
-  { hosts, cluster }: SimFleet,
-  side: readonly ReplicaHost[],
-  { injector, forMs }: FaultContext,
-): string {
-  const others = hosts.filter((host) => !side.includes(host));
-  const apply = (): void => {
-    for (const [a, b] of side.flatMap((one) => others.map((other) => [one.sim.url, other.sim.url] as const))) {
-      cluster.network.disturbLink(a, b, { isCut: true });
-      cluster.network.disturbLink(b, a, { isCut: true });
-    }
-  };
-  injector.hold({ members: [], apply }, forMs);
-  return `${side.map(({ sim }) => sim.name).join(', ')} cannot reach or hear the other hosts for ${forMs} ms`;
+function isolate({ hosts, cluster }: SimFleet, side: readonly SimMember[], { injector, forMs }: FaultContext): string {
+  const all = hosts.map(({ sim }) => sim);
+  injector.hold({ members: [], apply: () => cluster.network.partition(side, all) }, forMs);
+  return `${namesOf(side)} cannot reach or hear the other hosts for ${forMs} ms`;
 }
 
 /** Picks a host that is not leaving, usually a voter and often the leader. */

@@ -3,6 +3,7 @@ import type { Member } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
 import { SimCluster } from '../../cluster/sim-cluster.ts';
 import { FaultInjector } from '../../faults/injector.ts';
+import { steadyLoad } from '../client/load-shape.ts';
 import { Calm } from '../topology/calm.ts';
 import { checkReadiness } from './readiness-check.ts';
 import { expectStatus } from './settled-fleet.ts';
@@ -14,7 +15,16 @@ function fakeFleet() {
   const { scheduler, trace, random } = cluster;
   const violations: string[] = [];
   scheduler.fail = (error) => void violations.push((error as Error).message);
-  const context = { cluster, scheduler, trace, random, injector: new FaultInjector(cluster), faultsMs: 0, tally() {} };
+  const context = {
+    cluster,
+    scheduler,
+    trace,
+    random,
+    injector: new FaultInjector(cluster),
+    load: steadyLoad,
+    faultsMs: 0,
+    tally() {},
+  };
   const fleet = new SimFleet(context, { voters: 3, graceMs: 60_000 });
   vi.spyOn(fleet.site, 'add').mockReturnValue();
   const host = fleet.addHost();

@@ -232,18 +232,18 @@ export class SimFleet implements HostFleet {
   #checkLeft(host: ReplicaHost): void {
     const { scheduler, trace } = this.cluster;
     const { name, url } = host.sim;
-    const isNews = !this.#exitMs.has(host);
+    const hasJustLeft = !this.#exitMs.has(host);
     const isVoter = this.#latest.members.some(
       ({ peerUrls, isLearner, id }) => peerUrls.includes(url) && !isLearner && !this.#replaceable.has(id),
     );
     if (isVoter) this.#fail(`leave() resolved on ${name}, which is a voter`);
-    if (isNews) {
+    if (hasJustLeft) {
       trace.add(`${name} has left`);
       this.tally('replicas that left');
       this.#exitMs.set(host, scheduler.nowMs + (chance(this.#random, 50) ? 0 : logUniform(this.#random, 100, 4_000)));
     }
     if (scheduler.nowMs >= this.#exitMs.get(host)! || !host.hasLeaver) this.removeHost(host);
-    if (isNews) this.afterHandover?.();
+    if (hasJustLeft) this.afterHandover?.();
   }
 
   #countAbsence(id: MemberId, forMs: number): void {

@@ -27,7 +27,6 @@ export const standbyWorkload: WorkloadType = {
   name: 'standby',
   percent: 100,
   testsClient: true,
-  companions: [],
   // Failover is safe only while clock rates differ by less than the guard's margin of 10%.
   excludes: ['clock-drift'],
   sizes: [1, 1, 1, 1, 1, 1, 1, 3],
@@ -112,8 +111,6 @@ class StandbyWorkload implements Workload {
     for (const { app } of this.#nodes) app.heal();
     this.#operatorApp.heal();
   }
-
-  stop(): void {}
 
   /** Nothing is required until all members of the cluster are healthy. */
   async probe(): Promise<void> {

@@ -4,6 +4,7 @@ import { services, type WatchResponse } from '@quorate/proto';
 import { vi } from 'vitest';
 import { SimCluster } from '../../cluster/sim-cluster.ts';
 import { FaultInjector } from '../../faults/injector.ts';
+import { steadyLoad } from '../client/load-shape.ts';
 import { workloadTypes } from '../workload-types.ts';
 
 /** Breaks the product with mocks, which are restored after each seed. */
@@ -72,7 +73,15 @@ async function violationsOf(
   const violations: string[] = [];
   const report = (error: unknown): void => void violations.push(error instanceof Error ? error.message : String(error));
   scheduler.fail = (error) => error instanceof SimulatedCrash || report(error);
-  const context = { cluster, scheduler, trace, injector: new FaultInjector(cluster), faultsMs: runMs, tally() {} };
+  const context = {
+    cluster,
+    scheduler,
+    trace,
+    injector: new FaultInjector(cluster),
+    load: steadyLoad,
+    faultsMs: runMs,
+    tally() {},
+  };
   saboteur(cluster);
   const workloads = workloadTypes
     .filter(({ name }) => name === 'client-calm' || names.includes(name))
@@ -85,7 +94,7 @@ async function violationsOf(
     }
     await scheduler.sleep(runMs - (healedMs ?? 0));
     if (healedMs !== undefined) violations.push(...workloads.map((workload) => workload.waitingFor?.() ?? ''));
-    for (const workload of workloads) workload.stop();
+    for (const workload of workloads) workload.stop?.();
     await scheduler.sleep(4_000);
     for (const workload of workloads) violations.push(workload.waitingFor?.() ?? '');
     for (const workload of workloads) violations.push(...((await workload.check?.()) ?? []));

@@ -17,6 +17,7 @@ export const authenticationWorkload: WorkloadType = {
   name: 'client-auth',
   percent: 25,
   testsClient: true,
+  isModifier: true,
   // A snapshot needs root permissions.
   excludes: ['client-backup'],
   start: (context) => new Administrator(context),
@@ -45,8 +46,6 @@ class Administrator implements Workload {
   healed(): void {
     this.#isHealed = true;
   }
-
-  stop(): void {}
 
   async #run(): Promise<void> {
     const { cluster, scheduler, random, trace } = this.#context;

@@ -7,7 +7,7 @@ import { memberDefaults } from '@quorate/server';
 import { jitter, type MessageFaults } from '../../apps/message-faults.ts';
 import { chance } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
 
 export const calmDelays: MessageFaults = { ...jitter, delayMsMax: 60 };
 
@@ -19,8 +19,9 @@ const calms = new WeakMap<SimCluster, Calm>();
 
 export const calmWorkload: WorkloadType = {
   name: 'client-calm',
-  percent: 18,
+  percent: 24,
   testsClient: true,
+  isModifier: true,
   faultsMsMin: 8_000,
   // These inject faults of their own, or make calls fail.
   excludes: ['client-auth', 'client-backup', 'client-full-store', 'client-restores'],
@@ -29,7 +30,10 @@ export const calmWorkload: WorkloadType = {
     const { logWindowBytesMax, snapshotCatchUpEntries, snapshotBytesPerSecond } = memberDefaults;
     return { logWindowBytesMax, snapshotCatchUpEntries, snapshotBytesPerSecond };
   },
-  start: (context) => new Calm(context),
+  start(context) {
+    calms.set(context.cluster, new Calm(context));
+    return {};
+  },
 };
 
 /** Returns undefined in a seed with faults. */
@@ -43,7 +47,7 @@ export function retriesEveryWrite({ exactlyOnce, sessionTtlMs, sessionBytesMax }
   return exactlyOnce !== 'off' && !hasLimits;
 }
 
-export class Calm implements Workload {
+export class Calm {
   readonly #context: WorkloadContext;
   #sinceMs = Number.POSITIVE_INFINITY;
   #handoverMs = Number.NEGATIVE_INFINITY;
@@ -51,7 +55,6 @@ export class Calm implements Workload {
   constructor(context: WorkloadContext) {
     const { cluster, scheduler } = context;
     this.#context = context;
-    calms.set(cluster, this);
     const hasLeader = cluster.waitFor(() => (cluster.leader() === undefined ? 'a leader' : undefined));
     cluster.spawn(hasLeader.then(() => (this.#sinceMs = scheduler.nowMs + startupMs)));
   }
@@ -81,6 +84,4 @@ export class Calm implements Workload {
     };
     scheduler.after(1_000 + random.below(2_000), next);
   }
-
-  stop(): void {}
 }

@@ -14,6 +14,7 @@ export const memberThreadWorkload: WorkloadType = {
   name: 'member-thread',
   percent: 35,
   testsClient: true,
+  isModifier: true,
   excludes: ['remote'],
   faults: [pauseFault('application'), pauseFault('member'), pauseFault('application and member')],
   start,
@@ -41,7 +42,7 @@ function threadedApps(topology: unknown): HostedApp[] {
 function start(context: WorkloadContext): Workload {
   // Below 100, restarts turn the option on and off.
   threadPercents.set(context.cluster, pick(context.random, [60, 100, 100]));
-  return { stop: () => {}, drill: () => freezeApplication(context) };
+  return { drill: () => freezeApplication(context) };
 }
 
 /**

@@ -23,7 +23,9 @@ export class RemoteClients implements Topology {
 
   constructor(context: WorkloadContext, workload: string) {
     this.#context = context;
-    this.#messageFaults = calmOf(context.cluster) === undefined ? drawMessageFaults(context.random) : calmDelays;
+    // Dense faults keep a recipe from reaching the states that take many steps to build.
+    const hasFaults = calmOf(context.cluster) === undefined && chance(context.random, 70);
+    this.#messageFaults = hasFaults ? drawMessageFaults(context.random) : calmDelays;
     context.trace.addFault(`of the messages of ${workload}, ${describeMessageFaults(this.#messageFaults)}`);
   }
 

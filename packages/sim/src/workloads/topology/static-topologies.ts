@@ -17,8 +17,6 @@ export const embeddedTraits: Omit<WorkloadType, 'name' | 'start'> = {
   testsClient: true,
   // Members stop with their applications, so all of them are healed, and the leader may change.
   changesMembers: true,
-  // These workloads bring their own cluster, or need a remote client.
-  excludes: ['client-backup', 'client-full-store', 'client-restores'],
   faults: handleFaults,
   // The default leaves it to `open()` to enable exactly-once writes.
   settings: (random) => ({ exactlyOnce: chance(random, 15) ? 'off' : memberDefaults.exactlyOnce }),
@@ -29,7 +27,7 @@ export const embeddedTopology: WorkloadType = {
   name: 'embedded',
   sizes: [1, 1, 3, 3, 3],
   // The handle has its host's clock, and the workloads measure time with it.
-  excludes: [...embeddedTraits.excludes!, 'clock-drift', 'clock-jump'],
+  excludes: ['clock-drift', 'clock-jump'],
   start: (context) => start(context, 'embedded', false),
 };
 

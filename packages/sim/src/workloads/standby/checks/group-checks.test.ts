@@ -163,7 +163,7 @@ test('accepts a takeover after the deadline, or after a release', () => {
 test.each([
   [100, []],
   [200, ['a releases token 5 without a reason']],
-])('judges a move for a constraint that is set %i ms after its conflict has ended', (afterMs, violations) => {
+])('checks a move for a constraint that is set %i ms after its conflict has ended', (afterMs, violations) => {
   const fixture = new Fixture().run('a').follow().unfollow().wait(afterMs);
   fixture.set({ apart: ['h'] }).stop();
   expect(fixture.release().violations).toEqual(violations);
