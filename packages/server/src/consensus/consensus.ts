@@ -108,7 +108,8 @@ export class Consensus {
     this.#spilled = new SpilledLog({ disk, logger, pause, onFailure: () => this.#compactor.spilledLost() });
     const log = { wal, storage, retention: this.#retention };
     const { memory } = runtime;
-    this.#compactor = new LogCompactor({ ...common, ...log, config, memory, disk, spilled: this.#spilled });
+    const confState = (): ConfState => rawNode.confState();
+    this.#compactor = new LogCompactor({ ...common, ...log, config, confState, memory, disk, spilled: this.#spilled });
 
     this.node = new RaftNode({
       ...common,
@@ -239,9 +240,7 @@ export class Consensus {
   }
 
   #applied(entries: readonly Entry[]): void {
-    let bytes = 0;
-    for (const entry of entries) bytes += entry.data.length;
-    this.#compactor.applied(bytes);
+    this.#compactor.applied(entries);
     this.#compactor.maybeCompact(this.#state);
     for (const listener of this.#applyListeners) listener();
   }

@@ -12,9 +12,10 @@ const last = 20;
 
 const settings = { snapshotCount: 5, snapshotCatchUpEntries: 5, keptLogBytes: -1, logWindowBytesMax: 1_000_000 };
 
-function stateWith(durableIndex: Promise<number | undefined>) {
-  const confState = ConfState.create({ voters: [1n] });
-  return { appliedIndex: last, snapshot: () => ({ durableIndex, confState: () => confState, sizeBytes: () => 0 }) };
+const confState = ConfState.create({ voters: [1n] });
+
+function stateWith(durableIndex: Promise<number | undefined>, appliedIndex = last) {
+  return { appliedIndex, snapshot: () => ({ durableIndex, confState: () => confState, sizeBytes: () => 0 }) };
 }
 
 /**
@@ -39,6 +40,7 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
   const pause = (): Promise<void> => Promise.resolve();
   const spilled = new SpilledLog({ disk, logger: silentLogger, pause, onFailure: () => expect.unreachable() });
   const meter = new CountingMeter();
+  const retention = Object.assign(kept, { lastReplicated: 0, bound: () => {}, lost: () => {} });
   const compactor = new LogCompactor({
     clock: new ManualClock(),
     meter,
@@ -49,12 +51,13 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
     wal,
     storage,
     spilled,
-    retention: Object.assign(kept, { bound: () => {}, lost: () => {} }),
+    retention,
+    confState: () => confState,
     onFatal: (error) => void fatals.push(error),
   });
   compactor.maybeCompact(state);
   const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-  return { compactor, state, storage, spilled, durable, synced, marks, released, fatals, meter, settled };
+  return { compactor, state, storage, retention, spilled, durable, synced, marks, released, fatals, meter, settled };
 }
 
 test('drops entries once the store and the snapshot record are durable, except for catch-up entries', async () => {
@@ -89,6 +92,52 @@ test('keeps entries in memory for as long as a snapshot recipient needs them', a
   kept.lastUnneeded = Number.POSITIVE_INFINITY;
   compactor.tick();
   expect(storage.firstIndex()).toBe(16);
+});
+
+test('releases applied entries that all members have from memory, but not from the WAL', async () => {
+  const { compactor, storage, retention, durable, synced, marks, released, settled } = start();
+  const firstIndexAfter = (applied: number, replicated: number): number => {
+    compactor.applied([Entry.create({ index: applied })]);
+    retention.lastReplicated = replicated;
+    compactor.tick();
+    return storage.firstIndex();
+  };
+  durable.resolve(last);
+  synced.resolve();
+  await settled();
+
+  expect([firstIndexAfter(18, 0), firstIndexAfter(18, 17), firstIndexAfter(18, last)]).toEqual([16, 18, 19]);
+  expect([storage.snapshot().metadata, marks, released]).toEqual([{ confState, index: 18, term: 1 }, [15], [15]]);
+});
+
+test('keeps a log that was never compacted, from which a new member can catch up', () => {
+  const { compactor, storage, retention } = start({ ...settings, snapshotCount: 100 });
+  compactor.applied([Entry.create({ index: last })]);
+  retention.lastReplicated = last;
+  compactor.tick();
+  expect(storage.firstIndex()).toBe(1);
+});
+
+test('compacts the WAL up to the released entries, and releases no more until the store has committed', async () => {
+  const { compactor, storage, retention, durable, synced, marks, fatals, settled } = start();
+  const applyUpTo = (index: number): void => {
+    while (storage.lastIndex() < index) storage.append([Entry.create({ index: storage.lastIndex() + 1, term: 1 })]);
+    compactor.applied([Entry.create({ index })]);
+    retention.lastReplicated = index;
+    compactor.tick();
+  };
+  durable.resolve(last);
+  synced.resolve();
+  await settled();
+  applyUpTo(30);
+  const committed = new Deferred<number>();
+  compactor.maybeCompact(stateWith(committed.promise, 30));
+
+  applyUpTo(35);
+  committed.resolve(30);
+  await settled();
+
+  expect([storage.firstIndex(), marks, fatals]).toEqual([31, [15, 30], []]);
 });
 
 test('spills retained entries to a file when they exceed the memory limit', async () => {
@@ -144,7 +193,7 @@ test('does not compact a small log until more entries are applied', async () => 
   synced.resolve();
   await settled();
   expect(marks).toEqual([]);
-  compactor.applied(500);
+  compactor.applied([Entry.create({ index: last, data: Buffer.alloc(500) })]);
   compactor.maybeCompact(state);
   await settled();
   expect([storage.firstIndex(), marks]).toEqual([1, []]);

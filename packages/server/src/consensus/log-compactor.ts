@@ -2,7 +2,8 @@
  * Compacts the Raft log (`--snapshot-count`), keeping recent entries for slightly lagging followers
  * (`--snapshot-catchup-entries`). An entry can be dropped once its effect is durable in the store.
  * Older entries that lagging members still need leave the WAL but are retained in memory or, if
- * they are large, in spill files.
+ * they are large, in spill files. Between compactions, applied entries that all members have leave
+ * memory but stay in the WAL.
  */
 
 import {
@@ -15,7 +16,7 @@ import {
   type Logger,
   type Meter,
 } from '@quorate/base';
-import { ConfState } from '@quorate/proto';
+import { ConfState, type Entry, emptyBytes } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { MemberMemory } from '../common/member-memory.ts';
@@ -38,7 +39,9 @@ export interface LogCompactorOptions {
   readonly meter: Meter;
   readonly wal: Wal;
   readonly storage: MemoryStorage;
-  readonly retention: Pick<LogRetention, 'bound' | 'lastUnneeded' | 'lost'>;
+  readonly retention: Pick<LogRetention, 'bound' | 'lastReplicated' | 'lastUnneeded' | 'lost'>;
+  /** Returns the applied configuration. */
+  readonly confState: () => ConfState;
   readonly spilled: Pick<SpilledLog, 'add' | 'bytesFrom' | 'diskBytesFrom' | 'entries' | 'release' | 'sizeBytes'>;
   readonly onFatal: (error: unknown) => void;
 }
@@ -56,6 +59,8 @@ export class LogCompactor {
    * counted once then, and again if they are reapplied.
    */
   #bytesApplied: number;
+  /** The last entry that Raft knows to be applied, or 0 if there was none since startup. */
+  #appliedIndex = 0;
   #running = false;
 
   constructor(options: LogCompactorOptions) {
@@ -68,9 +73,10 @@ export class LogCompactor {
     this.#bytesApplied = bytesHeld(options.storage);
   }
 
-  /** Records that entries with `bytes` of data were applied. */
-  applied(bytes: number): void {
-    this.#bytesApplied += bytes;
+  /** Records that `entries` were applied, and that Raft has been told. */
+  applied(entries: readonly Entry[]): void {
+    for (const { data } of entries) this.#bytesApplied += data.length;
+    this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
   }
 
   /** Starts a compaction if enough has been applied since the last one. Otherwise it is cheap. */
@@ -93,6 +99,7 @@ export class LogCompactor {
   /** Drops entries that no member needs anymore. Must be called on every tick. */
   tick(): void {
     const { retention, spilled, storage } = this.#options;
+    this.#releaseReplicated();
     storage.compact(Math.min(snapshotIndex(storage.snapshot()), retention.lastUnneeded));
     spilled.release(storage.firstIndex() - 1);
   }
@@ -110,12 +117,25 @@ export class LogCompactor {
     this.#bytesApplied = 0;
   }
 
+  /**
+   * Moves the snapshot in memory up to the last applied entry that all members have. Entries then
+   * die in V8's young generation, and do not pin their slabs until the next full collection.
+   */
+  #releaseReplicated(): void {
+    const { confState, retention, storage } = this.#options;
+    // A new member can use a log that starts at index 1, and a running compaction must find the
+    // term of an entry that is durable in the store.
+    if (this.#lastCompacted === 0 || this.#running) return;
+    const index = Math.min(this.#appliedIndex, retention.lastReplicated);
+    if (index > snapshotIndex(storage.snapshot())) storage.createSnapshot(index, confState(), emptyBytes);
+  }
+
   async #compact(snapshot: LocalSnapshot): Promise<void> {
     const { disk, storage, wal, crash, logger, clock } = this.#options;
     const durable = await snapshot.durableIndex;
     if (durable === undefined) return;
     const index = this.#lastToDrop(durable);
-    if (index <= this.#lastCompacted || index < storage.firstIndex()) return;
+    if (index <= this.#lastCompacted || index < storage.firstIndex() - 1) return;
     const term = storage.term(index);
     invariant(term !== undefined, 'durable index is beyond the end of the log', { index });
     const confState = snapshot.confState();
@@ -128,7 +148,7 @@ export class LogCompactor {
     const freeBytes = await disk.freeBytes();
     if (index <= this.#lastCompacted) return;
     crash.hit('snapshotBeforeRelease');
-    storage.createSnapshot(index, confState, Buffer.alloc(0));
+    storage.createSnapshot(index, confState, emptyBytes);
     this.#lastCompacted = index;
     const diskBudgetBytes = (freeBytes + this.#options.spilled.sizeBytes) / 2;
     this.#boundKept(index, snapshot.sizeBytes(), diskBudgetBytes);

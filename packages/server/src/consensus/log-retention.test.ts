@@ -43,6 +43,22 @@ function pass(seconds: number, entriesPerSecond = 0): void {
   }
 }
 
+test('counts an index as replicated only if every member has it, or the leader says so', () => {
+  matches.set(2n, 420);
+  expect(kept.lastReplicated).toBe(420);
+  // It needs a snapshot, and then the entries that follow.
+  matches.set(2n, 50);
+  expect(kept.lastReplicated).toBe(50);
+  matches.delete(2n);
+  expect(kept.lastReplicated).toBe(0);
+  isLeader = false;
+  expect(kept.lastReplicated).toBe(0);
+  kept.neededFrom(700);
+  expect(kept.lastReplicated).toBe(699);
+  pass(31);
+  expect(kept.lastReplicated).toBe(0);
+});
+
 test("retains the log from a lagging member's match index, and all of it for a member that has not responded", () => {
   matches.set(2n, 420);
   matches.set(3n, 0);

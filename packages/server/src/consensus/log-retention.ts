@@ -104,6 +104,16 @@ export class LogRetention {
     return counts ? report.index : Number.POSITIVE_INFINITY;
   }
 
+  /**
+   * The last index that all members have, or 0 if that is unknown. A follower relies on the leader's
+   * report, which leaves out members that need a snapshot anyway.
+   */
+  get lastReplicated(): number {
+    const { isLeader, members, matchOf } = this.#options;
+    const index = isLeader() ? Math.min(...members().map((id) => matchOf(id) ?? 0)) : this.lastUnneeded;
+    return Number.isFinite(index) ? index : 0;
+  }
+
   /** Must be called on every tick. */
   tick(): void {
     const { clock, isLeader, lastIndex } = this.#options;
