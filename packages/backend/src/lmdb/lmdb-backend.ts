@@ -92,6 +92,8 @@ type ReadTransaction = ReturnType<Database['useReadTransaction']>;
 
 /** Number of commits after which startup is considered over, at most ten seconds of writes. */
 const startCommits = 100;
+/** Commits of this size mean at least 2.5 MB/s of writes. Below that, returning freed memory is cheap. */
+const heavyCommitBytes = 256 * 1024;
 
 export class LmdbEngine implements Engine {
   readonly #database: Database;
@@ -145,7 +147,7 @@ export class LmdbEngine implements Engine {
   }
 
   #write(changes: ChangeSet): Promise<void> {
-    if (++this.#commits === startCommits) keepFreedMemory();
+    if (++this.#commits >= startCommits && changes.bytes >= heavyCommitBytes) keepFreedMemory();
     const database = this.#database;
     const codec = this.#codec;
     const describe = (): void => {
