@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { busyChecks, GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
+import { averagedChecks, busyBytesPerCheck, GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
@@ -41,23 +41,25 @@ test('raises the growth limit of a small heap and restores the default for a lar
 
 test('caps the young generation, and lets it grow again after V8 has shrunk it', () => {
   const check = tuned();
-  expect(check({ semiSpaceBytes: 8 * megabyte })).toEqual([]);
-  expect(check({ semiSpaceBytes: 15.9 * megabyte }, 2)).toEqual(['capped']);
+  expect(check({ semiSpaceBytes: 4 * megabyte })).toEqual([]);
+  expect(check({ semiSpaceBytes: 7.9 * megabyte }, 2)).toEqual(['capped']);
   expect(check({ semiSpaceBytes: megabyte })).toEqual(['growing']);
 });
 
 test.each([
-  { interval: busyChecks - 1, limitBytes: undefined, actions: ['growing'] },
-  { interval: busyChecks, limitBytes: undefined, actions: [] },
-  { interval: busyChecks - 1, limitBytes: 512 * megabyte, actions: [] },
-])('lifts the cap only for frequent collections and with enough memory: %o', ({ interval, limitBytes, actions }) => {
+  { share: 1.2, checks: 3 * averagedChecks, limitBytes: undefined, actions: ['growing'] },
+  { share: 0.9, checks: 10 * averagedChecks, limitBytes: undefined, actions: [] },
+  { share: 3, checks: averagedChecks / 4, limitBytes: undefined, actions: [] },
+  { share: 1.2, checks: 3 * averagedChecks, limitBytes: 256 * megabyte, actions: [] },
+])('lifts the cap only for sustained allocation and with enough memory: %o', ({ share, checks, limitBytes, actions }) => {
   const check = tuned(limitBytes);
-  const cycle = (): string[] => [...check({ youngBytes: 10 * megabyte }, interval - 1), ...check({ youngBytes: 0 })];
-  expect(check({ semiSpaceBytes: 16 * megabyte })).toEqual(['capped']);
+  const semiSpaceBytes = 8 * megabyte;
+  const allocate = (_: unknown, i: number) => check({ youngBytes: (i * share * busyBytesPerCheck) % semiSpaceBytes });
+  expect(check({ semiSpaceBytes })).toEqual(['capped']);
 
-  expect([cycle(), cycle(), cycle()].flat()).toEqual(actions);
+  expect(Array.from({ length: checks }, allocate).flat()).toEqual(actions);
 
-  expect(check({}, busyChecks)).toEqual(actions.map(() => 'capped'));
+  expect(check({}, averagedChecks)).toEqual(actions.map(() => 'capped'));
 });
 
 test('collects garbage at 1/16 of the memory limit, but not repeatedly for live data', () => {
@@ -95,6 +97,11 @@ test.each([false, true])(
     expect(weak.deref()).toBeUndefined();
   },
 );
+
+test.each(['12.9.202.28-node.14', '14.1.146.11-node.13', '15.0.1'])('sets no flags on the untested V8 %s', (version) => {
+  expect(Object.values(heapFlags(version)).flat()).toEqual([]);
+  expect(heapFlags('13.6.233.17-node.66').capped).toEqual(['--semi-space-growth-factor=1']);
+});
 
 test('this Node.js version recognizes every V8 flag that kvd sets', () => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });

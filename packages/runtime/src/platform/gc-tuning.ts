@@ -6,9 +6,11 @@
  *   triggers one too. That costs 20% of a follower's CPU time and 50% of a 16 KB read. A small heap
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
  * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That matters only
- *   near full load, so it is capped unless it fills up within two seconds.
+ *   near full load, so it is capped unless the process allocates quickly.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
+ *
+ * V8 may change the meaning of a flag in any release, so untested versions keep their defaults.
  */
 import { performance } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
@@ -44,10 +46,12 @@ export type HeapFlags = Readonly<Record<'small' | 'large' | 'growing' | 'capped'
 
 const mebibyte = 1024 * 1024;
 const smallHeapBytes = 256 * mebibyte;
-/** Semi-spaces double in size, so they stop at 16 MiB, the maximum of Node.js 20 and 22. */
-const semiSpaceCappedBytes = 12 * mebibyte;
-/** The cap is lifted while the young generation is collected within this many checks. */
-export const busyChecks = 40;
+/** Semi-spaces double in size, so they stop at 8 MiB. */
+const semiSpaceCappedBytes = 6 * mebibyte;
+/** The cap is lifted above this average allocation per check, which is 30 MiB/s. */
+export const busyBytesPerCheck: number = 1.5 * mebibyte;
+/** The average covers about this many checks, so that a burst of background work does not count. */
+export const averagedChecks = 40;
 /** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
 const forcedHeapBytesMax = 96 * mebibyte;
 /** The fraction of a container's limit that garbage may use. */
@@ -59,21 +63,31 @@ const releaseBytesMin = 16 * mebibyte;
 const checkMs = 50;
 const idleUtilizationMax = 0.1;
 
-/**
- * Returns the flags for a V8 version. V8 13 (Node.js 24) can count external memory toward the heap
- * limit, so less headroom achieves the same collection rate.
- */
+const defaultFlags: HeapFlags = { small: [], large: [], growing: [], capped: [] };
+const flagsBeforeV13: HeapFlags = {
+  ...defaultFlags,
+  small: ['--heap-growing-percent=400'],
+  large: ['--heap-growing-percent=0'],
+};
+/** V8 13 can count external memory toward the heap limit, so less headroom achieves the same collection rate. */
+const flagsSinceV13: HeapFlags = {
+  small: ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=100'],
+  large: ['--no-external-memory-accounted-in-global-limit', '--heap-growing-percent=0'],
+  // V8 reads --max-semi-space-size only at startup.
+  growing: ['--semi-space-growth-factor=2'],
+  capped: ['--semi-space-growth-factor=1'],
+};
+/** The tested V8 releases: those of Node.js 20, 22, 24 and 26. */
+const testedFlags: ReadonlyMap<string, HeapFlags> = new Map([
+  ['11.3', flagsBeforeV13],
+  ['12.4', flagsBeforeV13],
+  ['13.6', flagsSinceV13],
+  ['14.6', flagsSinceV13],
+]);
+
+/** Returns the flags for a V8 version, or none if it is untested. */
 export function heapFlags(v8Version: string): HeapFlags {
-  if (Number.parseInt(v8Version, 10) < 13) {
-    return { small: ['--heap-growing-percent=400'], large: ['--heap-growing-percent=0'], growing: [], capped: [] };
-  }
-  return {
-    small: ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=100'],
-    large: ['--no-external-memory-accounted-in-global-limit', '--heap-growing-percent=0'],
-    // V8 reads --max-semi-space-size only at startup.
-    growing: ['--semi-space-growth-factor=2'],
-    capped: ['--semi-space-growth-factor=1'],
-  };
+  return testedFlags.get(v8Version.split('.', 2).join('.')) ?? defaultFlags;
 }
 
 export class GcTuner {
@@ -88,9 +102,8 @@ export class GcTuner {
   #restingBytes = Number.POSITIVE_INFINITY;
   #idleCount = 0;
   #youngBytes = 0;
-  /** Number of checks since the last young collection, and between the last two. */
-  #youngAge = busyChecks;
-  #youngInterval = busyChecks;
+  /** Moving average of the bytes allocated between two checks. */
+  #bytesPerCheck = 0;
 
   constructor(heap: Heap, flags: HeapFlags, limitBytes: number = Number.POSITIVE_INFINITY) {
     this.#heap = heap;
@@ -101,23 +114,25 @@ export class GcTuner {
 
   check(): void {
     const sample = this.#heap.sample();
-    this.#timeYoungCollections(sample);
+    this.#measureAllocation(sample);
     this.#applyFlags(sample);
     if (sample.usedBytes > forcedHeapBytesMax) return;
     this.#limitGarbage(sample);
     this.#releaseWhenIdle(sample);
   }
 
-  #timeYoungCollections({ youngBytes }: HeapSample): void {
-    this.#youngAge++;
-    if (youngBytes < this.#youngBytes) [this.#youngInterval, this.#youngAge] = [this.#youngAge, 0];
+  /** Underestimates the allocation if there were several young collections since the last check. */
+  #measureAllocation({ youngBytes, semiSpaceBytes }: HeapSample): void {
+    const wasCollected = youngBytes < this.#youngBytes;
+    const bytes = youngBytes + (wasCollected ? Math.max(0, semiSpaceBytes - this.#youngBytes) : -this.#youngBytes);
+    this.#bytesPerCheck += (bytes - this.#bytesPerCheck) / averagedChecks;
     this.#youngBytes = youngBytes;
   }
 
   #applyFlags({ usedBytes, semiSpaceBytes }: HeapSample): void {
     const { small, large, growing, capped } = this.#flags;
     const oldFlags = usedBytes < smallHeapBytes ? small : large;
-    const isBusy = Math.max(this.#youngAge, this.#youngInterval) < busyChecks;
+    const isBusy = this.#bytesPerCheck > busyBytesPerCheck;
     // After doubling, its garbage must stay well below the size that forces a full collection.
     const isAffordable = 4 * semiSpaceBytes <= this.#garbageBytesMax;
     const youngFlags = semiSpaceBytes < semiSpaceCappedBytes || (isBusy && isAffordable) ? growing : capped;
