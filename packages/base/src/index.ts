@@ -66,5 +66,6 @@ export {
 } from './telemetry.ts';
 export { IdTable, type Numbered } from './v8/id-table.ts';
 export { KeyMap } from './v8/key-map.ts';
+export { TransientMap, TransientSet } from './v8/transient.ts';
 export { ownVersion } from './version.ts';
 export { Wakeup } from './wakeup.ts';

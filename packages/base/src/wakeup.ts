@@ -2,7 +2,7 @@
 import type { Clock, Timer } from './clock.ts';
 
 export class Wakeup {
-  readonly #waiters = new Set<() => void>();
+  #waiters = new Set<() => void>();
   #isScheduled = false;
 
   /** Resolves at the next `notify`, or when the signal is aborted. It never rejects. */
@@ -17,7 +17,11 @@ export class Wakeup {
   }
 
   notify(): void {
-    for (const wake of this.#waiters) wake();
+    const waiters = this.#waiters;
+    if (waiters.size === 0) return;
+    // A long-lived set would retain its discarded tables until a full collection.
+    this.#waiters = new Set();
+    for (const wake of waiters) wake();
   }
 
   /** Notifies once for all calls in this event loop iteration. */

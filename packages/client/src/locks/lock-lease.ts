@@ -9,7 +9,7 @@
  * Revoking the lease ends all of its locks, so an operator breaks a single one by deleting its key.
  * Holders' keys are therefore checked as often as the lease is renewed.
  */
-import { keyFromBytes, type Timer } from '@quorate/base';
+import { keyFromBytes, type Timer, TransientSet } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import { isLeaseNotFound, isRejection, isTransient } from '../common/error-kinds.ts';
 import { LeaseLostError } from '../common/errors.ts';
@@ -44,7 +44,7 @@ export class LockLease {
   id = 0n;
   readonly #space: Space;
   readonly #isKept: boolean;
-  readonly #users = new Set<LeaseUser>();
+  readonly #users = new TransientSet<LeaseUser>();
   /** Aborted when the lease is lost or closed. */
   readonly #done = new AbortController();
   readonly #batcher: TxnBatcher;

@@ -7,7 +7,7 @@
  * Calls that exceed the limits on concurrent puts wait in this process, where nothing times out.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { type Backoff, backoffDelayMs, sleep, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, sleep, TransientMap, unlessAborted } from '@quorate/base';
 import { PutRequest, RangeRequest, RequestOp } from '@quorate/proto';
 import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
@@ -73,7 +73,7 @@ export class Locks {
   readonly owner: Buffer = Buffer.from(programName());
   /** The newest lease of each TTL. */
   readonly #leases = new Map<number, LockLease>();
-  readonly #queues = new Map<string, LocalQueue>();
+  readonly #queues = new TransientMap<string, LocalQueue>();
   readonly #joins = new Semaphore(joinsMax);
 
   private constructor(space: Space) {

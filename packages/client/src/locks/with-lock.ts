@@ -143,16 +143,8 @@ function acquire(space: Space, name: Bytes, options: LockOptions, mode: 'wait' |
 }
 
 async function run<Result>(ticket: Ticket, body: (lock: AcquiredLock) => Result | Promise<Result>): Promise<Result> {
-  const position = ticket.position!;
   try {
-    const result = await body({
-      get signal() {
-        ticket.checkLease();
-        return ticket.signal;
-      },
-      token: position.revision,
-      isOwner: () => isHeld(position),
-    });
+    const result = await body(new CallbackLock(ticket));
     ticket.throwIfAborted();
     if (!ticket.hasLiveLease) await ticket.confirmHeld();
     return result;
@@ -160,6 +152,34 @@ async function run<Result>(ticket: Ticket, body: (lock: AcquiredLock) => Result 
     throw isAbortBy(ticket.signal, error) ? ticket.signal.reason : error;
   } finally {
     await ticket.release();
+  }
+}
+
+/**
+ * The lock that a callback receives. Its members are own properties, so that it can be spread. An
+ * object literal would create a getter per lock, which V8 retains until a full collection.
+ */
+class CallbackLock implements AcquiredLock {
+  static readonly #signal: PropertyDescriptor = {
+    enumerable: true,
+    configurable: true,
+    get(this: CallbackLock): AbortSignal {
+      this.#ticket.checkLease();
+      return this.#ticket.signal;
+    },
+  };
+
+  readonly #ticket: Ticket;
+  declare readonly signal: AbortSignal;
+  readonly token: number;
+  readonly isOwner: () => Compare;
+
+  constructor(ticket: Ticket) {
+    const position = ticket.position!;
+    this.#ticket = ticket;
+    Object.defineProperty(this, 'signal', CallbackLock.#signal);
+    this.token = position.revision;
+    this.isOwner = () => isHeld(position);
   }
 }
 

@@ -4,7 +4,7 @@
  * between processes.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
+import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted, TransientMap } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
@@ -79,7 +79,7 @@ export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
   /** Queued updates by key. An entry exists only while the key is being updated. */
-  readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
+  readonly #queues = new TransientMap<Key, PendingUpdate<Base>[]>();
   /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
   readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
 

@@ -1,5 +1,5 @@
 /** Passes the application's calls to the replica in this thread, and their responses back. */
-import { Wakeup } from '@quorate/base';
+import { Wakeup, TransientMap } from '@quorate/base';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import { MemberChannel, type Relay, type RelayedCall, type Replica } from '@quorate/server';
 import { copyError } from './error-copy.ts';
@@ -25,7 +25,7 @@ export class CallRelay implements Relay {
   readonly #writer: FrameWriter;
   readonly #paths: string[] = [];
   /** The calls that are running, or whose response is held. */
-  readonly #calls = new Map<number, RelayedCall | ChannelCall>();
+  readonly #calls = new TransientMap<number, RelayedCall | ChannelCall>();
 
   constructor(replica: Replica, writer: FrameWriter) {
     this.#replica = replica;

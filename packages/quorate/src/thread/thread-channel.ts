@@ -2,7 +2,7 @@
  * The application's channel to a replica in another thread. Deadlines and aborts take effect here,
  * so they do not depend on that thread.
  */
-import { type Clock, Fifo, type Timer } from '@quorate/base';
+import { type Clock, Fifo, type Timer, TransientMap } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import {
   type Attempt,
@@ -56,7 +56,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   readonly #clock: Clock;
   readonly #writer: FrameWriter;
   readonly #paths = new Map<string, Path>();
-  readonly #calls = new Map<number, Call>();
+  readonly #calls = new TransientMap<number, Call>();
   /** It needs no limit, because the callers hold the memory of these writes anyway. */
   readonly #waitingWrites = new Fifo<Call>();
   #sentWriteBytes = 0;

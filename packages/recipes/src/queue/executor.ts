@@ -1,5 +1,5 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
-import { Deferred, Wakeup } from '@quorate/base';
+import { Deferred, Wakeup, TransientSet } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   callListener,
@@ -67,9 +67,9 @@ export class Executor<Data> {
   readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #options: WorkOptions<Data>;
   readonly #closing: AbortSignal;
-  readonly #attempts = new Set<Attempt<Data>>();
+  readonly #attempts = new TransientSet<Attempt<Data>>();
   /** One task per job until its outcome is recorded, and one per handler that has timed out. */
-  readonly #tasks = new Set<Promise<void>>();
+  readonly #tasks = new TransientSet<Promise<void>>();
   /** Slots used by claims in flight and running handlers. */
   #usedSlots = 0;
   /** Local retries that are waiting for a slot. They take precedence over new claims. */

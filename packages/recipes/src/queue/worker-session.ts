@@ -4,7 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { sleep, Wakeup } from '@quorate/base';
+import { sleep, Wakeup, TransientMap } from '@quorate/base';
 import { type KeyValue, type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
 import { isNoSpace, system } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
@@ -60,7 +60,7 @@ export class WorkerSession<Data> {
   /** Untracked claims that are not yet protected from recovery. */
   readonly #unheld = new Set<Claim<Data>>();
   /** The number of claims per job id that are in flight or being processed. */
-  readonly #claimCounts = new Map<string, number>();
+  readonly #claimCounts = new TransientMap<string, number>();
   /** The markers of canceled jobs, by job id. Each is deleted when no claim needs it. */
   readonly #cancellations = new Map<string, KeyValue>();
   #session: Session | undefined;
