@@ -7,9 +7,8 @@
  */
 import { invariant, type Key, KeyMap, type LeaseId, noLease } from '@quorate/base';
 import { BTreeBuilder, type BuiltTree } from './btree-builder.ts';
-import { KeyMerge } from './key-merge.ts';
-import { compareBytes, KeyRun, runRowsMax } from './key-run.ts';
-import type { KeySlice } from './packed-keys.ts';
+import { KeyMerge, type MergedRow } from './key-merge.ts';
+import { compareBytes, KeyRun, runRowsMax, type SortedRun } from './key-run.ts';
 import { packedMax } from './packed-keys.ts';
 import { type Generation, none, type VersionTable } from './version-table.ts';
 
@@ -62,7 +61,7 @@ const sliceRows = 10_000;
 export class IndexLoader {
   readonly #versions: VersionTable;
   readonly #rowsPerRun: number;
-  readonly #runs: KeyRun[] = [];
+  readonly #runs: SortedRun[] = [];
   #run: KeyRun | undefined;
   readonly #longKeys = new KeyMap<LongKey>();
   readonly #tombstones: Tombstone[] = [];
@@ -101,30 +100,29 @@ export class IndexLoader {
    * live key with a lease.
    */
   *build(attach: (lease: LeaseId, key: Key) => void): Generator<void, LoadedIndex> {
-    this.#run?.sort();
+    if (this.#run !== undefined) this.#runs.push(this.#run.takeSorted(this.#versions));
     const versions = this.#versions;
     const builder = new BTreeBuilder();
-    const add = (key: KeySlice, newest: number): void => {
-      builder.add(key, versions.isTombstone(newest) ? ~newest : newest, versions.main(newest));
-      const lease = this.#leases.get(newest);
+    const add = (key: MergedRow): void => {
+      builder.add(key, key.value, key.main);
+      const lease = this.#leases.get(key.id);
       if (lease !== undefined) attach(lease, key.bytes.toString('latin1', key.start, key.end));
     };
     const merge = new KeyMerge(this.#runs);
-    let key: (KeySlice & { readonly head: number }) | undefined;
-    let newest = none;
+    /** The previous row, which is the newest version of its key unless the next row has that key too. */
+    let last: MergedRow | undefined;
     let rows = 0;
     for (let row = merge.current; row !== undefined; row = merge.current) {
-      if (key !== undefined && row.head === key.head && compareBytes(row, key) === 0) {
-        versions.chain(row.id, newest);
-      } else {
-        if (key !== undefined) add(key, newest);
-        key = { bytes: row.bytes, start: row.start, end: row.end, head: row.head };
+      if (last !== undefined) {
+        if (row.head === last.head && compareBytes(row, last, merge.shared) === 0) versions.chain(row.id, last.id);
+        else add(last);
       }
-      newest = row.id;
+      const { bytes, start, end, head, id, value, main } = row;
+      last = { bytes, start, end, head, id, value, main };
       merge.advance();
       if (++rows % sliceRows === 0) yield;
     }
-    if (key !== undefined) add(key, newest);
+    if (last !== undefined) add(last);
     const longKeys = Array.from(this.#longKeys, ([, longKey]) => longKey);
     for (const { key: name, newest: id } of longKeys) {
       const lease = this.#leases.get(id);
@@ -147,11 +145,8 @@ export class IndexLoader {
 
   /** Returns a run with space for a key of `keyBytes` bytes. */
   #runFor(keyBytes: number): KeyRun {
-    if (this.#run?.fits(keyBytes) !== true) {
-      this.#run?.sort();
-      this.#run = new KeyRun(this.#rowsPerRun);
-      this.#runs.push(this.#run);
-    }
-    return this.#run!;
+    this.#run ??= new KeyRun(this.#rowsPerRun);
+    if (!this.#run.fits(keyBytes)) this.#runs.push(this.#run.takeSorted(this.#versions));
+    return this.#run;
   }
 }

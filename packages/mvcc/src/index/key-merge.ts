@@ -4,7 +4,7 @@
  * all keys share.
  */
 import { Heap } from '@quorate/base';
-import { compareBytes, type KeyRun } from './key-run.ts';
+import { compareBytes, type SortedRun } from './key-run.ts';
 import type { KeySlice } from './packed-keys.ts';
 
 const headBytes = 6;
@@ -17,11 +17,13 @@ class Cursor implements KeySlice {
   head = 0;
   /** Id of the version that the row describes. */
   id = 0;
-  readonly #run: KeyRun;
+  value = 0;
+  main = 0;
+  readonly #run: SortedRun;
   readonly #shared: number;
   #position = -1;
 
-  constructor(run: KeyRun, shared: number) {
+  constructor(run: SortedRun, shared: number) {
     this.bytes = run.bytes;
     this.#run = run;
     this.#shared = shared;
@@ -29,11 +31,14 @@ class Cursor implements KeySlice {
 
   /** Moves to the next row. Returns false at the end. */
   advance(): boolean {
-    if (++this.#position >= this.#run.count) return false;
-    const row = this.#run.rowAt(this.#position);
-    this.id = this.#run.idOf(row);
-    this.start = this.#run.start(row);
-    this.end = this.#run.end(row);
+    const { starts, values, mains } = this.#run;
+    const position = ++this.#position;
+    if (position >= values.length) return false;
+    this.value = values[position]!;
+    this.id = this.value < 0 ? ~this.value : this.value;
+    this.main = mains[position]!;
+    this.start = starts[position]!;
+    this.end = starts[position + 1]!;
     const at = this.start + this.#shared;
     let head = 0;
     for (let i = at; i < at + headBytes; i++) head = head * 256 + (i < this.end ? this.bytes[i]! : 0);
@@ -44,7 +49,7 @@ class Cursor implements KeySlice {
   /** Returns whether this row sorts before `other`. Ids break ties in revision order. */
   isBefore(other: Cursor): boolean {
     if (this.head !== other.head) return this.head < other.head;
-    const order = compareBytes(this, other);
+    const order = compareBytes(this, other, this.#shared);
     return order === 0 ? this.id < other.id : order < 0;
   }
 }
@@ -52,6 +57,9 @@ class Cursor implements KeySlice {
 /** A row produced by {@link KeyMerge.current}. */
 export interface MergedRow extends KeySlice {
   readonly id: number;
+  /** The id, complemented for a tombstone. */
+  readonly value: number;
+  readonly main: number;
   /** A key fingerprint that is equal for equal keys and usually differs otherwise. */
   readonly head: number;
 }
@@ -61,11 +69,13 @@ export class KeyMerge {
   /** Min-heap of the cursors that are not exhausted. */
   readonly #heap = new Heap<Cursor>((a, b) => a.isBefore(b));
 
-  /** Each of `runs` must be sorted. */
-  constructor(runs: readonly KeyRun[]) {
-    const shared = sharedByAll(runs);
+  /** Length of the prefix that all keys share. */
+  readonly shared: number;
+
+  constructor(runs: readonly SortedRun[]) {
+    this.shared = sharedByAll(runs);
     for (const run of runs) {
-      const cursor = new Cursor(run, shared);
+      const cursor = new Cursor(run, this.shared);
       if (cursor.advance()) this.#heap.push(cursor);
     }
   }
@@ -83,8 +93,8 @@ export class KeyMerge {
 }
 
 /** Returns the length of the prefix shared by all keys, from the first and last key of each run. */
-function sharedByAll(runs: readonly KeyRun[]): number {
-  const ends = runs.filter((run) => run.count > 0).flatMap((run) => [sliceAt(run, 0), sliceAt(run, run.count - 1)]);
+function sharedByAll(runs: readonly SortedRun[]): number {
+  const ends = runs.flatMap((run) => (run.values.length === 0 ? [] : [sliceAt(run, 0), sliceAt(run, run.values.length - 1)]));
   const [first] = ends;
   if (first === undefined) return 0;
   let shared = first.end - first.start;
@@ -97,7 +107,6 @@ function sharedByAll(runs: readonly KeyRun[]): number {
   return shared;
 }
 
-function sliceAt(run: KeyRun, position: number): KeySlice {
-  const row = run.rowAt(position);
-  return { bytes: run.bytes, start: run.start(row), end: run.end(row) };
+function sliceAt({ bytes, starts }: SortedRun, position: number): KeySlice {
+  return { bytes, start: starts[position]!, end: starts[position + 1]! };
 }

@@ -3,9 +3,13 @@
  * sorted as 64-bit integers, each holding the five key bytes after the common prefix and the row
  * number. Rows that tie on those bytes are sorted recursively. This sorts a million keys ten times
  * faster than string comparisons, which miss the cache at every step.
+ *
+ * A sorted run is rewritten in key order while it is still in the CPU cache. Merging the runs then
+ * reads memory sequentially, so its cost per row hardly grows with the store.
  */
 import { invariant } from '@quorate/base';
 import { type KeySlice, packedMax } from './packed-keys.ts';
+import type { VersionTable } from './version-table.ts';
 
 /** Maximum rows per run. Sorting a run blocks the event loop for a few milliseconds. */
 export const runRowsMax: number = 1 << 16;
@@ -25,13 +29,21 @@ interface SortRange {
   readonly depth: number;
 }
 
-/**
- * Row keys in revision order, each at most {@link packedMax} bytes long. Add all keys, then sort,
- * then read.
- */
-export class KeyRun {
+/** The rows of a run, ordered by key and then by revision. */
+export interface SortedRun {
   /** All keys, concatenated. */
   readonly bytes: Buffer;
+  /** Start offset of each row's key, plus the end offset of the last. */
+  readonly starts: Uint32Array;
+  /** Ids of the versions that the rows describe, complemented for tombstones. */
+  readonly values: Int32Array;
+  readonly mains: Float64Array;
+}
+
+/** Row keys in revision order, each at most {@link packedMax} bytes long. */
+export class KeyRun {
+  /** All keys, concatenated. */
+  readonly #bytes: Buffer;
   readonly #rowsMax: number;
   /** Start offset of each row's key, plus the end offset of the last. */
   readonly #starts: Uint32Array;
@@ -44,38 +56,36 @@ export class KeyRun {
    * The sort key of each row: five key bytes and the row number. After sorting, only the row
    * numbers matter.
    */
-  #numbers = new BigUint64Array(0);
+  readonly #numbers: BigUint64Array;
   /** A 32-bit view of the sort keys, with the low half of each first. */
-  #halves = new Uint32Array(0);
+  readonly #halves: Uint32Array;
 
   /** Holds up to `rowsMax` rows. */
   constructor(rowsMax: number) {
     invariant(rowsMax <= rowMask, 'run has too many rows for its sort keys', { rowsMax });
     this.#rowsMax = rowsMax;
-    this.bytes = Buffer.allocUnsafeSlow(Math.min(runBytesMax, rowsMax * packedMax));
+    this.#bytes = Buffer.allocUnsafeSlow(Math.min(runBytesMax, rowsMax * packedMax));
     this.#starts = new Uint32Array(rowsMax + 1);
     this.#ids = new Int32Array(rowsMax);
-  }
-
-  /** Number of rows. */
-  get count(): number {
-    return this.#count;
+    // Assumes a little-endian host, as the LMDB file format does, so the low half comes first.
+    this.#numbers = new BigUint64Array(rowsMax);
+    this.#halves = new Uint32Array(this.#numbers.buffer);
   }
 
   /** Returns whether a key of `keyBytes` bytes fits in this run. */
   fits(keyBytes: number): boolean {
-    return this.#count < this.#rowsMax && this.#starts[this.#count]! + keyBytes <= this.bytes.length;
+    return this.#count < this.#rowsMax && this.#starts[this.#count]! + keyBytes <= this.#bytes.length;
   }
 
   /** Adds a row for version `id`, whose key is bytes [from, to) of `source`. */
   add(id: number, source: Buffer, from: number, to: number): void {
     this.#ids[this.#count] = id;
     const start = this.#starts[this.#count]!;
-    const { bytes } = this;
+    const bytes = this.#bytes;
     // Copy in a loop, because most keys are too short to justify a call to copy().
     for (let i = from, at = start; i < to; i++, at++) bytes[at] = source[i]!;
     this.#starts[++this.#count] = start + to - from;
-    // Update the shared prefix while the key is in the CPU cache, which saves a pass in sort().
+    // Update the shared prefix while the key is in the CPU cache, which saves a pass when sorting.
     if (this.#count === 1) this.#shared = to - from;
     const end = Math.min(this.#shared, to - from);
     let shared = 0;
@@ -83,33 +93,39 @@ export class KeyRun {
     this.#shared = shared;
   }
 
-  /** Returns the start offset of a row's key in {@link bytes}. */
-  start(row: number): number {
+  #start(row: number): number {
     return this.#starts[row]!;
   }
 
-  /** Returns the end offset of a row's key in {@link bytes}. */
-  end(row: number): number {
+  #end(row: number): number {
     return this.#starts[row + 1]!;
   }
 
-  idOf(row: number): number {
-    return this.#ids[row]!;
-  }
-
   /** The row at `position` of the sorted order. */
-  rowAt(position: number): number {
+  #rowAt(position: number): number {
     return this.#halves[2 * position]! & rowMask;
   }
 
-  /** Sorts rows by key and then by revision. No rows may be added afterward. */
-  sort(): void {
+  /** Returns the rows in sorted order, with their revisions from `versions`, and empties the run. */
+  takeSorted(versions: VersionTable): SortedRun {
     const count = this.#count;
-    // Assumes a little-endian host, as the LMDB file format does, so the low half comes first.
-    this.#numbers = new BigUint64Array(count);
-    this.#halves = new Uint32Array(this.#numbers.buffer);
     for (let row = 0; row < count; row++) this.#halves[2 * row] = row;
     this.#sort({ lo: 0, hi: count, depth: this.#shared });
+    const source = this.#bytes;
+    const bytes = Buffer.allocUnsafeSlow(this.#starts[count]!);
+    const starts = new Uint32Array(count + 1);
+    const values = new Int32Array(count);
+    const mains = new Float64Array(count);
+    for (let position = 0, at = 0; position < count; position++) {
+      const row = this.#rowAt(position);
+      const id = this.#ids[row]!;
+      for (let i = this.#start(row), end = this.#end(row); i < end; i++) bytes[at++] = source[i]!;
+      starts[position + 1] = at;
+      values[position] = versions.isTombstone(id) ? ~id : id;
+      mains[position] = versions.main(id);
+    }
+    this.#count = 0;
+    return { bytes, starts, values, mains };
   }
 
   #sort(range: SortRange): void {
@@ -138,10 +154,10 @@ export class KeyRun {
   #sortShort({ lo, hi, depth }: SortRange): void {
     const halves = this.#halves;
     for (let i = lo + 1; i < hi; i++) {
-      const row = this.rowAt(i);
+      const row = this.#rowAt(i);
       let at = i;
       for (; at > lo; at--) {
-        const other = this.rowAt(at - 1);
+        const other = this.#rowAt(at - 1);
         const order = this.#compare(other, row, depth);
         if (order < 0 || (order === 0 && other < row)) break;
         halves[2 * at] = other;
@@ -158,8 +174,8 @@ export class KeyRun {
     const ended: number[] = [];
     const others: number[] = [];
     for (let i = lo; i < hi; i++) {
-      const row = this.rowAt(i);
-      const endsHere = this.end(row) - this.start(row) === depth;
+      const row = this.#rowAt(i);
+      const endsHere = this.#end(row) - this.#start(row) === depth;
       (endsHere ? ended : others).push(row);
     }
     if (ended.length === 0) return lo;
@@ -173,14 +189,14 @@ export class KeyRun {
    * Returns the length of the prefix shared by all keys in a range, which is at least its depth.
    */
   #sharedIn({ lo, hi, depth }: SortRange): number {
-    const { bytes } = this;
-    const firstRow = this.rowAt(lo);
-    const firstStart = this.start(firstRow);
-    let shared = this.end(firstRow) - firstStart;
+    const bytes = this.#bytes;
+    const firstRow = this.#rowAt(lo);
+    const firstStart = this.#start(firstRow);
+    let shared = this.#end(firstRow) - firstStart;
     for (let i = lo + 1; i < hi && shared > depth; i++) {
-      const row = this.rowAt(i);
-      const start = this.start(row);
-      shared = Math.min(shared, this.end(row) - start);
+      const row = this.#rowAt(i);
+      const start = this.#start(row);
+      shared = Math.min(shared, this.#end(row) - start);
       let at = depth;
       while (at < shared && bytes[start + at] === bytes[firstStart + at]) at++;
       shared = at;
@@ -189,10 +205,10 @@ export class KeyRun {
   }
 
   #setNumber(position: number, depth: number): void {
-    const { bytes } = this;
-    const row = this.rowAt(position);
-    const at = this.start(row) + depth;
-    const end = this.end(row);
+    const bytes = this.#bytes;
+    const row = this.#rowAt(position);
+    const at = this.#start(row) + depth;
+    const end = this.#end(row);
     let high = 0;
     for (let i = at; i < at + 4; i++) high = (high << 8) | (i < end ? bytes[i]! : 0);
     const last = at + 4 < end ? bytes[at + 4]! : 0;
@@ -202,16 +218,16 @@ export class KeyRun {
 
   #compare(a: number, b: number, depth: number): number {
     return compareBytes(
-      { bytes: this.bytes, start: this.start(a) + depth, end: this.end(a) },
-      { bytes: this.bytes, start: this.start(b) + depth, end: this.end(b) },
+      { bytes: this.#bytes, start: this.#start(a) + depth, end: this.#end(a) },
+      { bytes: this.#bytes, start: this.#start(b) + depth, end: this.#end(b) },
     );
   }
 }
 
-/** Compares two keys bytewise and returns a negative number, 0 or a positive number. */
-export function compareBytes(a: KeySlice, b: KeySlice): number {
+/** Compares two keys that share their first `depth` bytes. Returns a negative number, 0 or a positive number. */
+export function compareBytes(a: KeySlice, b: KeySlice, depth = 0): number {
   const length = Math.min(a.end - a.start, b.end - b.start);
-  for (let i = 0; i < length; i++) {
+  for (let i = depth; i < length; i++) {
     const difference = a.bytes[a.start + i]! - b.bytes[b.start + i]!;
     if (difference !== 0) return difference;
   }
