@@ -23,5 +23,6 @@ ENV ETCD_AUTO_COMPACTION_ON_NOSPACE=true
 USER node
 VOLUME /var/lib/kvd
 EXPOSE 2379 2380
-HEALTHCHECK --start-period=60s --timeout=5s CMD ["node", "/usr/local/lib/healthcheck.mjs"]
+# The start period allows for a full store: see "Startup and shutdown" in docs/deploy.md.
+HEALTHCHECK --start-period=1h --timeout=5s CMD ["node", "/usr/local/lib/healthcheck.mjs"]
 ENTRYPOINT ["kvd"]

@@ -118,9 +118,10 @@ spec:
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             failureThreshold: 6
+          # One hour allows for a full store: see "Startup and shutdown" in docs/deploy.md.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
-            failureThreshold: 120
+            failureThreshold: 720
             periodSeconds: 5
           resources:
             requests: { cpu: 500m, memory: 512Mi }

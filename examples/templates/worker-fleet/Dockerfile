@@ -8,5 +8,5 @@ RUN npm ci --ignore-scripts
 COPY src src
 USER node
 EXPOSE 8080
-HEALTHCHECK CMD ["node", "--eval", "fetch('http://127.0.0.1:8080/health').then(({ ok }) => process.exit(ok ? 0 : 1))"]
+HEALTHCHECK --start-period=1h CMD ["node", "--eval", "fetch('http://127.0.0.1:8080/health').then(({ ok }) => process.exit(ok ? 0 : 1))"]
 CMD ["node", "src/main.ts"]
