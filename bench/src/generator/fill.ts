@@ -29,12 +29,16 @@ export function keyOf(number: number): Buffer {
   return Buffer.from(`key/${String(number).padStart(28, '0')}`);
 }
 
+/** Returns the key of put number `put`, among the keys numbered [from, to). */
+export function scatteredKey(put: number, from: number, to: number): Buffer {
+  return keyOf(from + ((put * stride) % (to - from)));
+}
+
 /** Writes the keys and resolves once all puts are acknowledged. Rejects if one fails. */
 export async function fill(filling: Filling): Promise<void> {
   const { endpoint, from, to, count = to - from, valueBytes, putsPerTxn = 1 } = filling;
   const connections = await Promise.all(Array.from({ length: connectionCount }, () => H2Connection.open(endpoint)));
   const { put, txn } = services.kv.methods;
-  const keyCount = to - from;
   const value = Buffer.alloc(valueBytes, 'v');
   let next = 0;
   let running = callers;
@@ -47,7 +51,7 @@ export async function fill(filling: Filling): Promise<void> {
         }
         const size = Math.min(putsPerTxn, count - next);
         const puts = Array.from({ length: size }, () =>
-          PutRequest.create({ key: keyOf(from + ((next++ * stride) % keyCount)), value }),
+          PutRequest.create({ key: scatteredKey(next++, from, to), value }),
         );
         const [path, request] =
           putsPerTxn === 1

@@ -30,6 +30,10 @@ export interface SingleMemberOptions {
   readonly port: number;
   /** Node.js flags. Ignored for etcd. */
   readonly nodeFlags?: readonly string[];
+  /** Additional flags of the server. */
+  readonly flags?: readonly string[];
+  /** Path of the kvd of another checkout. */
+  readonly program?: string;
 }
 
 const healthyWithinMs = 300_000;
@@ -52,7 +56,7 @@ export class SingleMember {
   /** Starts the process and waits until /health succeeds. Returns the elapsed milliseconds. */
   async start(): Promise<number> {
     const { kind, directory, port, nodeFlags = [] } = this.#options;
-    const { command, args } = programOf(kind);
+    const { command, args } = programOf(kind, this.#options.program);
     const peerUrl = `http://127.0.0.1:${port + 1}`;
     const flags = memberFlags({
       name: 'm1',
@@ -65,7 +69,7 @@ export class SingleMember {
     const program = [command, ...(kind === 'kvd' ? nodeFlags : []), ...args];
     const startedMs = performance.now();
     const server = new ServerProcess(
-      [...program, ...flags, `--quota-backend-bytes=${16 * 1024 ** 3}`],
+      [...program, ...flags, `--quota-backend-bytes=${16 * 1024 ** 3}`, ...(this.#options.flags ?? [])],
       join(directory, 'log'),
     );
     this.#server = server;
@@ -86,9 +90,7 @@ export class SingleMember {
   }
 
   memory(): Memory {
-    const status = readFileSync(`/proc/${this.#server!.pid}/status`, 'utf8');
-    const bytes = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)![1]) * 1024;
-    return { resident: bytes('VmRSS'), anonymous: bytes('RssAnon'), peak: bytes('VmHWM') };
+    return memoryOf(this.#server!.pid);
   }
 
   /** Returns the CPU seconds that all threads of the process have used. */
@@ -97,9 +99,7 @@ export class SingleMember {
   }
 
   disk(): Disk {
-    const disk = { storeBytes: 0, totalBytes: 0 };
-    addFiles(this.#options.directory, disk);
-    return disk;
+    return diskOf(this.#options.directory);
   }
 
   #isHealthy(): Promise<boolean> {
@@ -112,6 +112,18 @@ export class SingleMember {
       request.once('error', () => resolve(false));
     });
   }
+}
+
+export function memoryOf(pid: number): Memory {
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+  const bytes = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)![1]) * 1024;
+  return { resident: bytes('VmRSS'), anonymous: bytes('RssAnon'), peak: bytes('VmHWM') };
+}
+
+export function diskOf(directory: string): Disk {
+  const disk = { storeBytes: 0, totalBytes: 0 };
+  addFiles(directory, disk);
+  return disk;
 }
 
 function addFiles(directory: string, disk: { storeBytes: number; totalBytes: number }): void {

@@ -1,0 +1,81 @@
+/**
+ * Measures the RSS of one member under a light, steady load: embedded, embedded with `thread`, and
+ * kvd with a client. The three run concurrently, because their speed is not measured.
+ *
+ *   npm run bench -- steady-memory [--seconds 180] [--only embedded,thread,kvd]
+ *     [--directory DIR] [--output DIR]
+ *
+ * 50 times per second, an application adds a job, puts 500 bytes with a TTL into one of 10,000
+ * keys, acquires a lock, calls a rate limiter and updates a counter. The history reaches its limit
+ * after about two minutes. The result is the highest RSS in the last 10% of the run.
+ *
+ * V8 eventually grows an application's young generation to its maximum, which can take an hour.
+ * The embedding applications therefore start at that size. kvd runs without Node.js flags.
+ */
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { choose } from '../common/choose.ts';
+import { resultsDirectory, writeResults } from '../common/results.ts';
+import { diskOf, type Memory, memoryOf, SingleMember } from '../servers/single-member.ts';
+import type { StoreAddress } from './application.ts';
+import { formatSteadyMemory, type Setup, type SteadyMemoryRow, setups } from './report.ts';
+
+const { values } = parseArgs({
+  options: {
+    seconds: { type: 'string', default: '180' },
+    only: { type: 'string', default: setups.join(',') },
+    directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-steady-memory') },
+    output: { type: 'string', default: resultsDirectory },
+  },
+});
+const seconds = Number(values.seconds);
+const measuredShare = 0.1;
+const port = 25_894;
+/** V8 lowers this to its maximum, which depends on its version and on the host's memory. */
+const fullYoungGeneration = '--min-semi-space-size=64';
+/** At this load, it retains about as much history as an embedded member does by default. */
+const retention = '--auto-compaction-retention=1m';
+
+const rows = await Promise.all(choose('setup', values.only, setups).map(measure));
+process.stdout.write(`${formatSteadyMemory(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
+
+async function measure(setup: Setup): Promise<SteadyMemoryRow> {
+  const directory = join(values.directory, setup);
+  rmSync(directory, { recursive: true, force: true });
+  const kvd = setup === 'kvd' ? new SingleMember({ kind: 'kvd', directory, port, flags: [retention] }) : undefined;
+  try {
+    await kvd?.start();
+    const store = kvd ? { endpoint: kvd.endpoint } : { dataDir: directory, thread: setup === 'thread' };
+    const { resident, anonymous } = await runApplication(store, kvd);
+    const { storeBytes } = diskOf(directory);
+    return { setup, seconds, residentBytes: resident, anonymousBytes: anonymous, storeBytes };
+  } finally {
+    await kvd?.end('SIGKILL');
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+/** Returns the memory of the process that holds the member. Rejects if the application fails. */
+async function runApplication(store: StoreAddress, kvd: SingleMember | undefined): Promise<Memory> {
+  const execArgv = kvd === undefined ? [fullYoungGeneration] : [];
+  const child = fork(new URL('application.js', import.meta.url), [JSON.stringify(store)], { execArgv });
+  const exited = once(child, 'exit');
+  const samples: Memory[] = [];
+  try {
+    while (samples.length < seconds) {
+      await sleep(1_000);
+      if (child.exitCode !== null || child.signalCode !== null)
+        throw new Error(`the application exited with ${child.exitCode ?? child.signalCode}`);
+      samples.push(kvd?.memory() ?? memoryOf(child.pid!));
+    }
+  } finally {
+    child.kill('SIGKILL');
+    await exited;
+  }
+  return samples.slice(-Math.ceil(seconds * measuredShare)).reduce((a, b) => (b.resident > a.resident ? b : a));
+}
