@@ -9,6 +9,7 @@ export type StoreAddress = { readonly endpoint: string } | { readonly dataDir: s
 const intervalMs = 20;
 /** After a stall, up to this many overdue rounds run concurrently. */
 const roundsAtOnceMax = 10;
+const overdueMax = 500;
 const keyCount = 10_000;
 const userCount = 100;
 const ttl = (keyCount * intervalMs) / 1_000;
@@ -24,6 +25,7 @@ jobs.work(async () => {}, { concurrency: roundsAtOnceMax });
 const startedMs = performance.now();
 for (let next = 0; ; ) {
   const due = Math.floor((performance.now() - startedMs) / intervalMs) + 1 - next;
+  if (due > overdueMax) throw new Error('the host cannot sustain the load, so the result would be too low');
   if (due > 0) await Promise.all(Array.from({ length: Math.min(due, roundsAtOnceMax) }, () => round(next++)));
   else await sleep(Math.max(1, startedMs + next * intervalMs - performance.now()));
 }
