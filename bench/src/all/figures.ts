@@ -9,6 +9,7 @@ import type { OperationGrowthRow } from '../operation-growth/report.ts';
 import type { PauseRow } from '../pauses/report.ts';
 import type { ReadsRow } from '../reads/report.ts';
 import type { Restart } from '../restarts/report.ts';
+import type { SteadyMemoryRow } from '../steady-memory/report.ts';
 import { othersShareMax } from './host-load.ts';
 import type { Probe } from './probe.ts';
 
@@ -18,6 +19,7 @@ export interface StepRows {
   readonly callers: CallersRow;
   readonly busy: BusyRow;
   readonly memory: MemoryRow;
+  readonly 'steady-memory': SteadyMemoryRow;
   readonly restarts: Restart;
   readonly 'go-client': GoClientRow;
   readonly reads: ReadsRow;

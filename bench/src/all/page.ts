@@ -16,6 +16,7 @@ import { formatPausesSummary } from '../pauses/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { root } from '../servers/servers.ts';
+import { formatSteadyMemory } from '../steady-memory/report.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
 import { checkOneOrigin, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
 import type { Probe } from './probe.ts';
@@ -37,6 +38,7 @@ const generators: Readonly<Record<string, Generator>> = {
   callers: tableOf('callers', formatCallers),
   busy: tableOf('busy', ([row]) => formatBusy(row!)),
   memory: tableOf('memory', formatMemory),
+  'steady-memory': tableOf('steady-memory', formatSteadyMemory),
   restarts: tableOf('restarts', formatRestarts),
   'go-client': tableOf('go-client', formatGoClient),
   reads: tableOf('reads', formatReads),

@@ -17,6 +17,7 @@ export const steps: Readonly<Record<StepName, Step>> = {
     smoke: '--turns 1 --trials 1 --seconds 0.3 --warm-up 0.1 --block-seconds 0.1',
   },
   memory: { commands: ['memory'], smoke: '--keys 10000 --watches 100 --leases 1000' },
+  'steady-memory': { commands: ['steady-memory'], smoke: '--seconds 5' },
   reads: {
     commands: ['reads --trials 1'],
     smoke: '--setups redis,local --turns 1 --loads get-30 --faults follower-killed',
