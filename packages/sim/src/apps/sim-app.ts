@@ -130,8 +130,21 @@ export class SimApp {
         transport: (endpoint) => this.#channel(endpoint, simProcess, clock),
         ...options,
       });
+    const { client, main } = this.#options;
+    let db: Client | undefined;
+    const context: AppContext = {
+      // An application with an embedded member needs no client.
+      get db() {
+        db ??= connect(client);
+        return db;
+      },
+      clock,
+      process: simProcess,
+      id,
+      connect,
+    };
     clock.soon(() => {
-      this.#options.main({ db: connect(this.#options.client), clock, process: simProcess, id, connect }).then(
+      main(context).then(
         () => {
           this.#isDone ||= simProcess.alive;
         },

@@ -2,17 +2,19 @@
  * One container of a simulated deployment. Its process is the manual's application: it is ready
  * once `open()` has resolved, and runs the documented shutdown code on SIGTERM.
  */
-import type { Logger } from '@quorate/base';
-import type { Member } from '@quorate/server';
-import { type ClusterOptions, openOn, type Quorate } from 'quorate/internal';
+import type { Random } from '@quorate/base';
+import { type Member, StartError } from '@quorate/server';
+import type { ClusterOptions, Quorate } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
-import { nodeLikeClock } from '../../apps/sim-app.ts';
-import { simPlatform } from '../../apps/sim-platform.ts';
+import { EmbeddedApp } from '../../apps/embedded-app.ts';
+import type { AppContext } from '../../apps/sim-app.ts';
+import { SimDirectory } from '../../apps/sim-directory.ts';
+import type { SimProcess } from '../../cluster/process.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import type { Program, ProgramHost, SimMember } from '../../cluster/sim-member.ts';
+import { isInjected } from '../../cluster/sim-disk.ts';
+import type { SimMember } from '../../cluster/sim-member.ts';
 import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
-import { isQuarantineWarning } from '../topology/quarantine-warning.ts';
 
 export interface ContainerSpec {
   /** The host name, which is also the address. */
@@ -34,6 +36,7 @@ export interface ContainerSpec {
 /** What containers have in common. */
 export interface Site {
   readonly cluster: SimCluster;
+  readonly random: Random;
   readonly ports: Map<string, ClientPort>;
   readonly checks: { quarantined(container: Container): void };
   /** The addresses that the name in `join` resolves to. */
@@ -51,110 +54,94 @@ export interface ShutdownCode {
   readonly graceMs: number;
 }
 
-export class Container {
+export class Container extends EmbeddedApp {
   readonly spec: ContainerSpec;
   readonly sim: SimMember;
+  /** Why the cluster or the data directory last rejected an attempt to open. */
+  startError: string | undefined;
+  isTerminating = false;
   readonly #site: Site;
-  #db: Quorate | undefined;
-  #isTerminating = false;
+  #isSuspended = false;
 
   constructor(spec: ContainerSpec, site: Site) {
-    const { address: name, volume, network = site.cluster.network } = spec;
+    const { address: name, isScript = false } = spec;
+    const { cluster, random, ports } = site;
     const initialCluster = [{ name, peerUrls: [`http://${name}:2380`] }];
-    const config = { ...site.cluster.config, name, initialCluster, advertiseClientUrls: [] };
+    const config = { ...cluster.config, name, initialCluster, advertiseClientUrls: [] };
+    const directory = new SimDirectory(cluster, random, config, spec.network);
+    const started = isScript ? undefined : (member: Member) => site.started(this, member);
+    const host = { cluster, random, directory, ports, resolve: () => site.addresses(), started };
+    super(host, { name, main: (context) => this.#main(context) });
     this.spec = spec;
     this.#site = site;
-    this.sim = site.cluster.createMember(config, { network, program: (host) => this.#run(host) });
-    this.sim.volume = volume;
+    this.sim = directory.sim;
+    this.sim.volume = spec.volume;
   }
 
   /** The handle, while the container is ready. */
-  get db(): Quorate | undefined {
-    return this.sim.alive && !this.#isTerminating ? this.#db : undefined;
+  override get db(): Quorate | undefined {
+    return this.isTerminating ? undefined : super.db;
   }
 
-  get isTerminating(): boolean {
-    return this.#isTerminating;
+  override start(): void {
+    if (!this.#isSuspended && !this.isTerminating) super.start();
   }
 
-  /** Keeps the container from starting until {@link resume}. */
+  /** Kills the container, and keeps it from starting until {@link resume}. */
   suspend(): void {
-    this.sim.launcher = () => undefined;
+    this.#isSuspended = true;
+    this.crash();
   }
 
   resume(): void {
-    if (!this.#isTerminating) this.sim.launcher = undefined;
+    this.#isSuspended = false;
   }
 
   /** Sends SIGTERM, and SIGKILL after the grace period. Resolves when the process is gone. */
   async terminate(code: ShutdownCode): Promise<void> {
-    const { sim } = this;
-    const { scheduler } = this.#site.cluster;
-    this.#isTerminating = true;
-    this.suspend();
-    if (!sim.alive) return;
-    const simProcess = sim.process!;
+    this.isTerminating = true;
+    if (!this.alive) return;
+    const simProcess = this.process!;
     const exited = new Promise<void>((resolve) => simProcess.onDeath(resolve));
-    const exit = (): void => sim.crash('process');
-    const kill = scheduler.after(code.graceMs, exit);
-    simProcess.guard(() => void this.#shutDown(code).then(exit, (error: unknown) => sim.fail(error, simProcess)))();
+    const exit = (): void => this.crash();
+    const kill = this.#site.cluster.scheduler.after(code.graceMs, exit);
+    simProcess.guard(() => void this.#shutDown(code).then(exit, (error: unknown) => this.fail(simProcess, error)))();
     await exited;
     kill.cancel();
   }
 
+  protected override fail(simProcess: SimProcess, error: unknown): void {
+    if (error instanceof StartError && simProcess.alive) this.startError = error.message;
+    super.fail(simProcess, error, error instanceof StartError || isInjected(error) || this.sim.volume.explains(error));
+  }
+
+  protected override quarantined(): void {
+    if (this.spec.isScript !== true) this.#site.checks.quarantined(this);
+  }
+
   /** Like the templates, it exits immediately if it has not opened yet. */
   async #shutDown({ leaves, drainMs, graceMs }: ShutdownCode): Promise<void> {
-    const db = this.#db;
+    const db = super.db;
     if (db === undefined) return;
     const canLeave = leaves && this.spec.cluster?.voters !== undefined;
     const left = canLeave ? db.leave({ waitForSpare: false, timeoutMs: 0.8 * graceMs }).catch(ignore) : undefined;
-    await this.sim.process!.later(drainMs, ignore);
+    await this.process!.later(drainMs, ignore);
     await left;
     await db.close();
   }
 
-  #run(host: ProgramHost): Program {
-    const site = this.#site;
-    const { cluster, ports } = site;
-    const { name, cluster: given, zone, openTimeoutMs, isScript = false } = this.spec;
-    const clusterOptions = given?.voters === undefined ? given : { ...given, zone };
-    const onMember = isScript ? undefined : (member: Member) => site.started(this, member);
-    const platform = simPlatform({
-      cluster,
-      sim: this.sim,
-      process: host.process,
-      clock: nodeLikeClock(cluster.scheduler, host.process),
-      random: host.runtime().random,
-      host: () => host,
-      ports,
-      resolve: () => site.addresses(),
-      onMember,
-    });
+  #main({ clock }: AppContext): Promise<void> {
+    const { name, cluster, zone, openTimeoutMs, isScript = false } = this.spec;
     const timeoutMs = openTimeoutMs?.();
-    this.#db = undefined;
-    openOn(platform, {
-      dataDir: 'data',
+    const options = {
       ...(name === undefined ? {} : { name }),
-      ...(clusterOptions === undefined ? {} : { cluster: clusterOptions }),
+      ...(cluster && { cluster: cluster.voters === undefined ? cluster : { ...cluster, zone } }),
       ...(timeoutMs === undefined ? {} : { timeoutMs }),
-      logger: this.#logger(),
-      onFatal: host.fail,
-    }).then((db) => {
-      if (!host.process.alive) return;
-      this.#db = db;
-      if (!isScript) site.opened(this);
-      cluster.trace.add(`${this.sim.name} is ready`);
-    }, host.fail);
-    return { stop: async () => await this.#db?.close() };
-  }
-
-  #logger(): Omit<Logger, 'with'> {
-    const { cluster, checks } = this.#site;
-    const warn: Logger['warn'] = (message, { reason } = {}) => {
-      cluster.trace.add(`${this.sim.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
-      if (isQuarantineWarning(message) && this.spec.isScript !== true) checks.quarantined(this);
     };
-    return { debug: ignore, info: ignore, warn, error: warn };
+    return this.serve(options, clock, () => {
+      if (!isScript) this.#site.opened(this);
+      this.#site.cluster.trace.add(`${this.name} is ready`);
+    });
   }
 }
 

@@ -95,7 +95,7 @@ async function forceCopy({ site, traffic, random, code }: OperationContext): Pro
   const copy = new Container({ address: 'staging', volume, cluster: fleet, isScript: true, network }, site);
   cluster.trace.addFault(`a forced copy of ${original.sim.name} starts in staging`);
   for (let starts = 1 + random.below(3); starts > 0; starts--) {
-    copy.sim.start();
+    copy.start();
     await cluster.scheduler.sleep(logUniform(random, 1_000, 6_000));
   }
   await traffic.expectService(site.containers);

@@ -93,7 +93,7 @@ async function restoreVolume(context: OperationContext): Promise<void> {
   site.checks.restored(victim.spec.volume, volume);
   const restored = site.create({ ...victim.spec, volume });
   // A standalone store may have been written to since, so the operator may be asked to move it.
-  const isRejected = (): boolean => isFromBeforeGrowth && /\bdataDir\b/.test(restored.sim.startError ?? '');
+  const isRejected = (): boolean => isFromBeforeGrowth && /\bdataDir\b/.test(restored.startError ?? '');
   await site.cluster.waitFor(() =>
     restored.db !== undefined || isRejected() ? undefined : `${restored.sim.name} to open on its restored volume`,
   );

@@ -144,7 +144,7 @@ async function addLeftover({ site, code }: OperationContext): Promise<void> {
   await script.terminate(code);
   const added = site.create(spec);
   await site.cluster.waitFor(() =>
-    added.sim.startError?.includes('standalone') === true ? undefined : `${added.sim.name} to reject its directory`,
+    added.startError?.includes('standalone') === true ? undefined : `${added.sim.name} to reject its directory`,
   );
   await site.stop(added, code);
 }
@@ -155,8 +155,8 @@ async function startScript(
   spec: Pick<ContainerSpec, 'address' | 'volume' | 'name'> & { readonly cluster: ClusterOptions | undefined },
 ): Promise<Container> {
   const script = new Container({ ...spec, isScript: true, openTimeoutMs: () => 3_000 }, site);
-  script.sim.start();
-  await site.cluster.waitFor(() => (script.sim.alive && script.db === undefined ? 'the script to open' : undefined));
+  script.start();
+  await site.cluster.waitFor(() => (script.alive && script.db === undefined ? 'the script to open' : undefined));
   return script;
 }
 

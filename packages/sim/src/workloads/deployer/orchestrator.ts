@@ -22,6 +22,7 @@ const foreverMs = 3_600_000;
 
 export class Orchestrator implements Site {
   readonly cluster: SimCluster;
+  readonly random: Random;
   readonly ports: Map<string, ClientPort> = new Map();
   /** The containers that exist, including those that are terminating. */
   readonly containers: Container[] = [];
@@ -31,7 +32,6 @@ export class Orchestrator implements Site {
   /** The zones of the hosts. Empty if the application does not know them. */
   readonly zones: readonly string[];
   readonly #injector: FaultInjector;
-  readonly #random: Random;
   /** Whether a new container can get the address of an earlier one. */
   readonly #reusesAddresses: boolean;
   readonly #usedAddresses: string[] = [];
@@ -46,7 +46,7 @@ export class Orchestrator implements Site {
     this.checks = checks;
     this.zones = pick(random, [[], [], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'b']]);
     this.#injector = injector;
-    this.#random = random;
+    this.random = random;
     this.#reusesAddresses = chance(random, 50);
     this.#busyPercent = pick(random, [0, 30, 100]);
     this.#impatientPercent = pick(random, [0, 50, 100]);
@@ -75,7 +75,7 @@ export class Orchestrator implements Site {
   freeAddress(reserved: readonly string[] = []): string {
     const used = this.#usedAddresses;
     const free = used.filter((address) => !this.addresses().includes(address) && !reserved.includes(address));
-    if (this.#reusesAddresses && free.length > 0) return pick(this.#random, free);
+    if (this.#reusesAddresses && free.length > 0) return pick(this.random, free);
     // Names sort in no relation to their age.
     used.push(`${'mzafrc'[used.length % 6]}${used.length + 1}`);
     return used.at(-1)!;
@@ -86,7 +86,7 @@ export class Orchestrator implements Site {
    * it has a new address and an empty disk, in the zone with the fewest containers.
    */
   create(spec: Partial<ContainerSpec> = {}, pullMs = 0): Container {
-    const random = this.#random;
+    const { random } = this;
     // The first attempts may give up early, as after a failed startup probe.
     let attempts = chance(random, this.#impatientPercent) ? 1 + random.below(2) : 0;
     const openTimeoutMs = (): number | undefined => (attempts-- > 0 ? logUniform(random, 100, 8_000) : undefined);
@@ -165,7 +165,7 @@ export class Orchestrator implements Site {
 
   #emptiestZone(): string | undefined {
     const sizeOf = (zone: string): number => this.containers.filter(({ spec }) => spec.zone === zone).length;
-    return shuffled(this.#random, this.zones).sort((a, b) => sizeOf(a) - sizeOf(b))[0];
+    return shuffled(this.random, this.zones).sort((a, b) => sizeOf(a) - sizeOf(b))[0];
   }
 
   /** The injector recomputes all conditions whenever one starts. */
@@ -173,28 +173,27 @@ export class Orchestrator implements Site {
     this.#injector.hold({ members: [] }, 0);
   }
 
-  #start({ sim }: Container): void {
+  #start(container: Container): void {
     const { scheduler } = this.cluster;
-    if (sim.alive || sim.conditions.isDown) return;
-    sim.start();
-    if (!sim.alive || !chance(this.#random, this.#busyPercent)) return;
+    if (container.alive || container.sim.conditions.isDown) return;
+    container.start();
+    if (!container.alive || !this.#isDeploying || !chance(this.random, this.#busyPercent)) return;
     // The application blocks the event loop again and again while it starts.
-    const simProcess = sim.process!;
-    for (let atMs = 0, left = this.#random.below(20); left > 0; left--) {
-      const forMs = logUniform(this.#random, 5, 400);
+    const simProcess = container.process!;
+    for (let atMs = 0, left = this.random.below(20); left > 0; left--) {
+      const forMs = logUniform(this.random, 5, 400);
       scheduler.after(atMs, () => simProcess.pause(forMs));
-      atMs += forMs + logUniform(this.#random, 1, 20);
+      atMs += forMs + logUniform(this.random, 1, 20);
     }
   }
 
   #supervise(): void {
-    if (!this.#isDeploying) return;
     this.cluster.scheduler.after(restartMs, () => this.#supervise());
-    this.checks.observe(this.containers);
+    if (this.#isDeploying) this.checks.observe(this.containers);
     for (const container of this.containers) this.#start(container);
   }
 
-  /** Sets the hosts that the simulator injects faults into, and restarts. */
+  /** Sets the hosts that the simulator injects faults into. */
   #expose(containers: readonly Container[] = this.containers): void {
     this.cluster.members.splice(0, Number.POSITIVE_INFINITY, ...containers.map(({ sim }) => sim));
   }

@@ -3,11 +3,11 @@ import type { Random } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
 import type { ClientPort } from '../../apps/client-port.ts';
 import type { Direction } from '../../apps/sim-app.ts';
+import { SimDirectory } from '../../apps/sim-directory.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import type { WorkloadContext } from '../workload.ts';
-import { type EmbeddedHandle, type Host, HostedApp } from './hosted-app.ts';
-import { SimDirectory } from './sim-directory.ts';
+import { type EmbeddedHandle, HostedApp, type TopologyHost } from './hosted-app.ts';
 
 /** What all hosts have in common. */
 export interface Site {
@@ -19,15 +19,15 @@ export interface Site {
 
 export interface HostSpec {
   readonly config: MemberConfig;
-  readonly options: Host['options'];
+  readonly options: TopologyHost['options'];
   readonly processCount: number;
 }
 
-export class AppHost implements Host {
+export class AppHost implements TopologyHost {
   readonly cluster: SimCluster;
   readonly random: Random;
   readonly directory: SimDirectory;
-  readonly options: Host['options'];
+  readonly options: TopologyHost['options'];
   readonly ports: Map<string, ClientPort>;
   readonly apps: readonly HostedApp[];
   isRemoved = false;

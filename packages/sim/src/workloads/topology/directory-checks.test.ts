@@ -2,11 +2,11 @@
 import { Member } from '@quorate/server';
 import { afterEach, expect, test, vi } from 'vitest';
 import { appsOf } from '../../apps/sim-apps.ts';
+import { SimDirectory } from '../../apps/sim-directory.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { ReplicaHost } from '../fleet/replica-host.ts';
 import { type Saboteur, unreported } from '../testing/sabotage.ts';
 import { HostedApp } from './hosted-app.ts';
-import { SimDirectory } from './sim-directory.ts';
 
 /** Calls `sabotage` once the processes have opened, and then closes the owners of directories. */
 function beforeClosing(sabotage: (owner: HostedApp) => unknown): Saboteur {

@@ -5,12 +5,13 @@
 import { type Clock, type Random, sleep } from '@quorate/base';
 import type { CallGroup, ServiceMethod } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
-import type { ListeningPort } from '../../apps/sim-connection.ts';
-import { SimProcess } from '../../cluster/process.ts';
-import { logUniform } from '../../cluster/random.ts';
-import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import type { Program, ProgramHost, SimMember } from '../../cluster/sim-member.ts';
-import type { Scheduler } from '../../scheduler.ts';
+import { SimProcess } from '../cluster/process.ts';
+import { logUniform } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
+import type { SimNetwork } from '../cluster/sim-network.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { ListeningPort } from './sim-connection.ts';
 
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
@@ -32,10 +33,10 @@ export class SimDirectory {
   #host: ProgramHost | undefined;
   #socket: ListeningPort | undefined;
 
-  constructor(cluster: SimCluster, random: Random, config: SimMember['config']) {
+  constructor(cluster: SimCluster, random: Random, config: SimMember['config'], network: SimNetwork = cluster.network) {
     this.#scheduler = cluster.scheduler;
     this.#random = random;
-    this.sim = cluster.createMember(config, { program: (host) => this.#started(host) });
+    this.sim = cluster.createMember(config, { network, program: (host) => this.#started(host) });
     this.sim.launcher = () => this.#holder?.member;
   }
 

@@ -1,0 +1,262 @@
+/**
+ * An application whose processes call the production `open()` on their host's data directory. Its
+ * member crashes with it. Subclasses provide the program, and restart it.
+ */
+import { type Clock, type Logger, type Random, SimulatedCrash } from '@quorate/base';
+import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
+import type { Member, OwnerChannel, SharedDirectory } from '@quorate/server';
+import { type DurableOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
+import type { SimProcess } from '../cluster/process.ts';
+import { chance, logUniform } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import { isInjected } from '../cluster/sim-disk.ts';
+import type { ClientPort } from './client-port.ts';
+import { type AppOptions, nodeLikeClock, SimApp } from './sim-app.ts';
+import { appsOf } from './sim-apps.ts';
+import { type Link, SimConnection } from './sim-connection.ts';
+import type { Contender, SimDirectory } from './sim-directory.ts';
+import { type SimPlatformOptions, simPlatform, simStorage } from './sim-platform.ts';
+import { simThreads } from './sim-thread.ts';
+
+/** What the applications on one host have in common. */
+export interface Host {
+  readonly cluster: SimCluster;
+  readonly random: Random;
+  readonly directory: SimDirectory;
+  /** The peer ports of all hosts, by URL. */
+  readonly ports: Map<string, ClientPort>;
+  /** Returns the host names behind the name in `join`. */
+  resolve(): readonly string[];
+  /** Called when a member has started. Without it, the member is not part of the checked cluster. */
+  readonly started: ((member: Member, isClosing: () => boolean) => void) | undefined;
+}
+
+export type EmbeddedOptions = Omit<DurableOptions, 'dataDir'>;
+
+/** The real socket has no keepalive. */
+const socketKeepalive = { intervalMs: 3_600_000, timeoutMs: 3_600_000 };
+
+export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
+  readonly host: OwnHost;
+  #current: { readonly closing: AbortController; db?: Quorate } = { closing: new AbortController() };
+  /** The end of the latest pause whose duration was known. */
+  #resumesMs = 0;
+  #isFrozen = false;
+  #usesThread = false;
+
+  constructor(host: OwnHost, options: AppOptions) {
+    super(appsOf(host.cluster), options);
+    this.host = host;
+  }
+
+  /** The handle of the current process, from the end of `open()` until the start of `close()`. */
+  get db(): Quorate | undefined {
+    return this.alive && !this.isClosing ? this.#current.db : undefined;
+  }
+
+  get isClosing(): boolean {
+    return this.alive && this.#current.closing.signal.aborted;
+  }
+
+  get holdsLock(): boolean {
+    return this.alive && this.host.directory.holder === this.process;
+  }
+
+  /** Whether it runs a member in a thread now. */
+  get hasThread(): boolean {
+    return this.#usesThread && this.holdsLock;
+  }
+
+  /** Whether the application or the thread of its member is paused. */
+  get isPaused(): boolean {
+    const { cluster, directory } = this.host;
+    return this.pausedUntilMs > cluster.scheduler.nowMs || (this.holdsLock && directory.isThreadPaused);
+  }
+
+  override start(): void {
+    if (this.alive) return;
+    this.#current = { closing: new AbortController() };
+    // A pause does not outlast its process.
+    this.#isFrozen = false;
+    this.#resumesMs = Math.min(this.pausedUntilMs, this.host.cluster.scheduler.nowMs);
+    this.pausedUntilMs = this.#resumesMs;
+    super.start();
+  }
+
+  /** Closes the handle or aborts `open()`, and then exits, like an application on SIGTERM. */
+  close(): void {
+    const { closing } = this.#current;
+    this.process?.guard(() => closing.abort())();
+  }
+
+  override pause(durationMs: number): void {
+    super.pause(durationMs);
+    this.#resumesMs = Math.max(this.#resumesMs, this.host.cluster.scheduler.nowMs + durationMs);
+  }
+
+  /** Opens the data directory in the current process, which exits after a fatal error. */
+  async open(options: EmbeddedOptions, clock: Clock): Promise<Quorate> {
+    const [simProcess, current] = [this.process!, this.#current];
+    const { signal } = current.closing;
+    const onFatal = (error: unknown): void => this.fail(simProcess, error);
+    this.#usesThread = options.thread === true;
+    const platform = this.#platform(simProcess, clock, signal);
+    current.db = await openOn(platform, { ...options, dataDir: 'data', logger: this.#logger(), signal, onFatal });
+    return current.db;
+  }
+
+  /** Keeps the data directory open until {@link close}, and then exits. Never resolves. */
+  protected async serve(options: EmbeddedOptions, clock: Clock, onOpened: (db: Quorate) => void): Promise<void> {
+    const { cluster, random } = this.host;
+    const simProcess = this.process!;
+    const { signal } = this.#current.closing;
+    try {
+      const db = await this.open(options, clock);
+      if (!signal.aborted && simProcess.alive) {
+        onOpened(db);
+        await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      }
+      await db.close();
+      cluster.trace.add(`${this.name} has closed`);
+    } catch (error) {
+      if (error !== signal.reason) this.fail(simProcess, error);
+    }
+    // Whatever the closed handle still does, or fails to do, stays visible for a while.
+    await simProcess.later(logUniform(random, 1, 500), () => {
+      if (this.holdsLock)
+        this.fail(simProcess, new Error('its handle is closed, but it still locks the data directory'));
+      this.crash();
+    });
+    await new Promise(() => {});
+  }
+
+  /** Exits the process. Unless the error is expected, the run fails. */
+  protected fail(simProcess: SimProcess, error: unknown, isExpected: boolean = isInjected(error)): void {
+    if (!simProcess.alive || error instanceof SimulatedCrash) return;
+    const { scheduler, trace } = this.host.cluster;
+    if (!isExpected) scheduler.fail(new Error(`${this.name} failed: ${String(error)}`, { cause: error }));
+    trace.add(`${this.name} exits: ${String(error)}`);
+    this.crash();
+  }
+
+  /** Called when a replica of a fleet stops trusting its data. Its repair would hide a durability bug. */
+  protected quarantined(reason: unknown): void {
+    this.host.cluster.scheduler.fail(new Error(`${this.name} quarantines intact data: ${reason}`));
+  }
+
+  /** Describes the part of the process that runs the member, which is all of it without `thread`. */
+  #platformOptions(simProcess: SimProcess, clock: Clock, closing: AbortSignal): SimPlatformOptions {
+    const { host } = this;
+    const { cluster, random, directory, ports } = host;
+    return {
+      cluster,
+      sim: directory.sim,
+      process: simProcess,
+      clock,
+      random,
+      host: () => directory.host,
+      ports,
+      resolve: () => host.resolve(),
+      linkTo: (hostname) => this.link(hostname, simProcess, clock),
+      onMember: host.started && ((member) => host.started!(member, () => closing.aborted || !simProcess.alive)),
+    };
+  }
+
+  #platform(simProcess: SimProcess, clock: Clock, closing: AbortSignal): Platform {
+    const { cluster, random, directory } = this.host;
+    const options = this.#platformOptions(simProcess, clock, closing);
+    const contender: Contender = {
+      process: simProcess,
+      usesThread: this.#usesThread,
+      crash: () => this.crash(),
+      pause: (durationMs) => this.pause(durationMs),
+      setPaused: (isPaused) => this.#setFrozen(simProcess, isPaused),
+      close: () => this.close(),
+    };
+    // Other processes, and faults, can intervene before each step.
+    const systemCall = <T>(call: () => T): Promise<T> => simProcess.later(logUniform(random, 1, 30), call);
+    const release = (): Promise<void> => {
+      const isRunning = simProcess.alive && directory.sim.running !== undefined;
+      if (isRunning) this.fail(simProcess, new Error('it released the data directory before its member stopped'));
+      return systemCall(() => directory.release());
+    };
+    return {
+      ...simPlatform(options),
+      openStorage: async () => {
+        while (!(await systemCall(() => directory.tryLock(contender)))) await simProcess.later(100, () => {});
+        return { ...simStorage(options), release, abandon: release };
+      },
+      shareStorage: (_options, _logs, start) =>
+        Promise.resolve<SharedDirectory>({
+          dial: () => systemCall(() => this.#dial(simProcess, clock)),
+          tryLock: () =>
+            systemCall(() => {
+              // Contenders that see each other can all withdraw.
+              if (chance(random, 10) || !directory.tryLock(contender)) return undefined;
+              return { start: start(this.#sharedStorage(options)), release };
+            }),
+          checkOwner: () => Promise.resolve(),
+          close: () => {},
+        }),
+      prepareThread: () =>
+        simThreads({
+          scheduler: cluster.scheduler,
+          random,
+          application: simProcess,
+          thread: () => this.#thread(closing),
+        }),
+    };
+  }
+
+  #thread(closing: AbortSignal): { readonly process: SimProcess; readonly platform: Platform } {
+    const { cluster, directory } = this.host;
+    const { process: thread } = directory.host;
+    const options = this.#platformOptions(thread, nodeLikeClock(cluster.scheduler, thread), closing);
+    const done = (): Promise<void> => Promise.resolve();
+    const storage = { ...this.#sharedStorage(options), release: done, abandon: done };
+    return { process: thread, platform: { ...simPlatform(options), openStorage: () => Promise.resolve(storage) } };
+  }
+
+  #sharedStorage(options: SimPlatformOptions): Storage {
+    const { process: simProcess, clock, random } = options;
+    const listen: Storage['listen'] = (methods) =>
+      simProcess.later(logUniform(random, 1, 30), () => this.host.directory.listen(simProcess, clock, methods));
+    return { ...simStorage(options), listen };
+  }
+
+  #dial(simProcess: SimProcess, clock: Clock): OwnerChannel | undefined {
+    const { cluster, random, directory } = this.host;
+    if (directory.socket === undefined) return undefined;
+    const route = { scheduler: cluster.scheduler, isCut: () => false, delayMs: () => random.below(20) / 10 };
+    const link: Link = {
+      ...this.link(directory.sim.name, simProcess, clock),
+      isLocal: true,
+      up: route,
+      down: route,
+      port: () => (directory.socket?.process.alive === true ? directory.socket : undefined),
+      onReset: () => {},
+    };
+    return new Http2Channel(parseEndpoint('unix:socket'), {
+      clock,
+      keepalive: socketKeepalive,
+      connect: (events) => new SimConnection(link, events),
+      explain: (reason) => reason,
+    });
+  }
+
+  #setFrozen(simProcess: SimProcess, isFrozen: boolean): void {
+    if (isFrozen === this.#isFrozen) return;
+    this.#isFrozen = isFrozen;
+    simProcess.setPaused(isFrozen);
+    const { nowMs } = this.host.cluster.scheduler;
+    this.pausedUntilMs = isFrozen ? Number.POSITIVE_INFINITY : Math.max(nowMs, this.#resumesMs);
+  }
+
+  #logger(): Omit<Logger, 'with'> {
+    const warn: Logger['warn'] = (message, { reason } = {}) => {
+      this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
+      if (message.startsWith('the data of this replica must not serve')) this.quarantined(reason);
+    };
+    return { debug: () => {}, info: () => {}, warn, error: warn };
+  }
+}
