@@ -35,7 +35,7 @@ const notNumbers = new Set(
   listenClientUrls advertiseClientUrls listenMetricsUrls certFile keyFile trustedCaFile clientCertAuth
   enableGrpcGateway dashboard cors hostWhitelist listenPeerUrls state peerSecretFile peerSecretRequired peerCertFile
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
-  faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
+  embedded faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
   onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers defaultJobOptions zone`.split(/\s+/),
 );

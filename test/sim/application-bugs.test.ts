@@ -1,10 +1,17 @@
-/** The bug that needs a fault aimed at a watcher. The soak test of this name has the others. */
+/** The bugs that each need a fault with a special aim. The soak test of this name has the others. */
 import { simulate } from '@quorate/sim';
 import { expect, test } from 'vitest';
 import { applicationBugs } from '../support/simulator/simulated-applications.ts';
 
-test('finds a cache that skips compacted events', async () => {
-  const { options, symptom } = applicationBugs.find(({ name }) => name === 'cache: skips compacted events')!;
+test.each([
+  'cache: skips compacted events',
+  'wallet: retries after an unknown outcome',
+  'shop: acknowledges before its write resolves',
+])('finds the bug in %s', async (bug) => {
+  const { options, symptom } = applicationBugs.find(({ name }) => name === bug)!;
   const failure = simulate({ ...options, members: 1 });
-  await expect(failure).rejects.toMatchObject({ cause: { message: expect.stringMatching(symptom) } });
+  await expect(failure).rejects.toMatchObject({
+    message: expect.not.stringContaining('without faults'),
+    cause: { message: expect.stringMatching(symptom) },
+  });
 });

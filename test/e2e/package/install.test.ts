@@ -42,7 +42,7 @@ import { waitFor } from '../../support/servers/kvd-process.ts';
 
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-install-'));
-const simulationExample = 'outbox.test.mjs';
+const simulationExamples = ['outbox.test.mjs', 'crash-recovery.test.mjs', 'lost-update.test.mjs'];
 /** Limits on what `npm install quorate` may add to `node_modules`. */
 const installedMax = { packages: 25, bytes: 30_000_000 };
 
@@ -464,23 +464,39 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     cpSync(join(root, 'examples'), app, { recursive: true });
     const programs = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.mjs'));
     // A soak test runs lost-update.test.mjs.
-    expect([...Object.keys(exampleChecks), simulationExample, 'lost-update.test.mjs'].toSorted()).toEqual(
-      programs.toSorted(),
-    );
+    expect([...Object.keys(exampleChecks), ...simulationExamples].toSorted()).toEqual(programs.toSorted());
     await besideKvd(app, async (stage) => {
       await Promise.all(Object.values(exampleChecks).map((check) => check(stage)));
     });
   });
 
-  test('the simulation example passes, and with a bug fails with the same timeline twice', async () => {
-    const source = readFileSync(join(root, 'examples', simulationExample), 'utf8');
+  /** Returns the source of an example, which the manual must show. */
+  function simulationExample(name: string): string {
+    const source = readFileSync(join(root, 'examples', name), 'utf8');
     const page = readFileSync(join(root, 'docs', 'simulation.md'), 'utf8');
     expect(page).toContain(source.slice(source.indexOf('import ')));
-    const outputOf = async (name: string, text: string): Promise<{ code?: number; stdout: string }> => {
-      const file = `${name}.test.mjs`;
-      writeFileSync(join(app, file), text);
-      return run(process.execPath, ['--test', '--test-reporter=tap', file], { cwd: app }).catch((error) => error);
-    };
+    return source;
+  }
+
+  function outputOf(name: string, text: string): Promise<{ code?: number; stdout: string }> {
+    const file = `${name}.test.mjs`;
+    writeFileSync(join(app, file), text);
+    return run(process.execPath, ['--test', '--test-reporter=tap', file], { cwd: app }).catch((error) => error);
+  }
+
+  test('the crash recovery property passes, and fails if a write is not awaited', async () => {
+    linkPackages(app, ['fast-check']);
+    const source = simulationExample('crash-recovery.test.mjs').replace('numRuns: 10', 'numRuns: 3, seed: 1');
+    const hasty = source.replace('await db.text.put', 'db.text.put').replace('seed: 1', 'seed: 1, endOnFailure: true');
+    const [broken, correct] = await Promise.all([outputOf('hasty', hasty), outputOf('durable', source)]);
+    expect(broken.code).toBe(1);
+    expect(broken.stdout).toMatch(/failed with \d+ faults?: an order was lost/);
+    expect(correct.code).toBeUndefined();
+    expect(correct.stdout).toMatch(/^# pass 1$/m);
+  });
+
+  test('the simulation example passes, and with a bug fails with the same timeline twice', async () => {
+    const source = simulationExample('outbox.test.mjs');
     const failureIn = ({ stdout }: { stdout: string }): RegExpExecArray =>
       /seed (\d+) failed with \d+ faults?: the event was lost[\s\S]*? s \* [\s\S]*?Replay it with the option seed: \1\./.exec(
         stdout,

@@ -1,5 +1,5 @@
 /**
- * Four small applications as users of `quorate/testing` write them, each with switches for typical
+ * Small applications as users of `quorate/testing` write them, each with switches for typical
  * bugs. They measure whether `simulate` finds such bugs, and whether it accepts correct code.
  */
 import assert from 'node:assert/strict';
@@ -9,9 +9,11 @@ import { type Client, CompactedError, compare, Election, EventType, op, Session 
 import { Queue } from '@quorate/recipes/queue';
 import type { SimulateOptions } from '@quorate/sim';
 
+type Scenario = SimulateOptions<unknown, boolean>;
+
 export interface ApplicationBug {
   readonly name: string;
-  readonly options: SimulateOptions;
+  readonly options: Scenario;
   /** Matches the message of the assertion that the bug violates. */
   readonly symptom: RegExp;
 }
@@ -32,18 +34,24 @@ export const applicationBugs: readonly ApplicationBug[] = [
   { name: 'cache: skips compacted events', options: configCache('skips-ahead'), symptom: /is stale/ },
   { name: 'cache: keeps deleted keys', options: configCache('keeps-deleted'), symptom: /is stale/ },
   { name: 'cron: trusts clocks', options: { ...cron('trusts-clocks'), clockSkewMs }, symptom: /ran twice/ },
+  { name: 'wallet: retries after an unknown outcome', options: wallet('retries-blindly'), symptom: /credited twice/ },
+  { name: 'shop: acknowledges before its write resolves', options: shop(1, 'does-not-await'), symptom: /was lost/ },
+  { name: 'shop replicas: acknowledge before the write', options: shop(3, 'does-not-await'), symptom: /was lost/ },
 ];
 
-export const correctApplications: Readonly<Record<string, SimulateOptions>> = {
+export const correctApplications: Readonly<Record<string, Scenario>> = {
   payments: payments(),
   outbox: outbox(),
   cron: cron(),
   'cron with clock skew': { ...cron(), clockSkewMs },
   cache: configCache(),
+  wallet: wallet(),
+  shop: shop(1),
+  'shop replicas': shop(3),
 };
 
 /** Workers charge each order of a queue through a gateway that deduplicates by idempotency key. */
-function payments(bug?: 'key-per-attempt' | 'key-per-request'): SimulateOptions {
+function payments(bug?: 'key-per-attempt' | 'key-per-request'): Scenario {
   const orders = ['o1', 'o2', 'o3', 'o4', 'o5'];
   return scenario({
     setup: ({ db }) => new Queue<string>(db, 'payments').addAll(orders, { attempts: 100 }),
@@ -81,7 +89,7 @@ function payments(bug?: 'key-per-attempt' | 'key-per-request'): SimulateOptions 
 }
 
 /** An API stores each order together with an event, which a relay publishes at least once. */
-function outbox(bug?: 'deletes-prefix' | 'deletes-first'): SimulateOptions {
+function outbox(bug?: 'deletes-prefix' | 'deletes-first'): Scenario {
   return scenario({
     async run({ spawn, service }) {
       const published = new Set<string>();
@@ -121,7 +129,7 @@ function outbox(bug?: 'deletes-prefix' | 'deletes-first'): SimulateOptions {
 }
 
 /** The elected one of three processes runs a job at most once per period. */
-function cron(bug?: 'caches-last-run' | 'no-fencing' | 'trusts-clocks'): SimulateOptions {
+function cron(bug?: 'caches-last-run' | 'no-fencing' | 'trusts-clocks'): Scenario {
   return scenario({
     async run({ spawn }) {
       const runs: number[] = [];
@@ -168,7 +176,7 @@ function cron(bug?: 'caches-last-run' | 'no-fencing' | 'trusts-clocks'): Simulat
 }
 
 /** Two processes keep a copy of the configuration, which an administrator edits. */
-function configCache(bug?: 'gap' | 'skips-ahead' | 'keeps-deleted'): SimulateOptions {
+function configCache(bug?: 'gap' | 'skips-ahead' | 'keeps-deleted'): Scenario {
   const prefix = 'config/';
   const follow = async (db: Client, cache: Map<string, string>): Promise<void> => {
     const reload = async (): Promise<number> => {
@@ -215,9 +223,57 @@ function configCache(bug?: 'gap' | 'skips-ahead' | 'keeps-deleted'): SimulateOpt
   });
 }
 
+/** A wallet adds payments to a ledger, and retries after any error. */
+function wallet(bug?: 'retries-blindly'): Scenario {
+  return scenario({
+    async run({ spawn }) {
+      const pending = [1, 2, 3, 4, 5];
+      await spawn('wallet', async ({ db }) => {
+        for (; pending.length > 0; await sleep(200)) {
+          const id = pending.shift()!;
+          const credit = (ids: number[] = []): number[] => (bug === undefined && ids.includes(id) ? ids : [...ids, id]);
+          await retry(() => db.json.update('ledger', credit));
+        }
+      });
+    },
+    async check({ db }) {
+      const ids = (await db.json.get<number[]>('ledger')) ?? [];
+      assert.equal(new Set(ids).size, ids.length, 'a payment was credited twice');
+    },
+  });
+}
+
+/** Each replica of a shop embeds a member, and acknowledges the orders that it has stored. */
+function shop(members: number, bug?: 'does-not-await'): Scenario {
+  return scenario({
+    embedded: true,
+    members,
+    async run({ spawn }) {
+      const pending = Array.from({ length: 5 * members }, (_, i) => `order/${i}`);
+      const acknowledged: string[] = [];
+      const replicas = Array.from({ length: members }, (_, i) =>
+        spawn(`shop${i + 1}`, async ({ db }) => {
+          // The last write has time to finish, so the bug needs a fault.
+          for (; pending.length > 0; await sleep(200)) {
+            const key = pending.shift()!;
+            const write = retry(() => db.text.put(key, 'paid'));
+            if (bug === undefined) await write;
+            acknowledged.push(key);
+          }
+        }),
+      );
+      await Promise.all(replicas);
+      return acknowledged;
+    },
+    async check({ db }, acknowledged) {
+      for (const key of acknowledged) assert.equal(await db.text.get(key), 'paid', `${key} was lost`);
+    },
+  });
+}
+
 /** Checks the types of `run` and `check` against each other, and then erases the result type. */
-function scenario<Result>(options: SimulateOptions<Result>): SimulateOptions {
-  return options as SimulateOptions;
+function scenario<Result, Embedded extends boolean = false>(options: SimulateOptions<Result, Embedded>): Scenario {
+  return options as Scenario;
 }
 
 /** Retries until the simulation's time limit. */

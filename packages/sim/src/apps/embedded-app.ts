@@ -2,34 +2,19 @@
  * An application whose processes call the production `open()` on their host's data directory. Its
  * member crashes with it. Subclasses provide the program, and restart it.
  */
-import { type Clock, type Logger, type Random, SimulatedCrash } from '@quorate/base';
+import { type Clock, type Logger, SimulatedCrash } from '@quorate/base';
 import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
-import type { Member, OwnerChannel, SharedDirectory } from '@quorate/server';
+import type { OwnerChannel, SharedDirectory } from '@quorate/server';
 import { type DurableOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, logUniform } from '../cluster/random.ts';
-import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { isInjected } from '../cluster/sim-disk.ts';
-import type { ClientPort } from './client-port.ts';
 import { type AppOptions, nodeLikeClock, SimApp } from './sim-app.ts';
 import { appsOf } from './sim-apps.ts';
 import { type Link, SimConnection } from './sim-connection.ts';
-import type { Contender, SimDirectory } from './sim-directory.ts';
-import { type SimPlatformOptions, simPlatform, simStorage } from './sim-platform.ts';
+import type { Contender } from './sim-directory.ts';
+import { type Host, type SimPlatformOptions, simPlatform, simStorage } from './sim-platform.ts';
 import { simThreads } from './sim-thread.ts';
-
-/** What the applications on one host have in common. */
-export interface Host {
-  readonly cluster: SimCluster;
-  readonly random: Random;
-  readonly directory: SimDirectory;
-  /** The peer ports of all hosts, by URL. */
-  readonly ports: Map<string, ClientPort>;
-  /** Returns the host names behind the name in `join`. */
-  resolve(): readonly string[];
-  /** Called when a member has started. Without it, the member is not part of the checked cluster. */
-  readonly started: ((member: Member, isClosing: () => boolean) => void) | undefined;
-}
 
 export type EmbeddedOptions = Omit<DurableOptions, 'dataDir'>;
 
@@ -146,20 +131,9 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
 
   /** Describes the part of the process that runs the member, which is all of it without `thread`. */
   #platformOptions(simProcess: SimProcess, clock: Clock, closing: AbortSignal): SimPlatformOptions {
-    const { host } = this;
-    const { cluster, random, directory, ports } = host;
-    return {
-      cluster,
-      sim: directory.sim,
-      process: simProcess,
-      clock,
-      random,
-      host: () => directory.host,
-      ports,
-      resolve: () => host.resolve(),
-      linkTo: (hostname) => this.link(hostname, simProcess, clock),
-      onMember: host.started && ((member) => host.started!(member, () => closing.aborted || !simProcess.alive)),
-    };
+    const linkTo = (hostname: string): Link => this.link(hostname, simProcess, clock);
+    const isClosing = (): boolean => closing.aborted || !simProcess.alive;
+    return { host: this.host, process: simProcess, clock, linkTo, isClosing };
   }
 
   #platform(simProcess: SimProcess, clock: Clock, closing: AbortSignal): Platform {
@@ -218,9 +192,10 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
   }
 
   #sharedStorage(options: SimPlatformOptions): Storage {
-    const { process: simProcess, clock, random } = options;
+    const { process: simProcess, clock } = options;
+    const { random, directory } = this.host;
     const listen: Storage['listen'] = (methods) =>
-      simProcess.later(logUniform(random, 1, 30), () => this.host.directory.listen(simProcess, clock, methods));
+      simProcess.later(logUniform(random, 1, 30), () => directory.listen(simProcess, clock, methods));
     return { ...simStorage(options), listen };
   }
 

@@ -68,6 +68,8 @@ export class SimApp {
   readonly hostClock: HostClock;
   /** The end of the latest pause, or 0 if there was none. */
   pausedUntilMs = 0;
+  /** Number of crash faults that keep it down. */
+  crashCount = 0;
   messageFaults: MessageFaults = noMessageFaults;
   /** Called with each of its requests, decoded, when it reaches a member. */
   onRequest: ((path: string, request: unknown) => void) | undefined;
@@ -167,6 +169,15 @@ export class SimApp {
     simProcess?.pause(durationMs);
     this.pausedUntilMs = Math.max(this.pausedUntilMs, untilMs);
     this.#logAfter(durationMs, 'resumes', () => simProcess?.alive === true && this.pausedUntilMs === untilMs);
+  }
+
+  /** Ends a pause early. */
+  endPause(): void {
+    const { nowMs } = this.#network.scheduler;
+    if (this.pausedUntilMs <= nowMs) return;
+    this.pausedUntilMs = nowMs;
+    this.#process?.endPause();
+    if (this.alive) this.#options.log?.(`${this.name} resumes`);
   }
 
   /** Blocks the traffic to and from the named members, or all of them. */

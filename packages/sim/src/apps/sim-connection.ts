@@ -5,10 +5,15 @@
  */
 import { type Clock, type Random, silentLogger, type Timer } from '@quorate/base';
 import type { ChannelConnection, ConnectionEvents } from '@quorate/client/internal';
-import { KvError, Status } from '@quorate/proto';
+import { identifiedMethods, KvError, Status } from '@quorate/proto';
 import { type CallGroup, type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
 import type { SimProcess } from '../cluster/process.ts';
-import { type FaultyConnection, type ProcessEvents, processEventsOf } from '../cluster/process-events.ts';
+import {
+  type EventSource,
+  type FaultyConnection,
+  type ProcessEvents,
+  processEventsOf,
+} from '../cluster/process-events.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
@@ -59,6 +64,9 @@ const connectTimeoutMs = 20_000;
 const redialMs = 100;
 /** Time after which a member's keepalive detects a client that is gone. */
 const memberKeepaliveMs = 20_000;
+const writePaths: ReadonlySet<string> = new Set(
+  [...identifiedMethods].flatMap(([path, method]) => [path, method.path]),
+);
 const dropped: RpcStatus = { code: Status.UNAVAILABLE, message: 'Connection dropped' };
 
 export class SimConnection implements ChannelConnection, FaultyConnection {
@@ -140,6 +148,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
           served!.consumed(bytes.length);
           return;
         }
+        if (method.kind === 'unary') this.#publish(writePaths.has(path) ? 'commit' : 'read', path, 'is done', bytes);
         this.#publish('response', path, 'is sent', bytes);
         respond(arrived, () => {
           this.#publish('response', path, 'arrives', bytes);
@@ -172,6 +181,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
       send: (message) => {
         const bytes = Buffer.from(message);
         if (!this.#calls.has(finish)) return true;
+        if (writePaths.has(path)) this.#publish('proposal', path, 'is sent', bytes);
         this.#publish('request', path, 'is sent', bytes);
         up.hold(this.#drawDelayMs());
         this.#send(up, () => {
@@ -249,13 +259,14 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     for (const fail of [...this.#calls]) fail(dropped, 'lost');
   }
 
-  #publish(source: 'request' | 'response', path: string, what: string, bytes?: Buffer): void {
+  #publish(source: EventSource, path: string, what: string, bytes?: Buffer): void {
     const { listener } = this.#processEvents;
     if (listener === undefined) return;
     const { peer, process } = this.#link;
     // The role of the caller and the size of the message tell apart the uses of one method.
     const kind = `${peer.replace(/\d/g, '')} ${path} ${what} ${Math.clz32(bytes?.length ?? 0)}`;
-    listener({ source, kind, text: `a ${path.slice(1)} ${source} of ${peer} ${what}`, process, connection: this });
+    const text = `a ${path.slice(path.lastIndexOf('/') + 1)} ${source} of ${peer.replace(/:1$/, '')} ${what}`;
+    listener({ source, kind, text, process, connection: this });
   }
 
   get #faults(): MessageFaults {

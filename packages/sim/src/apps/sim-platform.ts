@@ -15,42 +15,42 @@ import {
 import { type Platform, type Storage, standaloneTransport } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import type { ProgramHost, SimMember } from '../cluster/sim-member.ts';
 import { originOf } from '../cluster/sim-network.ts';
 import { ClientPort } from './client-port.ts';
 import { type Link, SimConnection } from './sim-connection.ts';
+import type { SimDirectory } from './sim-directory.ts';
 
-export interface SimPlatformOptions {
+/** What the applications on one host have in common. */
+export interface Host {
   readonly cluster: SimCluster;
-  readonly sim: SimMember;
-  readonly process: SimProcess;
-  readonly clock: Clock;
   readonly random: Random;
-  /** Returns the host of the member. It is called only while the process holds the lock. */
-  readonly host: () => ProgramHost;
+  readonly directory: SimDirectory;
   /** The peer ports of all hosts, by URL. */
   readonly ports: Map<string, ClientPort>;
-  /** Returns the host names behind a name in `join`. */
-  readonly resolve: () => readonly string[];
-  /** Returns a link with the process's own faults, to which those of the network are added. */
-  readonly linkTo?: (hostname: string) => Link;
-  /**
-   * Called when a member has started. Without it, the member is not part of the checked cluster.
-   */
-  readonly onMember?: ((member: Member) => void) | undefined;
+  /** Returns the host names behind the name in `join`. */
+  resolve(): readonly string[];
+  /** Called when a member has started. Without it, the member is not part of the checked cluster. */
+  readonly started: ((member: Member, isClosing: () => boolean) => void) | undefined;
 }
 
-/** Returns a platform whose process already holds the lock of its data directory. */
-export function simPlatform(options: SimPlatformOptions): Platform {
-  const { sim, clock, random, resolve } = options;
-  const done = (): Promise<void> => Promise.resolve();
+export interface SimPlatformOptions {
+  readonly host: Host;
+  readonly process: SimProcess;
+  readonly clock: Clock;
+  /** Returns a link with the process's own faults, to which those of the network are added. */
+  readonly linkTo: (hostname: string) => Link;
+  readonly isClosing: () => boolean;
+}
+
+/** Returns all of a platform except the lock of its data directory. */
+export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openStorage'> {
+  const { host, clock } = options;
   return {
     clock,
-    random,
-    hostname: () => new URL(sim.url).hostname,
+    random: host.random,
+    hostname: () => new URL(host.directory.sim.url).hostname,
     // A name with a single address is dialed by name, which the simulated network cannot do.
-    lookup: () => Promise.resolve([...resolve(), ...resolve()]),
-    openStorage: () => Promise.resolve({ ...simStorage(options), release: done, abandon: done }),
+    lookup: () => Promise.resolve([...host.resolve(), ...host.resolve()]),
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
     peerChannels:
       () =>
@@ -69,8 +69,8 @@ export function simPlatform(options: SimPlatformOptions): Platform {
 
 /** Returns the data directory for the process that holds its lock. */
 export function simStorage(options: SimPlatformOptions): Storage {
-  const { sim, ports, onMember } = options;
-  const host = options.host();
+  const { directory, ports, started } = options.host;
+  const { sim, host } = directory;
   return {
     paths: [],
     createRuntime: (given, { logs, peerMethods = [], ...environment }) => {
@@ -79,8 +79,10 @@ export function simStorage(options: SimPlatformOptions): Storage {
         ports.set(sim.url, new ClientPort(sim, [...peerMethods]));
       }
       const peers = given.cluster === undefined ? standaloneTransport() : base.peers;
-      const observer = onMember && onChanges && { onChanges };
-      return Promise.resolve({ ...base, ...environment, ...observer, peers, logger: logs.logger });
+      const observer = started && onChanges && { onChanges };
+      // A crash point throws, but a killed process reports nothing to its application.
+      const onFatal = (error: unknown): void => void (host.process.alive && environment.onFatal(error));
+      return Promise.resolve({ ...base, ...environment, onFatal, ...observer, peers, logger: logs.logger });
     },
   };
 }
@@ -91,8 +93,8 @@ async function startMember(
   fleet: FleetHost | undefined,
   options: SimPlatformOptions,
 ): Promise<Member> {
-  const { cluster, onMember } = options;
-  const host = options.host();
+  const { cluster, directory } = options.host;
+  const { host } = directory;
   // The seed also draws settings for which `open` has no option.
   const drawn = Object.entries(cluster.config).filter(
     ([name, value]) => value !== memberDefaults[name as keyof typeof memberDefaults],
@@ -104,23 +106,23 @@ async function startMember(
     return disconnect();
   };
   const member = await Member.start({ ...config, ...Object.fromEntries(drawn) }, runtime, fleet);
-  if (onMember === undefined || !host.process.alive) return member;
-  onMember(member);
+  if (options.host.started === undefined || !host.process.alive) return member;
+  options.host.started(member, options.isClosing);
   host.setMember(member);
   return member;
 }
 
-function peerLink(url: string, { cluster, sim, process, clock, ports, linkTo }: SimPlatformOptions): Link {
+function peerLink(url: string, { host: { cluster, directory, ports }, linkTo }: SimPlatformOptions): Link {
   const { scheduler, network, random } = cluster;
-  const own = sim.url;
-  const base = linkTo?.(new URL(url).hostname);
+  const own = directory.sim.url;
+  const base = linkTo(new URL(url).hostname);
   const delayMs = (): number => network.faults.delayMinMs + (random.below(100) / 100) * network.faults.delayMaxMs;
   return {
-    ...(base ?? { scheduler, random, process, clock, connections: new Set() }),
+    ...base,
     peer: own,
-    up: { scheduler, delayMs, isCut: () => !network.connects(own, url) || base?.up.isCut() === true },
-    down: { scheduler, delayMs, isCut: () => !network.connects(url, own) || base?.down.isCut() === true },
+    up: { scheduler, delayMs, isCut: () => !network.connects(own, url) || base.up.isCut() },
+    down: { scheduler, delayMs, isCut: () => !network.connects(url, own) || base.down.isCut() },
     port: () => (ports.get(url)?.process.alive === true ? ports.get(url) : undefined),
-    isFlaky: () => random.below(10_000) < network.faults.lossPerMille || base?.isFlaky() === true,
+    isFlaky: () => random.below(10_000) < network.faults.lossPerMille || base.isFlaky(),
   };
 }

@@ -4,8 +4,11 @@
  */
 import type { Scheduler } from '../scheduler.ts';
 
-/** `write` is the first application of a revision, on any member. */
-export type EventSource = 'request' | 'response' | 'timer' | 'write';
+/**
+ * `write` is the first application of a revision, on any member. At a `proposal`, a client has just
+ * sent a write. At a `commit` or a `read`, the call is done, but its response is still in flight.
+ */
+export type EventSource = 'request' | 'response' | 'timer' | 'write' | 'proposal' | 'commit' | 'read';
 
 /** Identifies a simulated process. */
 export interface ProcessHandle {

@@ -13,6 +13,8 @@ export class SimProcess {
   readonly #frozen: Gate;
   readonly #onUncaught: ((error: unknown) => void) | undefined;
   readonly #deathListeners: (() => void)[] = [];
+  /** The callbacks that wait for the end of a {@link pause}. */
+  readonly #deferred = new Set<() => void>();
   #alive = true;
   #pausedUntilMs = 0;
 
@@ -43,12 +45,20 @@ export class SimProcess {
     const guarded = (): void => {
       if (!this.#alive) return;
       const waitMs = this.#pausedUntilMs - this.#scheduler.nowMs;
-      if (waitMs > 0) this.#scheduler.after(waitMs, guarded);
+      if (waitMs > 0) this.#defer(waitMs, guarded);
       else if (this.#frozen.isClosed) this.#frozen.pass(guarded);
       else this.#run(run);
     };
     return guarded;
   };
+
+  #defer(waitMs: number, run: () => void): void {
+    const wake = (): void => {
+      if (this.#deferred.delete(wake)) run();
+    };
+    this.#deferred.add(wake);
+    this.#scheduler.after(waitMs, wake);
+  }
 
   #run(run: () => void): void {
     this.#events.current = this;
@@ -82,6 +92,12 @@ export class SimProcess {
   /** Pauses the process, like SIGSTOP. */
   pause(durationMs: number): void {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#scheduler.nowMs + durationMs);
+  }
+
+  /** Ends a {@link pause} early. */
+  endPause(): void {
+    this.#pausedUntilMs = 0;
+    for (const wake of this.#deferred) this.#scheduler.after(0, wake);
   }
 
   /** Pauses or resumes the process, for a pause of unknown duration. */

@@ -29,11 +29,13 @@ const eagerness = 8;
 /** Upper bound on the probability that one event fires a given fault. */
 const probabilityMax = 0.5;
 
+/** The times of events, by source and kind. */
+export type EventTimes = Map<EventSource, Map<string, number[]>>;
+
 export class ClientTriggers {
+  readonly times: EventTimes = new Map();
   readonly #cluster: SimCluster;
   readonly #events: ProcessEvents;
-  /** Number of events so far, by source and kind. */
-  readonly #counts = new Map<EventSource, Map<string, number>>();
   /** The processes that have made a call, with the connection that they used last. */
   readonly #callers = new WeakMap<ProcessHandle, FaultyConnection | undefined>();
   readonly #waiters: Waiter[] = [];
@@ -57,14 +59,15 @@ export class ClientTriggers {
 
   #observe(event: ProcessEvent): void {
     const { source, kind, process } = event;
-    if (source === 'request' || source === 'response')
+    if (source !== 'timer' && source !== 'write')
       this.#callers.set(process, event.connection ?? this.#callers.get(process));
     else if (source === 'timer' && !this.#callers.has(process) && this.#isMember(process)) return;
-    const counts = this.#counts.get(source) ?? new Map<string, number>();
-    const count = (counts.get(kind) ?? 0) + 1;
-    this.#counts.set(source, counts.set(kind, count));
+    const kinds = this.times.get(source) ?? new Map<string, number[]>();
+    const timesMs = kinds.get(kind) ?? [];
+    const count = timesMs.push(this.#cluster.scheduler.nowMs);
+    this.times.set(source, kinds.set(kind, timesMs));
     // A kind that is n times as frequent has n times the count, which cancels its frequency.
-    const probability = Math.min(probabilityMax, eagerness / (counts.size * count));
+    const probability = Math.min(probabilityMax, eagerness / (kinds.size * count));
     const at = this.#waiters.findIndex((one) => one.source === source && one.random.below(1e6) < 1e6 * probability);
     if (at >= 0) this.#waiters.splice(at, 1)[0]!.fire({ ...event, connection: this.#callers.get(process) });
   }

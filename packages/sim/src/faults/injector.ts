@@ -223,6 +223,7 @@ export class FaultInjector {
 }
 
 /** A triggered fault strikes either immediately, or while the event's effects are under way. */
-function reactionMs({ seed }: PlannedFault): number {
-  return seed % 2 === 0 ? 0 : (seed % 4_096) / 512;
+function reactionMs({ seed, clientTrigger }: PlannedFault): number {
+  const isUrgent = clientTrigger === 'proposal' || clientTrigger === 'commit' || clientTrigger === 'read';
+  return seed % 2 === 0 || isUrgent ? 0 : (seed % 4_096) / 512;
 }

@@ -1,30 +1,34 @@
 /** Maps the public kinds of faults to fault types, and plans the faults of a seed. */
 import type { Random } from '@quorate/base';
 import { appFaults } from '../apps/app-faults.ts';
+import { connectionFaults } from '../apps/connection-faults.ts';
+import type { EventSource } from '../cluster/process-events.ts';
 import { chance, forkRandom, logUniform, pick, pickWeighted, shuffled } from '../cluster/random.ts';
+import type { EventTimes } from '../faults/client-triggers.ts';
 import { diskFaults } from '../faults/disk-faults.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
 import { networkFaults } from '../faults/network-faults.ts';
 import { operatorActions } from '../faults/operator-actions.ts';
 import { drawFaultTypes, planFaults } from '../faults/plan.ts';
 import { processFaults } from '../faults/process-faults.ts';
-import type { Access, ScenarioFault } from './aimed-faults.ts';
 import type { FaultKind, Settings } from './options.ts';
-import type { TimedFault } from './targeted-faults.ts';
+import { clockSkew, lateWrite, lostResponse, missedHistory } from './targeted-faults.ts';
 
 /** What the run without random faults did, which shows where to place them. */
 export interface Baseline {
   /** Virtual duration of the user's `run` function. */
   readonly runMs: number;
-  readonly moments: Readonly<Record<Access, number>>;
+  /** The virtual time at which it started. */
+  readonly startMs: number;
+  readonly eventTimes: EventTimes;
   readonly hasWatchers: boolean;
 }
 
 export const typeNamesByKind: Readonly<Record<FaultKind, readonly string[]>> = {
   'process-crash': ['app-crash'],
   'process-pause': ['app-pause'],
-  'process-partition': ['app-partition'],
-  'connection-reset': ['connection-reset', 'flaky-connections'],
+  'process-partition': ['app-partition', 'late-write', 'lost-response'],
+  'connection-reset': ['connection-reset', 'flaky-connections', 'message-reset'],
   'member-crash': ['crash', 'power-failure', 'outage', 'restart'],
   'member-pause': ['pause'],
   'member-partition': ['partition', 'one-way-partition', 'partial-partition', 'slow-link', 'packet-loss'],
@@ -33,66 +37,85 @@ export const typeNamesByKind: Readonly<Record<FaultKind, readonly string[]>> = {
   compaction: ['compact'],
 };
 
-/**
- * The faults that follow an access, with their weights. A crash separates a write from the step
- * that completes it, and a delay lets the result of a read become stale.
- */
-const faultsAfter: Readonly<Record<Access, readonly (readonly [FaultKind, TimedFault | 'reset', weight: number])[]>> = {
-  write: [
-    ['process-crash', 'crash', 3],
-    ['process-pause', 'pause', 1],
-    ['process-partition', 'partition', 1],
-    ['connection-reset', 'reset', 1],
-  ],
-  read: [
-    ['process-pause', 'pause', 2],
-    ['process-partition', 'partition', 1],
-  ],
-};
+const memberFaults = [...processFaults, ...networkFaults, ...diskFaults, ...operatorActions];
+/** The crashes inside a member's code, which also take down the process that embeds it. */
+const storageCrashes = processFaults.filter(({ name }) => name === 'crash-point' || name === 'interrupted-sync');
 
-export function planOf(seed: number, { faults, clockSkewMs }: Settings, baseline: Baseline): ScenarioFault[] {
+export function planOf(seed: number, settings: Settings, baseline: Baseline): PlannedFault[] {
   if (seed === 0) return [];
+  const { faults, embedded, clockSkewMs } = settings;
+  const { runMs, hasWatchers } = baseline;
   const random = forkRandom(seed, 'aims');
-  const canDisconnect = baseline.hasWatchers && faults.includes('process-partition') && faults.includes('compaction');
+  const names = typeNamesOf(settings);
+  const allowed = (types: readonly FaultType[]): FaultType[] => types.filter(({ name }) => names.includes(name));
+  const resets = faults.includes('connection-reset') && !embedded;
+  const own = allowed(appFaults);
+  const named = (name: string): FaultType[] => own.filter((type) => type.name === name);
+  const after = (sources: EventSource[], types: readonly FaultType[]): PlannedFault[] =>
+    planTriggered(random, sources, allowed(types), baseline);
+  const canMissHistory = hasWatchers && names.includes('app-partition') && names.includes('compact');
   const groups = [
-    planAfter(random, 'write', faults, baseline),
-    planAfter(random, 'read', faults, baseline),
-    planSpread(random, 'watcher', canDisconnect ? 1 + random.below(3) : 0, baseline),
-    planTimed(forkRandom(seed, 'plan'), faults, baseline.runMs).map((fault) => ({ aim: 'time' as const, fault })),
+    after(['request', 'response', 'timer'], [...own, ...connectionFaults]),
+    // A crash separates a write from the step that completes it. An embedded member responds in the
+    // turn in which it commits, so its faults must start earlier.
+    after([embedded ? 'request' : 'commit'], [...named('app-crash'), lostResponse(resets)]),
+    // A delay lets the result of a read become stale.
+    embedded ? after(['request'], storageCrashes) : after(['read'], [...named('app-pause'), ...named('app-partition')]),
+    embedded ? [] : after(['proposal'], [lateWrite]),
+    planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
+    planTimed(forkRandom(seed, 'plan'), own, allowed(memberFaults), runMs),
   ].filter((group) => group.length > 0);
   // One fault can hide the damage of another: a crash, for example, reloads a stale cache. So the
   // groups take turns, and half of the seeds have no other.
   const isMixed = chance(random, 50);
   const chosen = groups.filter((_, i) => i === seed % groups.length || (isMixed && chance(random, 70)));
-  const skews = planSpread(random, 'clock', clockSkewMs > 0 ? 2 + random.below(4) : 0, baseline);
+  const skews = planSpread(random, clockSkew(clockSkewMs), clockSkewMs > 0 ? 2 + random.below(4) : 0, runMs);
   // Some clocks are wrong from the start.
   return [...skews.map((skew, i) => (i < 2 ? { ...skew, atMs: 0 } : skew)), ...chosen.flat()];
 }
 
-function planAfter(random: Random, aim: Access, kinds: readonly FaultKind[], { moments }: Baseline): ScenarioFault[] {
-  const allowed = faultsAfter[aim].filter(([kind]) => kinds.includes(kind)).map(([, ...weighted]) => weighted);
-  const length = allowed.length === 0 ? 0 : Math.min(moments[aim], logUniform(random, 2, 10));
-  return Array.from({ length }, () => ({
-    aim,
+function typeNamesOf({ faults, embedded, members }: Settings): string[] {
+  const names = faults.flatMap((kind) => typeNamesByKind[kind]);
+  if (!embedded) return names;
+  if (names.includes('app-crash') || names.includes('crash')) names.push(...storageCrashes.map(({ name }) => name));
+  // An embedded member has no client connections, and `main` has no code for a graceful shutdown.
+  const unfit = ['flaky-connections', 'message-reset', 'restart'];
+  if (members === 1) unfit.push(...typeNamesByKind['process-partition'], ...typeNamesByKind['member-partition']);
+  return names.filter((name) => !unfit.includes(name));
+}
+
+/**
+ * Plans faults that wait for events. They start to wait either at random times, or shortly before an
+ * event of the baseline, because some kinds occur only at startup.
+ */
+function planTriggered(random: Random, sources: EventSource[], types: FaultType[], baseline: Baseline): PlannedFault[] {
+  const { eventTimes, startMs, runMs } = baseline;
+  const isSpread = chance(random, 50);
+  const seen = sources.filter((source) => eventTimes.has(source));
+  const weighted = types.map((type) => [type, type.weight] as const);
+  return Array.from({ length: types.length * seen.length === 0 ? 0 : logUniform(random, 2, 10) }, (_, id) => {
+    const clientTrigger = pick(random, seen);
+    const eventMs = pick(random, pick(random, [...eventTimes.get(clientTrigger)!.values()])) - startMs;
+    // Each seed has its own latencies.
+    const atMs = isSpread ? random.below(spanOf(runMs)) : Math.max(0, eventMs - logUniform(random, 10, 200));
+    return { id, atMs, type: pickWeighted(random, weighted), seed: random.below(2 ** 32), clientTrigger };
+  });
+}
+
+function planSpread(random: Random, type: FaultType, length: number, runMs: number): PlannedFault[] {
+  return Array.from({ length }, (_, id) => ({
+    id,
+    type,
     seed: random.below(2 ** 32),
-    moment: 1 + random.below(moments[aim]),
-    fault: pickWeighted(random, allowed),
+    atMs: random.below(spanOf(runMs)),
   }));
 }
 
-function planSpread(random: Random, aim: 'watcher' | 'clock', length: number, { runMs }: Baseline): ScenarioFault[] {
-  const durationMs = Math.min(2 ** 32, Math.ceil(Math.max(runMs, 1)));
-  return Array.from({ length }, () => ({ aim, seed: random.below(2 ** 32), atMs: random.below(durationMs) }));
-}
-
 /** Spreads faults over `calmMs`. Faults prolong a run, so some plans are longer. */
-function planTimed(random: Random, kinds: readonly FaultKind[], calmMs: number): PlannedFault[] {
-  const names = kinds.flatMap((kind) => typeNamesByKind[kind]);
-  const isAllowed = ({ name }: FaultType): boolean => names.includes(name);
-  const durationMs = Math.min(2 ** 32, Math.ceil(Math.max(calmMs, 1) * pick(random, [1, 1, 1, 4])));
+function planTimed(random: Random, ownTypes: FaultType[], others: FaultType[], calmMs: number): PlannedFault[] {
+  const durationMs = spanOf(calmMs * pick(random, [1, 1, 1, 4]));
   // The user's own processes are under test, so every seed disturbs them.
-  const own = shuffled(random, appFaults.filter(isAllowed)).filter((_, i) => i === 0 || chance(random, 40));
-  const others = [...processFaults, ...networkFaults, ...diskFaults, ...operatorActions].filter(isAllowed);
+  const own = shuffled(random, ownTypes).filter((_, i) => i === 0 || chance(random, 40));
   const othersCount = own.length > 0 && chance(random, 40) ? 0 : logUniform(random, 1, 10);
   return [
     // A Raft message that triggers a fault may never be sent.
@@ -102,4 +125,9 @@ function planTimed(random: Random, kinds: readonly FaultKind[], calmMs: number):
     })),
     ...planFaults(random, { types: drawFaultTypes(random, others), count: othersCount, durationMs }),
   ].sort((a, b) => a.atMs - b.atMs);
+}
+
+/** Returns a duration as a valid bound for a random integer. */
+function spanOf(durationMs: number): number {
+  return Math.min(2 ** 32, Math.ceil(Math.max(durationMs, 1)));
 }

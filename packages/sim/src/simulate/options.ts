@@ -2,6 +2,7 @@
 import { inspect } from 'node:util';
 import type { Client } from '@quorate/client';
 import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import type { Quorate } from 'quorate/internal';
 
 /** A kind of fault. Those that start with `process` or `connection` hit spawned processes. */
 export type FaultKind =
@@ -16,10 +17,13 @@ export type FaultKind =
   | 'leader-transfer'
   | 'compaction';
 
-/** What code in a simulated process works with. */
-export interface ProcessContext {
-  /** This process's client, connected to all members. Do not share it with other processes. */
-  readonly db: Client;
+/** What code in a simulated process works with. `Embedded` is the type of the option `embedded`. */
+export interface ProcessContext<Embedded extends boolean = false> {
+  /**
+   * This process's client, connected to all members, or with `embedded`, what `open()` returned in
+   * a spawned process. Do not share it with other processes.
+   */
+  readonly db: Embedded extends true ? Quorate : Client;
   /** Adds a line to the timeline of a failure. */
   log(text: string): void;
 }
@@ -27,8 +31,8 @@ export interface ProcessContext {
 /**
  * Injects faults at moments that you choose. `name` is a spawned process, a member (`m1`, `m2`, …),
  * or `leader` for the current leader. Faults that are still active end when `run` returns, except
- * that a paused process stays paused for the whole duration. A process that crashes or pauses
- * itself continues until it awaits a timer or a call.
+ * that `check` waits for the pause of a process to end, for at most `longestFaultMs`. A process
+ * that crashes or pauses itself continues until it awaits a timer or a call.
  */
 export interface Faults {
   /** Kills a process or a member, and restarts it after `durationMs`. */
@@ -55,7 +59,7 @@ export type Service<Methods> = {
 };
 
 /** The argument of `setup`, `run` and `check`, whose own process has no faults. */
-export interface RunContext extends ProcessContext {
+export interface RunContext<Embedded extends boolean = false> extends ProcessContext {
   /** The seed of this run. */
   readonly seed: number;
   /**
@@ -63,7 +67,7 @@ export interface RunContext extends ProcessContext {
    * `main` returns, and the promise resolves with its result. An error that it throws fails the
    * simulation.
    */
-  spawn<Result>(name: string, main: (context: ProcessContext) => Result | Promise<Result>): Promise<Result>;
+  spawn<Result>(name: string, main: (context: ProcessContext<Embedded>) => Result | Promise<Result>): Promise<Result>;
   /**
    * Runs `methods` in a process that has no faults, to model an external system. Any process can
    * call them through the returned object. A call takes effect even if its caller crashes, and
@@ -75,8 +79,13 @@ export interface RunContext extends ProcessContext {
 }
 
 /** Options of {@link simulate}. The functions run once per seed, and more often after a failure. */
-export interface SimulateOptions<Result = unknown> {
-  /** Number of members, from 1 to 9. Default: 3. */
+export interface SimulateOptions<Result = unknown, Embedded extends boolean = false> {
+  /**
+   * Gives each spawned process an [embedded member](../simulation.md#embedded-members), which
+   * crashes with it and can lose its unsynced writes. Default: false.
+   */
+  readonly embedded?: Embedded | undefined;
+  /** Number of members, from 1 to 9. Default: 3, or 1 with `embedded`. */
   readonly members?: number | undefined;
   /** Number of seeds to run. Default: 50, or 1 if `seed` is set. */
   readonly seeds?: number | undefined;
@@ -102,17 +111,20 @@ export interface SimulateOptions<Result = unknown> {
    */
   readonly signal?: AbortSignal | undefined;
   /** Prepares data before the faults start. */
-  readonly setup?: ((context: RunContext) => unknown) | undefined;
+  readonly setup?: ((context: RunContext<Embedded>) => unknown) | undefined;
   /** Runs while faults are injected. Its result is passed to `check`. */
-  readonly run: (context: RunContext) => Result | Promise<Result>;
+  readonly run: (context: RunContext<Embedded>) => Result | Promise<Result>;
   /** Runs after the faults have ended and the cluster has recovered. Throws to fail the seed. */
-  readonly check?: ((context: RunContext, result: Result) => unknown) | undefined;
+  readonly check?: ((context: RunContext<Embedded>, result: Result) => unknown) | undefined;
 }
 
-/** Valid options with their defaults. */
-export type Settings = { readonly [Name in keyof SimulateOptions]-?: Exclude<SimulateOptions[Name], undefined> };
+type AnyOptions = SimulateOptions<unknown, boolean>;
 
-const optionNames: OptionTable<SimulateOptions> = {
+/** Valid options with their defaults. */
+export type Settings = { readonly [Name in keyof AnyOptions]-?: Exclude<AnyOptions[Name], undefined> };
+
+const optionNames: OptionTable<AnyOptions> = {
+  embedded: true,
   members: true,
   seeds: true,
   seed: true,
@@ -127,12 +139,14 @@ const optionNames: OptionTable<SimulateOptions> = {
 };
 
 /** Throws TypeError or RangeError for an invalid option. */
-export function settingsOf(given: SimulateOptions, faultKinds: readonly FaultKind[]): Settings {
+export function settingsOf(given: AnyOptions, faultKinds: readonly FaultKind[]): Settings {
   const options = parseStrictOptions('simulate', given, optionNames);
   const ignore = (): void => {};
-  const { members = 3, seed = 1, seeds = options.seed === undefined ? 50 : 1, faults = faultKinds } = options;
+  const { embedded = false, members = embedded ? 1 : 3 } = options;
+  const { seed = 1, seeds = options.seed === undefined ? 50 : 1, faults = faultKinds } = options;
   const { longestFaultMs = 30_000, timeLimitMs = 600_000, setup = ignore, run, check = ignore } = options;
   const { clockSkewMs = 0, signal = new AbortController().signal } = options;
+  if (typeof embedded !== 'boolean') throw new TypeError(`embedded must be true or false, not ${inspect(embedded)}`);
   checkInteger('members', members, 1, 9);
   checkInteger('seeds', seeds, 1, 1e9);
   checkInteger('seed', seed, 0, 1e15);
@@ -149,6 +163,7 @@ export function settingsOf(given: SimulateOptions, faultKinds: readonly FaultKin
     throw new TypeError(`faults must be a list of ${faultKinds.join(', ')}; got ${inspect(faults)}`);
   }
   return {
+    embedded,
     members,
     seeds,
     seed,

@@ -1,42 +1,50 @@
 /** The user's processes in one run: the test's own, the spawned ones, and services. */
 import { inspect } from 'node:util';
 import type { Clock } from '@quorate/base';
-import type { Client } from '@quorate/client';
-import { isRead } from '@quorate/client/internal';
+import { type Caller, callerAccess, isRead } from '@quorate/client/internal';
 import { type AnyMethod, services } from '@quorate/proto';
-import { nodeLikeClock, type SimApp } from '../apps/sim-app.ts';
+import { type AppOptions, nodeLikeClock, type SimApp } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import type { AimedFaults } from './aimed-faults.ts';
+import { type EmbeddedMembers, MemberApp } from './embedded-members.ts';
 import type { LivelockDetector } from './livelocks.ts';
 import type { ProcessContext, Service } from './options.ts';
-import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { type CurrentProcess, currentProcess, outsideProcesses } from './process-context.ts';
 import { ServiceNetwork } from './services.ts';
+import { watchers } from './targeted-faults.ts';
 import { printable } from './timeline.ts';
 import type { WriteAuthors, WriteCall } from './write-authors.ts';
 
+/** Interval at which the surviving timer of a paused process checks whether the pause has ended. */
+const pausePollMs = 100;
+
 export interface ProcessesOptions {
   readonly cluster: SimCluster;
-  readonly aimed: AimedFaults;
+  /** The members for spawned processes to embed, if they do not use clients. */
+  readonly embedded: EmbeddedMembers | undefined;
   readonly authors: WriteAuthors;
   readonly livelocks: LivelockDetector;
   /** Keeps the global timers of a dead process running, for a fake that depends on them. */
   readonly timersSurvive: boolean;
 }
 
+type Main = (context: ProcessContext<boolean>) => Promise<void>;
+
 export class Processes {
   /** The name of the process that ran last. */
   lastName = 'test';
   /** Whether any spawned process has crashed or exited. */
   hasLostProcess = false;
+  /** Whether any spawned process has opened a watch. */
+  hasWatchers = false;
   readonly #options: ProcessesOptions;
   readonly #network: ServiceNetwork;
   readonly #spawned: SimApp[] = [];
 
   constructor(options: ProcessesOptions) {
     this.#options = options;
-    this.#network = new ServiceNetwork(options.cluster, (caller) => options.aimed.after('write', caller));
+    this.#network = new ServiceNetwork(options.cluster);
   }
 
   get spawnCount(): number {
@@ -49,31 +57,31 @@ export class Processes {
   }
 
   startTest(main: (context: ProcessContext) => Promise<void>): SimApp {
-    return this.#start('test', true, main);
+    return this.#start('test', true, main as Main);
   }
 
-  spawn<Result>(name: string, main: (context: ProcessContext) => Result | Promise<Result>): Promise<Result> {
+  spawn<Result>(name: string, main: (context: ProcessContext<boolean>) => Result | Promise<Result>): Promise<Result> {
     if (typeof name !== 'string' || name === '' || typeof main !== 'function') {
       throw new TypeError("spawn takes a name and a function, as in spawn('worker', async ({ db }) => {})");
     }
     if (name === 'test' || this.runningNames.includes(name)) {
       throw new TypeError(`a process named ${inspect(name)} is already running`);
     }
-    return new Promise((resolve) => {
-      const app = this.#start(name, false, async (context) => {
-        const current = currentProcess.getStore()!;
-        current.process.onDeath(() => (this.hasLostProcess = true));
-        const result = await main(context);
-        if (!current.process.alive) return;
-        current.hasExited = true;
-        this.#options.cluster.scheduler.after(0, () => {
-          app.crash();
-          resolve(result);
-        });
+    let resolve: (result: Result) => void;
+    const app = this.#start(name, false, async (context) => {
+      const current = currentProcess.getStore()!;
+      current.process.onDeath(() => (this.hasLostProcess = true));
+      const result = await main(context);
+      if (!current.process.alive) return;
+      current.hasExited = true;
+      this.#options.cluster.scheduler.after(0, () => {
+        current.process.kill();
+        resolve(result);
       });
-      app.onReset = () => this.#network.reset(app);
-      this.#spawned.push(app);
     });
+    app.onReset = () => this.#network.reset(app);
+    this.#spawned.push(app);
+    return new Promise((settle) => (resolve = settle));
   }
 
   service<Methods extends object>(name: string, methods: Methods): Service<Methods> {
@@ -86,11 +94,11 @@ export class Processes {
     return this.#network.connect(name, methods, host);
   }
 
-  #start(name: string, isReliable: boolean, main: (context: ProcessContext) => Promise<void>): SimApp {
-    const { cluster } = this.#options;
+  #start(name: string, isReliable: boolean, main: Main): SimApp {
+    const { cluster, embedded } = this.#options;
     const { trace } = cluster;
     let current: CurrentProcess | undefined;
-    const app: SimApp = appsOf(cluster).add({
+    const options: AppOptions = {
       name,
       isReliable,
       log: (text) => trace.add(text),
@@ -99,12 +107,17 @@ export class Processes {
           current = this.#describe(name, simProcess, clock, isReliable ? undefined : app);
         this.#enter(current, run);
       },
-      main: async ({ db, id }) => {
-        if (!id.endsWith('#1')) trace.add(`${name} restarts`);
-        this.#observe(db, current!);
+      main: async (context) => {
+        const own = current!;
+        if (!context.id.endsWith('#1')) trace.add(`${name} restarts`);
+        const db = app instanceof MemberApp ? await app.openMember(context) : context.db;
+        // The member can crash at a crash point in the turn in which it opens.
+        if (!own.process.alive) return;
+        this.#observe('unary' in db ? db : callerAccess.callerOf(db), own);
         await main({ db, log: (text) => trace.add(`${name}: ${printable(String(text))}`) });
       },
-    });
+    };
+    const app: SimApp = outsideProcesses(() => ((isReliable ? undefined : embedded) ?? appsOf(cluster)).add(options));
     return app;
   }
 
@@ -127,7 +140,8 @@ export class Processes {
     const { scheduler } = this.#options.cluster;
     const guard = (run: () => void): (() => void) => {
       const guarded = (): void => {
-        if (app.pausedUntilMs > scheduler.nowMs) scheduler.after(app.pausedUntilMs - scheduler.nowMs, guarded);
+        const waitMs = app.pausedUntilMs - scheduler.nowMs;
+        if (waitMs > 0) scheduler.after(Math.min(waitMs, pausePollMs), guarded);
         else this.#enter(current(), run);
       };
       return guarded;
@@ -140,29 +154,32 @@ export class Processes {
     currentProcess.run(current, run);
   }
 
-  /** Reports the calls and watches of `db`, including those of recipes and namespaces. */
-  #observe(db: Client, current: CurrentProcess): void {
-    const { cluster, aimed, authors } = this.#options;
-    const unary = db.unary.bind(db);
-    const bidiStream = db.bidiStream.bind(db);
-    db.unary = async (method, request, options) => {
-      const call: WriteCall = {
-        name: current.name,
-        method: method as AnyMethod,
-        request: method.request.create(request),
-      };
-      const access = isRead(call.method, call.request) ? 'read' : 'write';
-      if (access === 'write') {
-        authors.add(call);
-        cluster.scheduler.after(0, () => aimed.after(access, current));
+  /**
+   * Records the writes and watches of a handle, including those of recipes and namespaces. A call
+   * settles only while its process runs.
+   */
+  #observe(caller: Caller, current: CurrentProcess): void {
+    const { name, process: simProcess, app } = current;
+    const unary = caller.unary.bind(caller);
+    const bidiStream = caller.bidiStream.bind(caller);
+    caller.unary = (method, request, options) =>
+      new Promise((resolve, reject) => {
+        if (!simProcess.alive) return;
+        const call: WriteCall = { name, method: method as AnyMethod, request: method.request.create(request) };
+        if (!isRead(call.method, call.request)) this.#options.authors.add(call);
+        unary(method, request, options).then(
+          (response) => {
+            call.response = response as NonNullable<WriteCall['response']>;
+            simProcess.guard(() => resolve(response))();
+          },
+          (error: unknown) => simProcess.guard(() => reject(error))(),
+        );
+      });
+    caller.bidiStream = (method, options) => {
+      if (method.path === services.watch.methods.watch.path && app !== undefined) {
+        watchers.add(simProcess);
+        this.hasWatchers = true;
       }
-      const response = await unary(method, request, options);
-      call.response = response as NonNullable<WriteCall['response']>;
-      aimed.after(access, current);
-      return new Promise((resolve) => current.process.guard(() => resolve(response))());
-    };
-    db.bidiStream = (method, options) => {
-      if (method.path === services.watch.methods.watch.path && current.app !== undefined) aimed.watchers.add(current);
       return bidiStream(method, options);
     };
   }

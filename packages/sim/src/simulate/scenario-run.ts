@@ -2,9 +2,10 @@
 import { replaceSystem } from '@quorate/client/internal';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
-import { FaultInjector } from '../faults/injector.ts';
+import { ClientTriggers } from '../faults/client-triggers.ts';
+import { FaultInjector, type PlannedFault } from '../faults/injector.ts';
 import { EventLivelock } from '../scheduler.ts';
-import { AimedFaults, type ScenarioFault } from './aimed-faults.ts';
+import { EmbeddedMembers } from './embedded-members.ts';
 import { detectEscapes, type EscapeError } from './escapes.ts';
 import type { Baseline } from './fault-kinds.ts';
 import { LivelockDetector, LivelockError, type LivelockLimit, livelockLimit } from './livelocks.ts';
@@ -13,13 +14,14 @@ import { currentProcess, outsideProcesses } from './process-context.ts';
 import { Processes } from './processes.ts';
 import { ScriptedFaults } from './scripted-faults.ts';
 import { SharedPromises } from './shared-promises.ts';
+import { compactionLeadMs } from './targeted-faults.ts';
 import { Timeline } from './timeline.ts';
 import { catchUncaught } from './uncaught.ts';
 import { virtualizeGlobals } from './virtual-globals.ts';
 
 export interface RunOptions {
   readonly seed: number;
-  readonly plan: readonly ScenarioFault[];
+  readonly plan: readonly PlannedFault[];
   /** A lower threshold for livelocks, which makes a known one faster to reproduce. */
   readonly limit?: LivelockLimit | undefined;
   /** What a dead process keeps: promises that other processes settle, or those and its timers. */
@@ -32,7 +34,10 @@ export interface RunResult extends Baseline {
   /** Whether the run reached its time limit after a process had crashed or exited. */
   readonly isStuckAfterLoss: boolean;
   /** The processes that a promise tied to another process. */
-  readonly shared: Pick<SharedPromises, 'awaitedName' | 'interruptedName' | 'outlivedName' | 'resumedName'>;
+  readonly shared: Pick<
+    SharedPromises,
+    'awaitedName' | 'interruptedName' | 'outlivedName' | 'resumedName' | 'unpausedName'
+  >;
   /** Describes the first scripted fault that could not be injected. */
   readonly skippedFault: string | undefined;
   readonly timeline: Timeline;
@@ -51,7 +56,6 @@ export class ScenarioRun {
   readonly #options: RunOptions;
   readonly #cluster: SimCluster;
   readonly #injector: FaultInjector;
-  readonly #aimed: AimedFaults;
   readonly #scripted: ScriptedFaults;
   readonly #timeline: Timeline;
   readonly #livelocks: LivelockDetector;
@@ -62,22 +66,23 @@ export class ScenarioRun {
   #isStuck = false;
   #hasLeftAllRunning = false;
   #stage = 'setup';
-  #runMs = 0;
+  #observed: Omit<Baseline, 'hasWatchers'> = { startMs: 0, runMs: 0, eventTimes: new Map() };
+  /** The time spent waiting for scripted pauses, which does not count toward the time limit. */
+  #pauseWaitMs = 0;
 
   constructor(settings: Settings, options: RunOptions) {
     const { seed, limit = livelockLimit, survives } = options;
-    const cluster = new SimCluster({ seed, size: settings.members, config: {} });
+    const cluster = new SimCluster({ seed, size: settings.members, config: {}, variesDisks: settings.embedded });
     this.#settings = settings;
     this.#options = options;
     this.#cluster = cluster;
     this.#injector = new FaultInjector(cluster);
-    this.#aimed = new AimedFaults(cluster, this.#injector, settings);
     this.#scripted = new ScriptedFaults(cluster, this.#injector);
     this.#timeline = new Timeline(cluster);
     this.#livelocks = new LivelockDetector(cluster.scheduler, seed, limit);
     this.#processes = new Processes({
       cluster,
-      aimed: this.#aimed,
+      embedded: settings.embedded ? new EmbeddedMembers(cluster, this.#injector) : undefined,
       authors: this.#timeline.authors,
       livelocks: this.#livelocks,
       timersSurvive: survives === 'timers',
@@ -98,11 +103,11 @@ export class ScenarioRun {
       failure = { error: error instanceof EventLivelock ? new LivelockError(this.#processes.lastName) : error };
     }
     await stopCatching();
-    const { awaitedName, interruptedName, outlivedName, resumedName } = this.#promises;
+    const { awaitedName, interruptedName, outlivedName, resumedName, unpausedName } = this.#promises;
     return {
       ...(failure && { failure }),
       isStuckAfterLoss: this.#isStuck && this.#processes.hasLostProcess,
-      shared: { awaitedName, interruptedName, outlivedName, resumedName },
+      shared: { awaitedName, interruptedName, outlivedName, resumedName, unpausedName },
       skippedFault: this.#scripted.firstSkipped,
       timeline: this.#timeline,
       digest: this.#cluster.trace.digest,
@@ -110,9 +115,8 @@ export class ScenarioRun {
       spawnCount: this.#processes.spawnCount,
       hasLeftAllRunning: this.#hasLeftAllRunning,
       busiestSteps: this.#livelocks.busiestSteps,
-      moments: this.#aimed.moments,
-      hasWatchers: this.#aimed.watchers.size > 0,
-      runMs: this.#runMs,
+      hasWatchers: this.#processes.hasWatchers,
+      ...this.#observed,
       totalMs: this.#cluster.scheduler.nowMs,
     };
   }
@@ -131,6 +135,7 @@ export class ScenarioRun {
     );
     scheduler.whileRunning(() => this.#livelocks.start(this.#processes));
     scheduler.whileRunning(() => this.#promises.track());
+    scheduler.whileRunning(() => this.#promises.trackPauses(scheduler));
     if (this.#options.survives === undefined) scheduler.whileRunning(() => this.#promises.guard());
     if (this.#options.survives === 'timers') scheduler.whileRunning(() => this.#promises.trackSettlements());
   }
@@ -139,7 +144,9 @@ export class ScenarioRun {
     const { scheduler } = this.#cluster;
     scheduler.after(0, () => this.#cluster.start());
     const test = this.#processes.startTest((context) => this.#runStages(context));
-    await scheduler.run(this.#settings.timeLimitMs, () => test.isDone);
+    const { timeLimitMs } = this.#settings;
+    await scheduler.run(timeLimitMs, () => test.isDone);
+    if (!test.isDone && this.#pauseWaitMs > 0) await scheduler.run(timeLimitMs + this.#pauseWaitMs, () => test.isDone);
     if (test.isDone) return;
     this.#isStuck = true;
     throw this.#stuckError();
@@ -163,7 +170,7 @@ export class ScenarioRun {
   async #runStages(own: ProcessContext): Promise<void> {
     const cluster = this.#cluster;
     const { setup, run, check } = this.#settings;
-    const context: RunContext = {
+    const context: RunContext<boolean> = {
       ...own,
       seed: this.#options.seed,
       spawn: (name, main) => this.#processes.spawn(name, main),
@@ -174,24 +181,37 @@ export class ScenarioRun {
     await setup(context);
     this.#scripted.endStage('setup');
     this.#stage = 'run';
-    const startedMs = cluster.scheduler.nowMs;
-    this.#aimed.start(this.#options.plan);
+    const startMs = cluster.scheduler.nowMs;
+    const baseline = this.#options.seed === 0 ? new ClientTriggers(cluster) : undefined;
+    this.#injector.schedule(this.#options.plan);
     const result = await run(context);
-    this.#runMs = cluster.scheduler.nowMs - startedMs;
+    baseline?.stop();
+    this.#observed = { startMs, runMs: cluster.scheduler.nowMs - startMs, eventTimes: baseline?.times ?? new Map() };
     const { spawnCount, runningNames } = this.#processes;
     this.#hasLeftAllRunning = spawnCount > 0 && runningNames.length === spawnCount;
     this.#scripted.endStage('run');
     this.#stage = 'check';
-    await this.#aimed.stop();
-    cluster.trace.add('run has returned, and all faults end');
-    outsideProcesses(() => this.#injector.heal());
-    appsOf(cluster).heal();
+    await this.#endFaults();
     await this.#recovered();
     // The test's own connections may lead to members that have died since.
     for (const endpoint of own.db.endpoints)
       await own.db.maintenance.status(endpoint, { timeoutMs: Number.POSITIVE_INFINITY });
     await check(context, result);
     this.#scripted.endStage('check');
+  }
+
+  async #endFaults(): Promise<void> {
+    const { scheduler, trace } = this.#cluster;
+    const apps = appsOf(this.#cluster);
+    outsideProcesses(() => this.#injector.heal());
+    trace.add('run has returned, and all faults end');
+    // A compaction that has just been requested must precede the return of the watchers.
+    const isCompacting = this.#processes.hasWatchers && this.#options.plan.length > 0;
+    this.#pauseWaitMs = Math.min(this.#scripted.remainingPauseMs, this.#settings.longestFaultMs);
+    if (isCompacting) await scheduler.sleep(compactionLeadMs);
+    apps.heal();
+    if (this.#pauseWaitMs > 0) await scheduler.sleep(this.#pauseWaitMs);
+    for (const app of apps.all) app.endPause();
   }
 
   #recovered(): Promise<void> {

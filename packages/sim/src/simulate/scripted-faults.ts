@@ -1,12 +1,15 @@
 /** The faults that a test injects by name, at moments that it chooses. */
 import { inspect } from 'node:util';
+import { resetApp } from '../apps/app-faults.ts';
 import type { SimApp } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
+import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultInjector } from '../faults/injector.ts';
 import { checkInteger, type Faults } from './options.ts';
 import { outsideProcesses } from './process-context.ts';
-import { disturbMember, disturbProcess, resetConnections, skewClock, type TimedFault } from './targeted-faults.ts';
+import { disturbMember, disturbProcess, skewClock, type TimedFault } from './targeted-faults.ts';
 
 const leaderPollMs = 10;
 
@@ -24,7 +27,7 @@ export class ScriptedFaults {
     partition: (name, durationMs) => this.#disturb('partition', name, durationMs),
     resetConnections: (name) => {
       const app = this.#processNamed(name);
-      if (app.alive) this.#inject(() => resetConnections(app));
+      if (app.alive) this.#inject(() => resetApp(app));
       else this.#skip('resetConnections', name, `${name} was down`);
     },
     skewClock: (name, offsetMs) => {
@@ -36,10 +39,18 @@ export class ScriptedFaults {
   readonly #injector: FaultInjector;
   /** The faults of `leader` that wait for an election to end. */
   readonly #waiting = new Set<{ readonly fault: TimedFault }>();
+  /** When the last scripted pause of each process ends. */
+  readonly #resumesMs = new Map<SimProcess, number>();
 
   constructor(cluster: SimCluster, injector: FaultInjector) {
     this.#cluster = cluster;
     this.#injector = injector;
+  }
+
+  /** The time for which scripted pauses still hold running processes. */
+  get remainingPauseMs(): number {
+    const { nowMs } = this.#cluster.scheduler;
+    return Math.max(0, ...[...this.#resumesMs].map(([{ alive }, resumesMs]) => (alive ? resumesMs - nowMs : 0)));
   }
 
   /** Skips the faults that are still waiting, so that they do not strike in the next stage. */
@@ -50,17 +61,19 @@ export class ScriptedFaults {
 
   #disturb(fault: TimedFault, name: string, durationMs: number): void {
     checkInteger('durationMs', durationMs, 0, 1e12);
+    const context = { cluster: this.#cluster, injector: this.#injector, forMs: durationMs };
     const members = new Map(this.#cluster.members.map((member) => [member.name, member]));
     const others = [...members.keys(), 'leader'];
     if (this.#running().some((app) => app.name === name) || !others.includes(name)) {
       const app = this.#processNamed(name, others);
       if (fault === 'pause' && !app.alive) this.#skip(fault, name, `${name} was down`);
-      else this.#inject(() => disturbProcess(this.#injector, fault, app, durationMs));
-    } else if (name === 'leader') this.#disturbLeader(fault, durationMs);
-    else this.#inject(() => disturbMember(this.#cluster, this.#injector, fault, members.get(name)!, durationMs));
+      else this.#inject(() => disturbProcess(context, fault, app));
+      if (fault === 'pause') this.#resumesMs.set(app.process!, app.pausedUntilMs);
+    } else if (name === 'leader') this.#disturbLeader(fault, (leader) => disturbMember(context, fault, leader));
+    else this.#inject(() => disturbMember(context, fault, members.get(name)!));
   }
 
-  #disturbLeader(fault: TimedFault, durationMs: number): void {
+  #disturbLeader(fault: TimedFault, disturb: (leader: SimMember) => string): void {
     const waiting = { fault };
     const attempt = (): void => {
       if (!this.#waiting.has(waiting)) return;
@@ -70,7 +83,7 @@ export class ScriptedFaults {
         return;
       }
       this.#waiting.delete(waiting);
-      this.#inject(() => disturbMember(this.#cluster, this.#injector, fault, leader, durationMs));
+      this.#inject(() => disturb(leader));
     };
     this.#waiting.add(waiting);
     attempt();

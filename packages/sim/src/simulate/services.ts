@@ -3,11 +3,12 @@ import { inspect } from 'node:util';
 import type { Random } from '@quorate/base';
 import type { SimApp } from '../apps/sim-app.ts';
 import type { SimProcess } from '../cluster/process.ts';
+import { type EventSource, processEventsOf } from '../cluster/process-events.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Service } from './options.ts';
 import { type CurrentProcess, currentProcess } from './process-context.ts';
-import { printable } from './timeline.ts';
+import { abbreviate } from './timeline.ts';
 
 interface OpenCall {
   readonly caller: CurrentProcess;
@@ -18,7 +19,6 @@ type Callback = (...args: unknown[]) => unknown;
 
 /** Maximum latency of a request or a response. */
 const latencyMsMax = 10;
-const shownLengthMax = 80;
 
 /** The caller's object behind each copy that a service has received. */
 const originals = new WeakMap<object, object>();
@@ -26,16 +26,13 @@ const originals = new WeakMap<object, object>();
 export class ServiceNetwork {
   readonly #cluster: SimCluster;
   readonly #random: Random;
-  readonly #afterWrite: (caller: CurrentProcess) => void;
   readonly #open = new Set<OpenCall>();
   /** Keeps the identity of each bound argument, which a method such as `unsubscribe` needs. */
   readonly #bound = new WeakMap<CurrentProcess, WeakMap<object, object>>();
 
-  /** Any call may have an effect, so `afterWrite` is called for each request and each response. */
-  constructor(cluster: SimCluster, afterWrite: (caller: CurrentProcess) => void) {
+  constructor(cluster: SimCluster) {
     this.#cluster = cluster;
     this.#random = cluster.fork('services');
-    this.#afterWrite = afterWrite;
   }
 
   /** Returns an object that calls the methods of `methods` and of its nested objects in `host`. */
@@ -85,16 +82,24 @@ export class ServiceNetwork {
       const caller = currentProcess.getStore();
       if (caller === undefined) throw new Error(`${label} was called outside the simulation`);
       const call = { caller, reject };
-      const respond = (settle: (outcome: unknown) => void) => (outcome: unknown) =>
+      const publish = (source: EventSource): void => {
+        const text = `a ${label} ${source} of ${caller.name}`;
+        const { listener } = processEventsOf(this.#cluster.scheduler);
+        if (caller.app !== undefined) listener?.({ source, kind: label, text, process: caller.process });
+      };
+      const respond = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
+        // Any call may have had an effect.
+        publish('commit');
         this.#send(() => {
-          this.#afterWrite(caller);
+          publish('response');
           if (this.#open.delete(call)) caller.process.guard(() => settle(outcome))();
         });
+      };
       const deliver = (): void => {
         this.#cluster.trace.add(`${caller.name} calls ${label}(${describeArguments(args)})`);
         const received = caller.app === undefined ? args : args.map((one) => this.#bind(one, caller, new Set()));
         host.guard(() => void invoke(received).then(respond(resolve), respond(reject)))();
-        this.#afterWrite(caller);
+        publish('request');
       };
       // A process that has just paused or crashed itself is still running, but must not send.
       caller.process.guard(() => {
@@ -209,12 +214,6 @@ function methodNamesOf(methods: object): string[] {
 }
 
 function describeArguments(args: readonly unknown[]): string {
-  const options = {
-    depth: 1,
-    breakLength: Number.POSITIVE_INFINITY,
-    maxArrayLength: 5,
-    maxStringLength: shownLengthMax,
-  };
-  const text = args.map((argument) => inspect(argument, options)).join(', ');
-  return printable(text.length > shownLengthMax ? `${text.slice(0, shownLengthMax)}…` : text);
+  const options = { depth: 1, breakLength: Infinity, compact: true, maxArrayLength: null, maxStringLength: null };
+  return abbreviate(args.map((argument) => inspect(argument, options)).join(', '));
 }

@@ -3,6 +3,8 @@
  * one, so they come from in-memory fakes that are not services.
  */
 import { promiseHooks } from 'node:v8';
+import { processEventsOf } from '../cluster/process-events.ts';
+import type { Scheduler } from '../scheduler.ts';
 import { Patches } from './patches.ts';
 import { type CurrentProcess, currentProcess, hasCrashed, outsideProcesses } from './process-context.ts';
 
@@ -40,6 +42,8 @@ export class SharedPromises {
   interruptedName: string | undefined;
   /** A process that settled a promise of another spawned process after its own crash or exit. */
   outlivedName: string | undefined;
+  /** The first process that continued during a pause, because a promise of another one settled. */
+  unpausedName: string | undefined;
   /**
    * The pending promises that processes other than their creator wait for, with those processes.
    */
@@ -62,6 +66,17 @@ export class SharedPromises {
       new CreatorTag(promise, current);
       const creator = parent && CreatorTag.creatorOf(parent);
       if (creator?.owner === current.owner && creator !== current) this.#addWaiter(parent, current);
+    }) as () => void;
+  }
+
+  /** Looks for {@link unpausedName} until the returned function is called. */
+  trackPauses(scheduler: Scheduler): () => void {
+    const events = processEventsOf(scheduler);
+    return promiseHooks.onBefore((promise) => {
+      const waiter = CreatorTag.creatorOf(promise);
+      // A process that pauses itself continues for the rest of its turn.
+      if (waiter?.app === undefined || events.current === waiter.process || !waiter.process.alive) return;
+      if (waiter.app.pausedUntilMs > scheduler.nowMs) this.unpausedName ??= waiter.name;
     }) as () => void;
   }
 

@@ -7,6 +7,7 @@ import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
 import { afterEach, describe, expect, test, vi } from 'vitest';
+import { processFaults } from '../faults/process-faults.ts';
 import type { LivelockLimit } from './livelocks.ts';
 import { type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
 import { ScenarioRun } from './scenario-run.ts';
@@ -124,7 +125,13 @@ describe('virtual time', () => {
 describe('failures', () => {
   async function livelockOf(main: () => unknown, limit: LivelockLimit): Promise<unknown> {
     const options = { ...calm, run: ({ spawn }: RunContext) => spawn('spinner', main) };
-    return (await new ScenarioRun(settingsOf(options, []), { seed: 0, plan: [], limit }).execute()).failure?.error;
+    return (
+      await new ScenarioRun(settingsOf(options as SimulateOptions<unknown, boolean>, []), {
+        seed: 0,
+        plan: [],
+        limit,
+      }).execute()
+    ).failure?.error;
   }
 
   function recurse(enqueue: (callback: () => void) => void): void {
@@ -596,6 +603,144 @@ describe('scripted faults', () => {
   });
 });
 
+describe('a pause', () => {
+  /** Returns the longest time by which a process's timer was late when `check` began. */
+  async function delayAtCheckMs(options: Omit<SimulateOptions, 'run' | 'check'>, pauseMs?: number): Promise<number> {
+    let longestMs = 0;
+    await simulate({
+      ...calm,
+      ...options,
+      async run({ spawn, faults }) {
+        const last = { tickMs: Date.now() };
+        void spawn('app', () => new Promise(() => setInterval(() => (last.tickMs = Date.now()), 10)));
+        await sleep(200);
+        if (pauseMs !== undefined) faults.pause('app', pauseMs);
+        return last;
+      },
+      check(_, last) {
+        longestMs = Math.max(longestMs, Date.now() - last.tickMs);
+      },
+    });
+    return longestMs;
+  }
+
+  test('ends before check', async () => {
+    expect(await delayAtCheckMs({ seed: 1, seeds: 4, faults: ['process-pause'] })).toBeLessThanOrEqual(10);
+  });
+
+  test.each([5_000, 1e9])('of a script for %d ms ends before check, despite the time limit', async (pauseMs) => {
+    expect(await delayAtCheckMs({ longestFaultMs: 6_000, timeLimitMs: 2_000 }, pauseMs)).toBeLessThanOrEqual(10);
+  });
+
+  test.each([
+    [true, (gate: Promise<void>) => gate],
+    [false, () => sleep(100)],
+  ])('is named in a failure only if a shared promise has defeated it: %s', async (isNamed, wait) => {
+    const { message } = await failureOf({
+      ...calm,
+      async run({ spawn, faults }) {
+        const gate = sleep(100);
+        const done = spawn('app', async () => await wait(gate));
+        await sleep(50);
+        faults.pause('app', 1_000);
+        await done;
+        throw new Error('broken');
+      },
+    });
+    expect(message.includes('app kept running during its pause, because it awaited a promise')).toBe(isNamed);
+  });
+});
+
+describe('embedded members', () => {
+  test.each([1, 3])('hold the data of all stages and processes, with %d of them', async (members) => {
+    const texts = warnings();
+    await simulate({
+      seed: 0,
+      embedded: true,
+      members,
+      setup: ({ db }) => db.json.put('count', 0),
+      async run({ spawn }) {
+        const count = async ({ db }: ProcessContext<true>): Promise<bigint> => {
+          await db.json.update<number>('count', (value) => value! + 1);
+          return db.memberId;
+        };
+        const ids = await Promise.all(Array.from({ length: members }, (_, i) => spawn(`app${i}`, count)));
+        expect(new Set(ids).size).toBe(members);
+        expect(await spawn('later', count)).toBe(ids[0]);
+      },
+      check: async ({ db }) => expect(await db.json.get('count')).toBe(members + 1),
+    });
+    expect(texts).toEqual([]);
+  });
+
+  test.each(['app', 'm1'])('go down with their process after a crash of %s, and recover', async (name) => {
+    const events: unknown[] = [];
+    await simulate({
+      ...calm,
+      embedded: true,
+      run({ spawn, faults }) {
+        const startMs = Date.now();
+        return spawn('app', async ({ db }) => {
+          events.push([await db.text.get('k'), Math.floor((Date.now() - startMs) / 1_000)]);
+          if (events.length > 1) return;
+          await db.text.put('k', 'acknowledged');
+          faults.crash(name, 2_000);
+          await db.text.put('k', 'after the crash').finally(() => events.push('finally'));
+        });
+      },
+    });
+    expect(events).toEqual([
+      [undefined, 0],
+      ['acknowledged', 2],
+    ]);
+  });
+
+  test('crash at crash points without the application noticing, and lose no acknowledged write', async () => {
+    const seen = new Set<string>();
+    const options: SimulateOptions<number, true> = {
+      embedded: true,
+      async run({ spawn }) {
+        let acknowledged = 0;
+        await spawn('app', async ({ db }) => {
+          const onProblem = (): unknown => seen.add('a watch failed');
+          void (async () => {
+            for await (const _ of db.watch('k'));
+          })().then(onProblem, onProblem);
+          while (acknowledged < 10) await db.text.put(`k${acknowledged}`, '').then(() => acknowledged++, onProblem);
+        });
+        return acknowledged;
+      },
+      check: async ({ db }, acknowledged) => expect((await db.text.map('k')).size).toBe(acknowledged),
+    };
+    const settings = settingsOf(options as SimulateOptions<unknown, boolean>, []);
+    const type = processFaults.find(({ name }) => name === 'crash-point')!;
+    for (let seed = 1; seed <= 3; seed++) {
+      const plan = Array.from({ length: 12 }, (_, id) => ({ id, atMs: 0, type, seed: 100 * seed + id }));
+      const { failure, timeline } = await new ScenarioRun(settings, { seed, plan }).execute();
+      expect(failure).toBeUndefined();
+      for (const { text } of timeline.events()) seen.add(/^(m1 crashes at|app restarts)/.exec(text)?.[1] ?? '');
+    }
+    expect([...seen].sort()).toEqual(['', 'app restarts', 'm1 crashes at']);
+  });
+
+  test('reject more processes than members', async () => {
+    const run = ({ spawn }: RunContext<true>): unknown => ['a', 'b'].map((name) => spawn(name, () => {}));
+    await expect(simulate({ seed: 0, embedded: true, run })).rejects.toThrow('cannot spawn b, because with embedded');
+  });
+});
+
+test('the timeline shows both ends of long values and arguments', async () => {
+  const lines = await timelineOf(async ({ db, service }) => {
+    const value = `a${'😀'.repeat(100)}z`;
+    await db.text.put('k', value);
+    await service('mail', { send: (_: string) => {} }).send(value);
+  });
+  expect(lines.slice(-3, -1)).toEqual([
+    expect.stringMatching(/put 'k' = 'a😀{17}…😀{17}z'$/u),
+    expect.stringMatching(/mail\.send\('a😀{16}…😀{16}z'\)$/u),
+  ]);
+});
+
 test('clocks agree by default, and otherwise differ by at most clockSkewMs', async () => {
   const skewsOf = async (options: Partial<SimulateOptions>): Promise<number> => {
     let largestMs = 0;
@@ -672,6 +817,7 @@ test.each([
   [{ faults: ['crash'] }, 'faults must be a list of process-crash,'],
   [{ run: undefined }, 'run must be a function, not undefined'],
   [{ clockSkewMs: -1 }, 'clockSkewMs must be an integer from 0'],
+  [{ embedded: 'yes' }, "embedded must be true or false, not 'yes'"],
   [{ signal: {} }, 'signal must be an AbortSignal'],
   [{ nodes: 3 }, 'simulate has no option "nodes"'],
 ])('rejects the options %j', async (options, message) => {

@@ -1,8 +1,8 @@
 /** `simulate`: runs seeds until one fails, then shrinks its faults and reports its timeline. */
 import { checkArgumentCount, warn } from '@quorate/client/internal';
 import { formatTimeline } from '../cluster/trace.ts';
+import type { PlannedFault } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
-import type { ScenarioFault } from './aimed-faults.ts';
 import { EscapeError } from './escapes.ts';
 import { planOf, typeNamesByKind } from './fault-kinds.ts';
 import { LivelockError } from './livelocks.ts';
@@ -62,8 +62,13 @@ let previous: Promise<unknown> = Promise.resolve();
  * });
  * ```
  */
-export function simulate<Result>(options: SimulateOptions<Result>): Promise<SimulationReport>;
-export async function simulate(options: SimulateOptions, ...extra: unknown[]): Promise<SimulationReport> {
+export function simulate<Result, Embedded extends boolean = false>(
+  options: SimulateOptions<Result, Embedded>,
+): Promise<SimulationReport>;
+export async function simulate(
+  options: SimulateOptions<unknown, boolean>,
+  ...extra: unknown[]
+): Promise<SimulationReport> {
   checkArgumentCount('simulate(options)', extra);
   const settings = settingsOf(options, Object.keys(typeNamesByKind) as FaultKind[]);
   if (currentProcess.getStore() !== undefined) throw new Error('simulate cannot be called inside a simulation');
@@ -137,7 +142,7 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
     if (again.failure === undefined || (!isLivelock && again.digest !== first.digest)) {
       advice = describeDifference(first, again);
     } else {
-      const failsAlike = async (plan: readonly ScenarioFault[]): Promise<boolean> => {
+      const failsAlike = async (plan: readonly PlannedFault[]): Promise<boolean> => {
         if (settings.signal.aborted) return false;
         const result = await runSeed(settings, { ...options, plan, limit });
         const isAlike = result.failure !== undefined && kindOf(result) === kindOf(first);
@@ -147,7 +152,12 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
       await shrink(options.plan, failsAlike, shrinkRunsMax);
     }
   }
-  const { failure, timeline, faultCount } = smallest;
+  const { failure, timeline, faultCount, shared } = smallest;
+  if (shared.unpausedName !== undefined) {
+    advice =
+      `${shared.unpausedName} kept running during its pause, because it awaited a promise of another process, ` +
+      `which real ones cannot do. This may be why the seed failed. Model external systems with service().\n${advice}`;
+  }
   const cause = failure!.error;
   const events = timeline.events();
   const faults = faultCount === 0 ? 'without faults' : `with ${faultCount} ${faultCount === 1 ? 'fault' : 'faults'}`;

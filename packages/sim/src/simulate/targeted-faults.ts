@@ -1,40 +1,37 @@
 /**
- * Faults with a given target and duration, for scripts and for aimed faults. Each function injects
- * one, and returns its line for the timeline.
+ * Faults with a given target and duration, for scripts, and the types of faults that only
+ * `simulate` plans. Each function injects one, and returns its line for the timeline.
  */
-import type { SimApp } from '../apps/sim-app.ts';
-import type { SimCluster } from '../cluster/sim-cluster.ts';
+import { services } from '@quorate/proto';
+import { appFault, crashApp, pauseApp } from '../apps/app-faults.ts';
+import type { Direction, SimApp } from '../apps/sim-app.ts';
+import { appsOf } from '../apps/sim-apps.ts';
+import type { SimProcess } from '../cluster/process.ts';
+import { chance, pick } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { FaultInjector } from '../faults/injector.ts';
+import type { FaultContext, FaultType } from '../faults/injector.ts';
 
 export type TimedFault = 'crash' | 'pause' | 'partition';
+type TimedContext = Pick<FaultContext, 'cluster' | 'injector' | 'forMs'>;
 
-/** Number of crashes that keep each process down. */
-const crashCounts = new WeakMap<SimApp, number>();
+/** How long before a watcher reconnects the history is compacted. */
+export const compactionLeadMs = 200;
+/** The processes that have opened a watch. */
+export const watchers: WeakSet<SimProcess> = new WeakSet();
 
-export function disturbProcess(injector: FaultInjector, fault: TimedFault, app: SimApp, forMs: number): string {
-  switch (fault) {
-    case 'crash':
-      app.crash();
-      crashCounts.set(app, (crashCounts.get(app) ?? 0) + 1);
-      injector.hold({ members: [], end: () => endCrash(app) }, forMs);
-      return `${app.name} crashes and is down for ${forMs} ms`;
-    case 'pause':
-      app.pause(forMs);
-      return `${app.name} pauses for ${forMs} ms`;
-    case 'partition':
-      app.cut(forMs);
-      return `${app.name} is partitioned from all members for ${forMs} ms`;
-  }
+/** Holds a write that was just sent, so that the state on which it was decided becomes stale. */
+export const lateWrite: FaultType = appFault('late-write', 1, (app, context) =>
+  disturbProcess(context, 'partition', app),
+);
+
+export function disturbProcess(context: TimedContext, fault: TimedFault, app: SimApp): string {
+  if (fault !== 'partition') return (fault === 'crash' ? crashApp : pauseApp)(app, context);
+  app.cut(context.forMs);
+  return `${app.name} is partitioned from all members for ${context.forMs} ms`;
 }
 
-export function disturbMember(
-  { members, network }: SimCluster,
-  injector: FaultInjector,
-  fault: TimedFault,
-  member: SimMember,
-  forMs: number,
-): string {
+export function disturbMember(context: TimedContext, fault: TimedFault, member: SimMember): string {
+  const { injector, forMs } = context;
   const hold = (apply: () => void): void => injector.hold({ members: [member], apply }, forMs);
   switch (fault) {
     case 'crash':
@@ -45,19 +42,26 @@ export function disturbMember(
       hold(() => (member.conditions.isPaused = true));
       return `${member.name} pauses for ${forMs} ms`;
     case 'partition':
-      hold(() => {
-        for (const { url } of members.filter((other) => other !== member)) {
-          network.disturbLink(member.url, url, { isCut: true });
-          network.disturbLink(url, member.url, { isCut: true });
-        }
-      });
+      partitionMember(context, member, 'both');
       return `${member.name} is partitioned from the other members for ${forMs} ms`;
   }
 }
 
-export function resetConnections(app: SimApp): string {
-  app.resetConnections();
-  return `the connections of ${app.name} are reset`;
+/** Blocks the traffic between `member` and the named members, or all others. */
+export function partitionMember(
+  { cluster: { members, network }, injector, forMs }: TimedContext,
+  member: SimMember,
+  direction: Direction,
+  names?: readonly string[],
+): void {
+  const others = members.filter((other) => other !== member && (names?.includes(other.name) ?? true));
+  const apply = (): void => {
+    for (const { url } of others) {
+      if (direction !== 'responses') network.disturbLink(member.url, url, { isCut: true });
+      if (direction !== 'requests') network.disturbLink(url, member.url, { isCut: true });
+    }
+  };
+  injector.hold({ members: [member], apply }, forMs);
 }
 
 export function skewClock(app: SimApp, offsetMs: number): string {
@@ -65,8 +69,45 @@ export function skewClock(app: SimApp, offsetMs: number): string {
   return `the clock of ${app.name} is now ${Math.abs(offsetMs)} ms ${offsetMs < 0 ? 'behind' : 'ahead'}`;
 }
 
-function endCrash(app: SimApp): void {
-  const count = crashCounts.get(app)! - 1;
-  crashCounts.set(app, count);
-  if (count === 0) app.start();
+export function clockSkew(clockSkewMs: number): FaultType {
+  return appFault('clock-skew', 1, (app, { random }) => {
+    // The extremes are the most likely to break an assumption.
+    const shiftMs = chance(random, 60) ? pick(random, [0, clockSkewMs]) : (clockSkewMs * random.below(1_000)) / 1_000;
+    return skewClock(app, Math.floor(shiftMs) - Math.floor(clockSkewMs / 2));
+  });
+}
+
+/**
+ * Withholds all responses for as long as a fault may last. The client retries a write exactly once,
+ * which hides any shorter outage, so only this one makes a call reject although it has committed.
+ */
+export function lostResponse(resets: boolean): FaultType {
+  return appFault('lost-response', 6, (app, { cluster }) => {
+    const { faultMsMax } = appsOf(cluster);
+    app.cut(faultMsMax, undefined, 'responses');
+    return `${app.name} receives no responses for ${faultMsMax} ms${resetIf(resets, app)}`;
+  });
+}
+
+/** Partitions a process that watches, and compacts the revisions that it misses. */
+export function missedHistory(resets: boolean): FaultType {
+  const inject = (app: SimApp, context: FaultContext): string => {
+    const { cluster, injector, forMs } = context;
+    const seenRevision = cluster.truth.lastRevision;
+    const compact = (): void => {
+      const [leader, revision] = [cluster.leader(), cluster.truth.lastRevision];
+      if (leader === undefined || revision <= seenRevision + 1) return;
+      void cluster.requests.send(leader, services.kv.methods.compact, { revision });
+      cluster.trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
+    };
+    injector.hold({ members: [], end: compact }, forMs - compactionLeadMs);
+    return disturbProcess(context, 'partition', app) + resetIf(resets, app);
+  };
+  return appFault('missed-history', 1, inject, (app) => app.alive && watchers.has(app.process!));
+}
+
+/** A connection that survives a partition delivers its messages afterward. */
+function resetIf(resets: boolean, app: SimApp): string {
+  if (resets) app.resetConnections();
+  return resets ? ', and its connections are reset' : '';
 }

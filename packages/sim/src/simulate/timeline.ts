@@ -6,7 +6,8 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { TraceEvent } from '../cluster/trace.ts';
 import { WriteAuthors } from './write-authors.ts';
 
-const shownLengthMax = 60;
+/** Number of characters shown at each end of a long key or value. */
+const shownEndLength = 35;
 const shownChangesMax = 3;
 
 /** The keys that record the state of a job, as `queue/NAME/GROUP/…ID`. */
@@ -61,6 +62,13 @@ export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`);
 }
 
+/** Like {@link printable}, but omits the middle of a long text. Growing values differ at the end. */
+export function abbreviate(text: string): string {
+  if (text.length <= 2 * shownEndLength) return printable(text);
+  // The cuts may split a surrogate pair.
+  return printable(`${text.slice(0, shownEndLength)}…${text.slice(-shownEndLength)}`.replace(/\p{Cs}/gu, ''));
+}
+
 /** Describes the user's own changes, and what happened to jobs instead of the keys of a queue. */
 function summarize(changes: readonly Change[]): string[] {
   const stepsByJob = new Map<string, Set<string>>();
@@ -94,5 +102,5 @@ function abridge(parts: readonly string[]): string {
 }
 
 function quote(bytes: Buffer): string {
-  return `'${printable(bytes.toString('utf8', 0, shownLengthMax))}${bytes.length > shownLengthMax ? '…' : ''}'`;
+  return `'${abbreviate(bytes.toString())}'`;
 }

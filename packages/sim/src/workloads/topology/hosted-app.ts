@@ -3,8 +3,9 @@
  * supervisor restarts it after it crashes or shuts down.
  */
 import type { ClusterOptions, Quorate } from 'quorate/internal';
-import { EmbeddedApp, type Host } from '../../apps/embedded-app.ts';
+import { EmbeddedApp } from '../../apps/embedded-app.ts';
 import type { AppContext, Direction } from '../../apps/sim-app.ts';
+import type { Host } from '../../apps/sim-platform.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { ProductTimers } from './product-timers.ts';
