@@ -17,7 +17,8 @@ const value = 'v'.repeat(500);
 
 process.once('disconnect', () => process.exit(1));
 const store = JSON.parse(process.argv[2]!) as StoreAddress;
-const db = 'endpoint' in store ? new Client({ endpoints: [store.endpoint] }) : await (await import('quorate')).open(store);
+const db =
+  'endpoint' in store ? new Client({ endpoints: [store.endpoint] }) : await (await import('quorate')).open(store);
 const jobs = new Queue(db, 'jobs');
 const limiter = new RateLimiter(db, 'requests', { points: 1_000, duration: 60 });
 jobs.work(async () => {}, { concurrency: roundsAtOnceMax });

@@ -4,7 +4,7 @@
  * between processes.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted, TransientMap } from '@quorate/base';
+import { Deferred, type Key, keyFromBytes, keyToBytes, TransientMap, unlessAborted } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';

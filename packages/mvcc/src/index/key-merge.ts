@@ -94,7 +94,9 @@ export class KeyMerge {
 
 /** Returns the length of the prefix shared by all keys, from the first and last key of each run. */
 function sharedByAll(runs: readonly SortedRun[]): number {
-  const ends = runs.flatMap((run) => (run.values.length === 0 ? [] : [sliceAt(run, 0), sliceAt(run, run.values.length - 1)]));
+  const ends = runs.flatMap((run) =>
+    run.values.length === 0 ? [] : [sliceAt(run, 0), sliceAt(run, run.values.length - 1)],
+  );
   const [first] = ends;
   if (first === undefined) return 0;
   let shared = first.end - first.start;

@@ -1,5 +1,5 @@
 /** Passes the application's calls to the replica in this thread, and their responses back. */
-import { Wakeup, TransientMap } from '@quorate/base';
+import { TransientMap, Wakeup } from '@quorate/base';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import { MemberChannel, type Relay, type RelayedCall, type Replica } from '@quorate/server';
 import { copyError } from './error-copy.ts';

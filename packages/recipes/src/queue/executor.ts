@@ -1,5 +1,5 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
-import { Deferred, Wakeup, TransientSet } from '@quorate/base';
+import { Deferred, TransientSet, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   callListener,

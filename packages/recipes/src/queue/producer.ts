@@ -6,7 +6,7 @@
  * in normal operation. When an outcome is unknown, the producer creates that key, so that the write
  * can no longer commit, and reads the history up to it. It resends the job only if it is not there.
  */
-import { sleep, unlessAborted, withSignal, TransientSet } from '@quorate/base';
+import { sleep, TransientSet, unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
 import { isTimeout, isTooLarge, isTransient, system, TxnBatcher, warn, within } from '@quorate/client/internal';
 import { inFlightMax, type JobTxn } from './job-store.ts';

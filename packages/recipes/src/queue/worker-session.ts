@@ -4,7 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events';
-import { sleep, Wakeup, TransientMap } from '@quorate/base';
+import { sleep, TransientMap, Wakeup } from '@quorate/base';
 import { type KeyValue, type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
 import { isNoSpace, system } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';

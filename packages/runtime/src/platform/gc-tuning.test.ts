@@ -1,6 +1,14 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { averagedChecks, busyBytesPerCheck, GcTuner, type HeapSample, heapFlags, idleChecks, nodeHeap } from './gc-tuning.ts';
+import {
+  averagedChecks,
+  busyBytesPerCheck,
+  GcTuner,
+  type HeapSample,
+  heapFlags,
+  idleChecks,
+  nodeHeap,
+} from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
@@ -51,16 +59,19 @@ test.each([
   { share: 0.9, checks: 10 * averagedChecks, limitBytes: undefined, actions: [] },
   { share: 3, checks: averagedChecks / 4, limitBytes: undefined, actions: [] },
   { share: 1.2, checks: 3 * averagedChecks, limitBytes: 256 * megabyte, actions: [] },
-])('lifts the cap only for sustained allocation and with enough memory: %o', ({ share, checks, limitBytes, actions }) => {
-  const check = tuned(limitBytes);
-  const semiSpaceBytes = 8 * megabyte;
-  const allocate = (_: unknown, i: number) => check({ youngBytes: (i * share * busyBytesPerCheck) % semiSpaceBytes });
-  expect(check({ semiSpaceBytes })).toEqual(['capped']);
+])(
+  'lifts the cap only for sustained allocation and with enough memory: %o',
+  ({ share, checks, limitBytes, actions }) => {
+    const check = tuned(limitBytes);
+    const semiSpaceBytes = 8 * megabyte;
+    const allocate = (_: unknown, i: number) => check({ youngBytes: (i * share * busyBytesPerCheck) % semiSpaceBytes });
+    expect(check({ semiSpaceBytes })).toEqual(['capped']);
 
-  expect(Array.from({ length: checks }, allocate).flat()).toEqual(actions);
+    expect(Array.from({ length: checks }, allocate).flat()).toEqual(actions);
 
-  expect(check({}, averagedChecks)).toEqual(actions.map(() => 'capped'));
-});
+    expect(check({}, averagedChecks)).toEqual(actions.map(() => 'capped'));
+  },
+);
 
 test('collects garbage at 1/16 of the memory limit, but not repeatedly for live data', () => {
   expect(tuned()({ externalBytes: 1_000 * megabyte })).toEqual([]);
@@ -98,10 +109,13 @@ test.each([false, true])(
   },
 );
 
-test.each(['12.9.202.28-node.14', '14.1.146.11-node.13', '15.0.1'])('sets no flags on the untested V8 %s', (version) => {
-  expect(Object.values(heapFlags(version)).flat()).toEqual([]);
-  expect(heapFlags('13.6.233.17-node.66').capped).toEqual(['--semi-space-growth-factor=1']);
-});
+test.each(['12.9.202.28-node.14', '14.1.146.11-node.13', '15.0.1'])(
+  'sets no flags on the untested V8 %s',
+  (version) => {
+    expect(Object.values(heapFlags(version)).flat()).toEqual([]);
+    expect(heapFlags('13.6.233.17-node.66').capped).toEqual(['--semi-space-growth-factor=1']);
+  },
+);
 
 test('this Node.js version recognizes every V8 flag that kvd sets', () => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
