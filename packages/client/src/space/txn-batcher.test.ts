@@ -66,3 +66,13 @@ test('a request without a response does not delay later ones', async () => {
   await cluster.clock.settle(Promise.all([put('a'), put('b')]));
   expect([sizes, Object.keys(cluster.state), cluster.clock.nowMs()]).toEqual([[1, 2], ['a', 'b'], 0]);
 });
+
+test('keeps the results of one half of a split batch when the other half fails', async () => {
+  const { cluster, put } = setUp((batch) => {
+    if (batch.length > 1) return 'tooManyOps';
+    return batch[0]!.requestTxn!.success[0]!.requestPut!.key.toString() === 'b' && 'noLeader';
+  });
+  const results = await Promise.allSettled([put('a'), put('b')]);
+  expect(results).toMatchObject([{ value: { succeeded: true } }, { reason: { code: 'noLeader' } }]);
+  expect(cluster.state).toEqual({ a: '' });
+});
