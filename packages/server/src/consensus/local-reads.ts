@@ -27,8 +27,9 @@ export interface LocalReadsOptions {
 /**
  * Limits of the local reads in one event loop iteration; further reads wait for the next. A local
  * read needs no I/O, so a loop of them would otherwise keep the member from acknowledging writes.
+ * Shorter bursts split the writes between those reads into smaller batches, which costs CPU time.
  */
-const burstMs = 0.25;
+const burstMs = 1;
 export const burstReadsMax = 256;
 
 export class LocalReads {
