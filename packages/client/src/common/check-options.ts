@@ -319,7 +319,9 @@ function isObject(value: unknown): value is object {
 /** Returns true if `name` equals `known`, is a prefix of it, or differs by one typo. */
 function isMisspelling(name: string, known: string): boolean {
   if (name === known) return true;
-  return name.length >= 3 && (known.startsWith(name) || (name.length >= 4 && editDistance(name, known) === 1));
+  if (name.length >= 3 && known.startsWith(name)) return true;
+  // Every call with an unknown option gets here, so the lengths rule out most names cheaply.
+  return name.length >= 4 && Math.abs(name.length - known.length) <= 1 && editDistance(name, known) === 1;
 }
 
 function normalize(name: string): string {
