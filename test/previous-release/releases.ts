@@ -31,6 +31,7 @@ const testsIn = (directory: string, names: string): string[] =>
 
 const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot for 10 s';
 const releasesSlot = 'a handler that timed out releases its slot after 10 s, so that later work runs as in 0.10.0';
+const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
 export const releases: readonly Release[] = [
   {
@@ -56,6 +57,7 @@ export const releases: readonly Release[] = [
       'new Values(client, textCodec)': 'client.text',
       'new Values(client, jsonCodec)': 'client.json',
       'new Values(client, bytesCodec)': 'client.bytes',
+      ...ttlMessage,
     },
     exceptions: [
       {
@@ -95,7 +97,7 @@ export const releases: readonly Release[] = [
       'keeps only the strings of a trace context',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: {},
+    renamed: ttlMessage,
     exceptions: [
       {
         test: 'add leaves a reserve for workers, unless the backlog is small',
@@ -146,6 +148,7 @@ export const releases: readonly Release[] = [
     renamed: {
       '@quorate/parts/': '@quorate/recipes/',
       'no majority of the cluster was available': 'no quorum was available',
+      'the store (?:fills up|is full)': 'store is running out of space|the store is full',
     },
     exceptions: [],
     passed: 114,
