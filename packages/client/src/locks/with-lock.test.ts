@@ -47,6 +47,15 @@ test('losing the lock aborts the callback, fails its transactions and rejects th
   await refused;
 });
 
+test('the lock keeps its signal when it is spread, proxied or extended', async () => {
+  const cluster = new MiniCluster();
+  const held = withLock(cluster.client(), 'lock', (lock) =>
+    [{ ...lock }, new Proxy(lock, {}), Object.create(lock)].map(({ signal }) => signal === lock.signal),
+  );
+  await cluster.clock.run(1_000);
+  expect(await held).toEqual([true, true, true]);
+});
+
 test('one timeout covers both opening the session and acquiring the lock', async () => {
   const cluster = new MiniCluster();
   const { clock } = cluster;

@@ -155,6 +155,9 @@ async function run<Result>(ticket: Ticket, body: (lock: AcquiredLock) => Result 
   }
 }
 
+/** Unlike a private field, a property is also found through a proxy or a derived object. */
+const signalOf = Symbol('signalOf');
+
 /**
  * The lock that a callback receives. Its members are own properties, so that it can be spread. An
  * object literal would create a getter per lock, which V8 retains until a full collection.
@@ -164,19 +167,22 @@ class CallbackLock implements AcquiredLock {
     enumerable: true,
     configurable: true,
     get(this: CallbackLock): AbortSignal {
-      this.#ticket.checkLease();
-      return this.#ticket.signal;
+      return this[signalOf]();
     },
   };
 
-  readonly #ticket: Ticket;
+  declare readonly [signalOf]: () => AbortSignal;
   declare readonly signal: AbortSignal;
   readonly token: number;
   readonly isOwner: () => Compare;
 
   constructor(ticket: Ticket) {
     const position = ticket.position!;
-    this.#ticket = ticket;
+    const value = (): AbortSignal => {
+      ticket.checkLease();
+      return ticket.signal;
+    };
+    Object.defineProperty(this, signalOf, { value, configurable: true });
     Object.defineProperty(this, 'signal', CallbackLock.#signal);
     this.token = position.revision;
     this.isOwner = () => isHeld(position);
