@@ -217,7 +217,7 @@ export class Values<Base> {
   ): Promise<unknown> {
     checkArgumentCount('put(key, value, options)', extra);
     const parsed = parseConditional('put', options, saveNames);
-    const revision = await this.#write(key, this.#codec.encode(value), parsed);
+    const revision = await this.save(key, value, parsed);
     return parsed.ifRevision === undefined ? undefined : revision !== undefined;
   }
 
@@ -463,8 +463,11 @@ export class Values<Base> {
     return LiveMap.open(this.#space, { ...rest, prefix: copyBytes(prefix), read });
   }
 
-  /** Puts a key if all conditions hold. Returns the revision of the write, or undefined. */
-  #write(
+  /**
+   * Puts a key if all conditions hold. Returns the revision of the write, or undefined. With fewer
+   * async functions here and in `put`, an embedded write would resolve before a `LiveMap` has it.
+   */
+  async #write(
     key: Bytes,
     value: Bytes | typeof keepValue,
     options: PutValueOptions & Partial<IfRevision>,

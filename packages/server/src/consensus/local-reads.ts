@@ -18,6 +18,8 @@ export interface LocalReadsOptions {
     RawNode,
     'role' | 'term' | 'isOwnQuorum' | 'committedIndex' | 'lastIndex' | 'hasPendingSnapshot' | 'entries'
   >;
+  /** The Raft loop, which runs `fn` at the start of its next turn. */
+  readonly node: { call(fn: () => void): void };
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly state: Pick<ReadLeaseState, 'appliedIndex' | 'leaseOf'>;
   /** Undefined unless this member has the `localReads` setting. */
@@ -40,7 +42,7 @@ export class LocalReads {
   #isStopped = false;
   #burstStartMs = 0;
   #burstReads = 0;
-  /** Reads that were found safe, and wait for the next event loop iteration. */
+  /** Reads that were found safe, and wait for the next event loop iteration or Raft turn. */
   #deferred: ReadDone[] = [];
 
   constructor(options: LocalReadsOptions) {
@@ -94,11 +96,21 @@ export class LocalReads {
       this.#options.clock.soon(this.#endBurst);
     }
     if (this.#burstReads <= burstReadsMax && nowMs - this.#burstStartMs < burstMs) done(undefined);
-    else this.#deferred.push(done);
+    else this.#defer(done);
+  }
+
+  #defer(done: ReadDone): void {
+    // A turn that is already scheduled could otherwise apply a write that was started after the read.
+    if (this.#deferred.length === 0) this.#options.node.call(this.#runDeferred);
+    this.#deferred.push(done);
   }
 
   readonly #endBurst = (): void => {
     this.#burstReads = 0;
+    this.#runDeferred();
+  };
+
+  readonly #runDeferred = (): void => {
     if (this.#deferred.length === 0) return;
     const deferred = this.#deferred;
     this.#deferred = [];

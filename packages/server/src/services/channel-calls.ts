@@ -1,5 +1,5 @@
 /** The calls of a channel within one process, which deliver responses and errors to their callers. */
-import { Deferred } from '@quorate/base';
+import { type Clock, Deferred, nextTurn } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import {
   type Attempt,
@@ -39,10 +39,24 @@ const requireLeaderValuesOnly = new OwnMetadata({ hasleader: 'true', [valuesOnly
 export class ChannelCalls extends CallGroup {
   /** Undefined for the embedding application. */
   readonly credentials: Credentials | undefined;
+  /** Whether a stream has sent a message that may not have reached the application's code yet. */
+  hasUndeliveredMessages = false;
+  readonly #clock: Clock;
+  #delivered: Promise<void> | undefined;
 
   constructor(options: CallGroupOptions, credentials: Credentials | undefined) {
     super(options);
     this.credentials = credentials;
+    this.#clock = options.clock;
+  }
+
+  /** Resolves on the next event loop iteration. Delivering a message takes only microtasks. */
+  messagesDelivered(): Promise<void> {
+    this.#delivered ??= nextTurn(this.#clock).then(() => {
+      this.hasUndeliveredMessages = false;
+      this.#delivered = undefined;
+    });
+    return this.#delivered;
   }
 }
 
@@ -197,7 +211,16 @@ export class DecodedCall extends UnaryCall {
     if (!this.respond()) return;
     this.close();
     this.listener.succeeded();
-    this.settle(response);
+    const isImmediate = this.resolve === undefined;
+    const mustWait = isImmediate && (this.signal !== undefined || this.group.hasUndeliveredMessages);
+    this.settle(mustWait ? this.afterEarlierEvents(response) : response);
+  }
+
+  /** Keeps an immediate response from overtaking watch events, or an abort right after the call. */
+  private async afterEarlierEvents(response: unknown): Promise<unknown> {
+    await (this.group.hasUndeliveredMessages ? this.group.messagesDelivered() : undefined);
+    this.signal?.throwIfAborted();
+    return response;
   }
 
   private pending(): Promise<unknown> {
@@ -288,6 +311,7 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
 
   sendEncoded(bytes: Buffer): boolean {
     if (!this.isOver) this.#unread.push(bytes);
+    this.group.hasUndeliveredMessages = true;
     // From here on, the response is the application's memory.
     this.reserved?.sent(0);
     return !this.#isFull;

@@ -1,0 +1,61 @@
+/** The order in which a member in the application's thread completes calls, on which unit tests rely. */
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { open, type ValueSpace } from './index.ts';
+
+describe.each(['', 'app/'])('in the namespace "%s"', (prefix) => {
+  async function openSpace(): Promise<ValueSpace> {
+    const db = await open({ inMemory: true });
+    onTestFinished(() => db.close());
+    return prefix === '' ? db : db.namespace(prefix);
+  }
+
+  test('a followed map has a value once its write resolves', async () => {
+    const { text } = await openSpace();
+    const map = await text.follow('k');
+    await text.put('k0', 'subscribed');
+    await expect.poll(() => map.get('k0')).toBe('subscribed');
+    await text.put('k1', 'put');
+    const afterPut = map.get('k1');
+    await text.create('k2', 'created');
+    expect([afterPut, map.get('k2')]).toEqual(['put', 'created']);
+    map.close();
+  });
+
+  test('a read resolves after the watch events of earlier writes', async () => {
+    const { kv, text } = await openSpace();
+    const stop = new AbortController();
+    let events = 0;
+    const count = async (): Promise<void> => {
+      for await (const _ of text.watch('k', { startRevision: 1, signal: stop.signal })) events++;
+    };
+    const counting = count().catch(() => {});
+    await kv.put('k', 'first');
+    await expect.poll(() => events).toBe(1);
+    await kv.put('k', 'second');
+    await text.get('k');
+    expect(events).toBe(2);
+    stop.abort();
+    await counting;
+  });
+
+  test('a read rejects if it is aborted right after the call', async () => {
+    const { text } = await openSpace();
+    await text.put('k', 'v');
+    const controller = new AbortController();
+    const reading = text.get('k', { signal: controller.signal });
+    controller.abort('superseded');
+    await expect(reading).rejects.toBe('superseded');
+  });
+
+  test('reads that yield to the event loop do not see a later write', async () => {
+    const { text } = await openSpace();
+    await text.put('k', 'v');
+    await nextIteration();
+    await nextIteration();
+    const scheduling = text.put('other', 'v');
+    const reads = Array.from({ length: 300 }, () => text.get('k'));
+    await Promise.all([scheduling, text.delete('k')]);
+    expect(new Set(await Promise.all(reads))).toEqual(new Set(['v']));
+  });
+});
