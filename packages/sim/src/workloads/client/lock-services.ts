@@ -39,7 +39,8 @@ class LockServices extends ClientWorkload {
       const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
       injector.after(2 * cluster.config.electionMs, () => injector.inject(fault));
     }
-    this.spawn('caller', 2 + this.random.below(2), (actor) => {
+    // Without contention, every call finds its key at the front of the queue.
+    this.spawn('caller', 1 + this.random.below(3), (actor) => {
       const acquire = pick(this.random, [this.#lock, this.#campaign]);
       this.repeat(actor, 'a Lock or Campaign call', () => this.#contend(actor, acquire), 300);
     });
