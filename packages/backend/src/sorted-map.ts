@@ -107,7 +107,9 @@ export class SortedMap<V> implements SortedEntries<V> {
       const value = values[at];
       if (value !== undefined) visit(keys[at]!, value);
     }
-    for (const [key, value] of this.#tail) visit(key, value);
+    this.#tail.forEach((value, key) => {
+      visit(key, value);
+    });
   }
 
   clone(): SortedMap<V> {
