@@ -185,7 +185,8 @@ class CallbackLock implements AcquiredLock {
     Object.defineProperty(this, signalOf, { value, configurable: true });
     Object.defineProperty(this, 'signal', CallbackLock.#signal);
     this.token = position.revision;
-    this.isOwner = () => isHeld(position);
+    // V8 would allocate a closure in the old generation, because it is assigned to a property.
+    this.isOwner = isHeld.bind(undefined, position);
   }
 }
 

@@ -256,7 +256,7 @@ class UnaryCall implements CallListener {
   private readonly failed: (unary: UnaryCall, status: RpcStatus, end: CallEnd) => void;
   private message: Buffer | undefined = undefined;
   private count = 0;
-  private forget: (() => void) | undefined = undefined;
+  private onAbort: (() => void) | undefined = undefined;
 
   constructor(pending: PendingRequest, attempt: Attempt, failed: UnaryCall['failed']) {
     this.pending = pending;
@@ -270,7 +270,7 @@ class UnaryCall implements CallListener {
     if (signal.aborted) cancel();
     else {
       signal.addEventListener('abort', cancel, { once: true });
-      this.forget = () => signal.removeEventListener('abort', cancel);
+      this.onAbort = cancel;
     }
   }
 
@@ -280,7 +280,7 @@ class UnaryCall implements CallListener {
   }
 
   onEnd(status: RpcStatus, end: CallEnd): void {
-    this.forget?.();
+    if (this.onAbort !== undefined) this.attempt.signal!.removeEventListener('abort', this.onAbort);
     if (status.code !== Status.OK) this.failed(this, status, end);
     else if (this.message !== undefined && this.count === 1) this.pending.resolve(this.message);
     else this.failed(this, this.count === 0 ? noMessage : tooManyMessages, end);

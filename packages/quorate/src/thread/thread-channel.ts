@@ -202,8 +202,10 @@ export class ThreadChannel implements Channel, InProcessChannel {
       call.receiver.fail(error);
     };
     if (signal !== undefined) {
-      call.onAbort = () => drop(signal.reason);
-      signal.addEventListener('abort', call.onAbort);
+      // V8 allocates a function literal in the old generation if it is assigned to a property.
+      const onAbort = (): void => drop(signal.reason);
+      signal.addEventListener('abort', onAbort);
+      call.onAbort = onAbort;
     }
     if (timeoutMs === undefined) return;
     call.deadlineMs = this.#clock.nowMs() + timeoutMs;

@@ -66,12 +66,15 @@ export abstract class ChannelCall extends ServedCall {
   onClose: (() => void) | undefined = undefined;
   declare protected readonly group: ChannelCalls;
   private readonly forwarded: ResponseMemory | undefined;
+  private readonly onAbort: (() => void) | undefined;
 
   constructor(calls: ChannelCalls, method: ServiceMethod, { metadata, timeoutMs, signal, memory }: ForwardedAttempt) {
     super(calls, method, calls.credentials?.metadata ?? ownMetadataOf(metadata), timeoutMs);
     this.signal = signal;
     this.forwarded = memory;
-    signal?.addEventListener('abort', this);
+    // Node.js would wrap a listener object in a closure that V8 allocates in the old generation.
+    this.onAbort = signal && this.handleEvent.bind(this);
+    signal?.addEventListener('abort', this.onAbort!);
   }
 
   get peer(): string {
@@ -123,7 +126,7 @@ export abstract class ChannelCall extends ServedCall {
   override close(): void {
     const { onClose } = this;
     this.onClose = undefined;
-    this.signal?.removeEventListener('abort', this);
+    this.signal?.removeEventListener('abort', this.onAbort!);
     onClose?.();
     super.close();
   }
