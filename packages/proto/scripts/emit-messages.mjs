@@ -262,9 +262,9 @@ function emitRead(field, context) {
   const clear = field.siblings.map((sibling) => `          m.${sibling} = undefined;`);
   if (field.kind === 'message') {
     const read = field.repeated
-      ? emitAppend(x, `${field.target}.read(r, r.enter())`)
-      : [`          ${x} = ${field.target}.read(r, r.enter(), ${x});`];
-    return [`        case ${tagOf(field)}:`, ...read, '          r.leave();', ...clear, '          break;'];
+      ? `          ${x}.push(${field.target}.read(r, r.enter()));`
+      : `          ${x} = ${field.target}.read(r, r.enter(), ${x});`;
+    return [`        case ${tagOf(field)}:`, read, '          r.leave();', ...clear, '          break;'];
   }
   const { read } = scalar(field, context);
   if (field.packed) {
@@ -282,11 +282,6 @@ function emitRead(field, context) {
   }
   const assign = field.repeated ? `          ${x}.push(r.${read});` : `          ${x} = r.${read};`;
   return [`        case ${tagOf(field)}:`, assign, ...clear, '          break;'];
-}
-
-/** Most lists have one item, and a push to an empty array allocates capacity for 17. */
-function emitAppend(list, item) {
-  return [`          if (${list}.length === 0) ${list} = [${item}];`, `          else ${list}.push(${item});`];
 }
 
 function doc(comment, indent) {
