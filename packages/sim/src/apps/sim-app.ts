@@ -171,13 +171,12 @@ export class SimApp {
     this.#logAfter(durationMs, 'resumes', () => simProcess?.alive === true && this.pausedUntilMs === untilMs);
   }
 
-  /** Ends a pause early. */
-  endPause(): void {
-    const { nowMs } = this.#network.scheduler;
-    if (this.pausedUntilMs <= nowMs) return;
-    this.pausedUntilMs = nowMs;
-    this.#process?.endPause();
-    if (this.alive) this.#options.log?.(`${this.name} resumes`);
+  /** Ends a pause at `untilMs` at the latest, which must not be in the past. */
+  shortenPause(untilMs: number): void {
+    if (this.pausedUntilMs <= untilMs) return;
+    this.pausedUntilMs = untilMs;
+    this.pause(untilMs - this.#network.scheduler.nowMs);
+    this.#process?.shortenPause(untilMs);
   }
 
   /** Blocks the traffic to and from the named members, or all of them. */

@@ -94,9 +94,9 @@ export class SimProcess {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#scheduler.nowMs + durationMs);
   }
 
-  /** Ends a {@link pause} early. */
-  endPause(): void {
-    this.#pausedUntilMs = 0;
+  /** Ends a {@link pause} at `untilMs` at the latest. */
+  shortenPause(untilMs: number): void {
+    this.#pausedUntilMs = Math.min(this.#pausedUntilMs, untilMs);
     for (const wake of this.#deferred) this.#scheduler.after(0, wake);
   }
 

@@ -31,8 +31,8 @@ export interface ProcessContext<Embedded extends boolean = false> {
 /**
  * Injects faults at moments that you choose. `name` is a spawned process, a member (`m1`, `m2`, …),
  * or `leader` for the current leader. Faults that are still active end when `run` returns, except
- * that `check` waits for the pause of a process to end, for at most `longestFaultMs`. A process
- * that crashes or pauses itself continues until it awaits a timer or a call.
+ * that a process that you pause stays paused for the whole duration. A process that crashes or
+ * pauses itself continues until it awaits a timer or a call.
  */
 export interface Faults {
   /** Kills a process or a member, and restarts it after `durationMs`. */

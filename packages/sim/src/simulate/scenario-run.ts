@@ -34,10 +34,7 @@ export interface RunResult extends Baseline {
   /** Whether the run reached its time limit after a process had crashed or exited. */
   readonly isStuckAfterLoss: boolean;
   /** The processes that a promise tied to another process. */
-  readonly shared: Pick<
-    SharedPromises,
-    'awaitedName' | 'interruptedName' | 'outlivedName' | 'resumedName' | 'unpausedName'
-  >;
+  readonly shared: Pick<SharedPromises, keyof SharedPromises & `${string}Name`>;
   /** Describes the first scripted fault that could not be injected. */
   readonly skippedFault: string | undefined;
   readonly timeline: Timeline;
@@ -67,8 +64,6 @@ export class ScenarioRun {
   #hasLeftAllRunning = false;
   #stage = 'setup';
   #observed: Omit<Baseline, 'hasWatchers'> = { startMs: 0, runMs: 0, eventTimes: new Map() };
-  /** The time spent waiting for scripted pauses, which does not count toward the time limit. */
-  #pauseWaitMs = 0;
 
   constructor(settings: Settings, options: RunOptions) {
     const { seed, limit = livelockLimit, survives } = options;
@@ -144,9 +139,7 @@ export class ScenarioRun {
     const { scheduler } = this.#cluster;
     scheduler.after(0, () => this.#cluster.start());
     const test = this.#processes.startTest((context) => this.#runStages(context));
-    const { timeLimitMs } = this.#settings;
-    await scheduler.run(timeLimitMs, () => test.isDone);
-    if (!test.isDone && this.#pauseWaitMs > 0) await scheduler.run(timeLimitMs + this.#pauseWaitMs, () => test.isDone);
+    await scheduler.run(this.#settings.timeLimitMs, () => test.isDone);
     if (test.isDone) return;
     this.#isStuck = true;
     throw this.#stuckError();
@@ -206,12 +199,9 @@ export class ScenarioRun {
     outsideProcesses(() => this.#injector.heal());
     trace.add('run has returned, and all faults end');
     // A compaction that has just been requested must precede the return of the watchers.
-    const isCompacting = this.#processes.hasWatchers && this.#options.plan.length > 0;
-    this.#pauseWaitMs = Math.min(this.#scripted.remainingPauseMs, this.#settings.longestFaultMs);
-    if (isCompacting) await scheduler.sleep(compactionLeadMs);
+    if (this.#processes.hasWatchers && this.#options.plan.length > 0) await scheduler.sleep(compactionLeadMs);
     apps.heal();
-    if (this.#pauseWaitMs > 0) await scheduler.sleep(this.#pauseWaitMs);
-    for (const app of apps.all) app.endPause();
+    for (const app of apps.all) app.shortenPause(this.#scripted.resumesMsOf(app));
   }
 
   #recovered(): Promise<void> {

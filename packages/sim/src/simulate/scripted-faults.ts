@@ -47,10 +47,9 @@ export class ScriptedFaults {
     this.#injector = injector;
   }
 
-  /** The time for which scripted pauses still hold running processes. */
-  get remainingPauseMs(): number {
-    const { nowMs } = this.#cluster.scheduler;
-    return Math.max(0, ...[...this.#resumesMs].map(([{ alive }, resumesMs]) => (alive ? resumesMs - nowMs : 0)));
+  /** Returns when the scripted pauses of a process end, or the current time if it has none. */
+  resumesMsOf(app: SimApp): number {
+    return Math.max(this.#cluster.scheduler.nowMs, this.#resumesMs.get(app.process!) ?? 0);
   }
 
   /** Skips the faults that are still waiting, so that they do not strike in the next stage. */
@@ -68,7 +67,8 @@ export class ScriptedFaults {
       const app = this.#processNamed(name, others);
       if (fault === 'pause' && !app.alive) this.#skip(fault, name, `${name} was down`);
       else this.#inject(() => disturbProcess(context, fault, app));
-      if (fault === 'pause') this.#resumesMs.set(app.process!, app.pausedUntilMs);
+      const endMs = this.#cluster.scheduler.nowMs + durationMs;
+      if (fault === 'pause' && app.alive) this.#resumesMs.set(app.process!, Math.max(this.resumesMsOf(app), endMs));
     } else if (name === 'leader') this.#disturbLeader(fault, (leader) => disturbMember(context, fault, leader));
     else this.#inject(() => disturbMember(context, fault, members.get(name)!));
   }

@@ -6,7 +6,7 @@ import timerPromises from 'node:timers/promises';
 import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
 import { processFaults } from '../faults/process-faults.ts';
 import type { LivelockLimit } from './livelocks.ts';
 import { type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
@@ -605,16 +605,15 @@ describe('scripted faults', () => {
 
 describe('a pause', () => {
   /** Returns the longest time by which a process's timer was late when `check` began. */
-  async function delayAtCheckMs(options: Omit<SimulateOptions, 'run' | 'check'>, pauseMs?: number): Promise<number> {
+  async function delayAtCheckMs(options: Omit<SimulateOptions, 'run' | 'check'>): Promise<number> {
     let longestMs = 0;
     await simulate({
       ...calm,
       ...options,
-      async run({ spawn, faults }) {
+      async run({ spawn }) {
         const last = { tickMs: Date.now() };
         void spawn('app', () => new Promise(() => setInterval(() => (last.tickMs = Date.now()), 10)));
         await sleep(200);
-        if (pauseMs !== undefined) faults.pause('app', pauseMs);
         return last;
       },
       check(_, last) {
@@ -624,12 +623,30 @@ describe('a pause', () => {
     return longestMs;
   }
 
-  test('ends before check', async () => {
+  test('that is random ends before check', async () => {
     expect(await delayAtCheckMs({ seed: 1, seeds: 4, faults: ['process-pause'] })).toBeLessThanOrEqual(10);
   });
 
-  test.each([5_000, 1e9])('of a script for %d ms ends before check, despite the time limit', async (pauseMs) => {
-    expect(await delayAtCheckMs({ longestFaultMs: 6_000, timeLimitMs: 2_000 }, pauseMs)).toBeLessThanOrEqual(10);
+  test('of a script lasts into check for exactly its duration', async () => {
+    await simulate({
+      seeds: 3,
+      members: 1,
+      faults: ['process-pause'],
+      longestFaultMs: 1e9,
+      async run({ spawn, faults }) {
+        const last = { tickMs: 0 };
+        void spawn('app', () => new Promise(() => setInterval(() => (last.tickMs = Date.now()), 10)));
+        await sleep(200);
+        faults.pause('app', 40_000);
+        return { last, pausedMs: Date.now() };
+      },
+      async check(_, { last, pausedMs }) {
+        await sleep(pausedMs + 39_990 - Date.now());
+        expect(last.tickMs).toBeLessThanOrEqual(pausedMs);
+        await sleep(1_000);
+        expect(last.tickMs).toBeGreaterThan(pausedMs);
+      },
+    });
   });
 
   test.each([
@@ -721,6 +738,10 @@ describe('embedded members', () => {
       for (const { text } of timeline.events()) seen.add(/^(m1 crashes at|app restarts)/.exec(text)?.[1] ?? '');
     }
     expect([...seen].sort()).toEqual(['', 'app restarts', 'm1 crashes at']);
+  });
+
+  test('leave the parameter type of simulate that of a run with clients', () => {
+    expectTypeOf<Parameters<typeof simulate>[0]>().toEqualTypeOf<SimulateOptions>();
   });
 
   test('reject more processes than members', async () => {

@@ -65,6 +65,8 @@ let previous: Promise<unknown> = Promise.resolve();
 export function simulate<Result, Embedded extends boolean = false>(
   options: SimulateOptions<Result, Embedded>,
 ): Promise<SimulationReport>;
+/** The signature without `embedded`, which `Parameters<typeof simulate>` selects. */
+export function simulate<Result>(options: SimulateOptions<Result>): Promise<SimulationReport>;
 export async function simulate(
   options: SimulateOptions<unknown, boolean>,
   ...extra: unknown[]

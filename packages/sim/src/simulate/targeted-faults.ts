@@ -9,7 +9,8 @@ import { appsOf } from '../apps/sim-apps.ts';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, pick } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { FaultContext, FaultType } from '../faults/injector.ts';
+import { linksBetween } from '../cluster/sim-network.ts';
+import type { FaultContext, FaultType, Link } from '../faults/injector.ts';
 
 export type TimedFault = 'crash' | 'pause' | 'partition';
 type TimedContext = Pick<FaultContext, 'cluster' | 'injector' | 'forMs'>;
@@ -32,14 +33,13 @@ export function disturbProcess(context: TimedContext, fault: TimedFault, app: Si
 
 export function disturbMember(context: TimedContext, fault: TimedFault, member: SimMember): string {
   const { injector, forMs } = context;
-  const hold = (apply: () => void): void => injector.hold({ members: [member], apply }, forMs);
   switch (fault) {
     case 'crash':
       member.crash('process');
-      hold(() => (member.conditions.isDown = true));
+      injector.impose(member, { isDown: true }, forMs);
       return `${member.name} crashes and is down for ${forMs} ms`;
     case 'pause':
-      hold(() => (member.conditions.isPaused = true));
+      injector.impose(member, { isPaused: true }, forMs);
       return `${member.name} pauses for ${forMs} ms`;
     case 'partition':
       partitionMember(context, member, 'both');
@@ -49,19 +49,14 @@ export function disturbMember(context: TimedContext, fault: TimedFault, member: 
 
 /** Blocks the traffic between `member` and the named members, or all others. */
 export function partitionMember(
-  { cluster: { members, network }, injector, forMs }: TimedContext,
+  { cluster, injector, forMs }: TimedContext,
   member: SimMember,
   direction: Direction,
   names?: readonly string[],
 ): void {
-  const others = members.filter((other) => other !== member && (names?.includes(other.name) ?? true));
-  const apply = (): void => {
-    for (const { url } of others) {
-      if (direction !== 'responses') network.disturbLink(member.url, url, { isCut: true });
-      if (direction !== 'requests') network.disturbLink(url, member.url, { isCut: true });
-    }
-  };
-  injector.hold({ members: [member], apply }, forMs);
+  const others = cluster.members.filter(({ name }) => names?.includes(name) ?? true);
+  const isCut = ([from]: Link): boolean => direction !== (from === member ? 'responses' : 'requests');
+  injector.disturb(linksBetween([member], others).filter(isCut), { isCut: true }, forMs);
 }
 
 export function skewClock(app: SimApp, offsetMs: number): string {
