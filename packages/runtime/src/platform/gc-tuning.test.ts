@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import {
   averagedChecks,
   busyBytesPerCheck,
+  earlyIntervalChecks,
   GcTuner,
   type HeapSample,
   heapFlags,
@@ -21,6 +22,7 @@ function tuned(limitBytes?: number) {
     committedBytes,
     semiSpaceBytes: megabyte,
     youngBytes: 0,
+    fullCollections: 0,
     isIdle: false,
   };
   const actions: string[] = [];
@@ -29,7 +31,14 @@ function tuned(limitBytes?: number) {
     setFlags: (flags: readonly string[]) => void actions.push(...flags),
     collect: (shrink: boolean) => void actions.push(shrink ? 'shrink' : 'collect'),
   };
-  const flags = { small: ['small'], large: ['large'], growing: ['growing'], capped: ['capped'] };
+  const flags = {
+    small: ['small'],
+    large: ['large'],
+    growing: ['growing'],
+    capped: ['capped'],
+    early: ['early'],
+    atLimit: ['atLimit'],
+  };
   const tuner = new GcTuner(heap, flags, limitBytes);
   const check = (change: Partial<HeapSample>, count = 1): string[] => {
     sample = { ...sample, ...change };
@@ -72,6 +81,42 @@ test.each([
     expect(check({}, averagedChecks)).toEqual(actions.map(() => 'capped'));
   },
 );
+
+test('starts a full collection early after 8 MiB of growth, at most once per interval', () => {
+  const check = tuned();
+  expect(check({ externalBytes: 18 * megabyte }, 2 * earlyIntervalChecks)).toEqual([]);
+  expect(check({ usedBytes: 21 * megabyte }, 2)).toEqual(['early']);
+  expect(check({ fullCollections: 1 })).toEqual(['atLimit']);
+  expect(check({ externalBytes: 40 * megabyte }, earlyIntervalChecks - 2)).toEqual([]);
+  expect(check({})).toEqual(['early']);
+});
+
+test('starts no early collection while V8 collects often, for young objects, or of a large heap', () => {
+  const check = tuned();
+  for (let fullCollections = 1; fullCollections <= 3; fullCollections++) {
+    expect(check({ fullCollections, externalBytes: 10 * megabyte })).toEqual([]);
+    expect(check({ externalBytes: 70 * megabyte }, earlyIntervalChecks / 2)).toEqual([]);
+  }
+  expect(tuned()({ usedBytes: 40 * megabyte, youngBytes: 20 * megabyte }, 2 * earlyIntervalChecks)).toEqual([]);
+  expect(tuned()({ usedBytes: 100 * megabyte }, 2 * earlyIntervalChecks)).toEqual([]);
+});
+
+test('starts no early collection until a busy process has calmed down', () => {
+  const check = tuned();
+  const allocate = (_: unknown, i: number) =>
+    check({ semiSpaceBytes: 4 * megabyte, youngBytes: (i % 2) * 2 * megabyte, externalBytes: 40 * megabyte });
+  expect(Array.from({ length: 2 * earlyIntervalChecks }, allocate).flat()).toEqual([]);
+  expect(check({}, averagedChecks)).toEqual(['early']);
+});
+
+test('counts every full collection on this Node.js version', async () => {
+  const heap = nodeHeap();
+  for (let round = 0; round < 3; round++) {
+    const before = heap.sample().fullCollections;
+    heap.collect(false);
+    await expect.poll(() => heap.sample().fullCollections, { interval: 1, timeout: 10_000 }).toBeGreaterThan(before);
+  }
+});
 
 test('collects garbage at 1/16 of the memory limit, but not repeatedly for live data', () => {
   expect(tuned()({ externalBytes: 1_000 * megabyte })).toEqual([]);

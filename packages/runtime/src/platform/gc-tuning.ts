@@ -7,6 +7,8 @@
  *   is therefore allowed to grow further. A large heap keeps V8's defaults.
  * - The young generation of Node.js 24 grows to 128 MB under any sustained load. That matters only
  *   near full load, so it is capped unless the process allocates quickly.
+ * - Under a light load, V8 lets garbage accumulate for over a minute, and glibc keeps the memory
+ *   of its buffers afterward. On Node.js 24, an incremental collection therefore starts earlier.
  * - V8 does not know that buffers count toward a container's limit, and may keep the garbage of a
  *   finished load indefinitely. Both cases trigger a collection.
  *
@@ -28,6 +30,8 @@ export interface HeapSample {
   readonly semiSpaceBytes: number;
   /** Size of the objects in the young generation, which drops when it is collected. */
   readonly youngBytes: number;
+  /** A counter that increases after a full collection. */
+  readonly fullCollections: number;
   /** Whether the event loop was mostly idle since the previous sample. */
   readonly isIdle: boolean;
 }
@@ -41,8 +45,13 @@ export interface Heap {
   collect(shrink: boolean): void;
 }
 
-/** The V8 flags for a small and a large heap, and for a young generation below and at its cap. */
-export type HeapFlags = Readonly<Record<'small' | 'large' | 'growing' | 'capped', readonly string[]>>;
+/**
+ * The V8 flags for a small and a large heap, for a young generation below and at its cap, and for a
+ * full collection that starts early or at V8's own limit.
+ */
+export type HeapFlags = Readonly<
+  Record<'small' | 'large' | 'growing' | 'capped' | 'early' | 'atLimit', readonly string[]>
+>;
 
 const mebibyte = 1024 * 1024;
 const smallHeapBytes = 256 * mebibyte;
@@ -54,6 +63,9 @@ export const busyBytesPerCheck: number = 1.5 * mebibyte;
 export const averagedChecks = 40;
 /** A forced collection blocks the event loop, so larger heaps are left to V8's incremental one. */
 const forcedHeapBytesMax = 96 * mebibyte;
+/** A full collection starts early after this much growth, but at most once in ten seconds. */
+const earlyGrowthBytes = 8 * mebibyte;
+export const earlyIntervalChecks = 200;
 /** The fraction of a container's limit that garbage may use. */
 const garbageShare = 1 / 16;
 /** Memory is returned after this many idle checks in a row, if it grew by `releaseBytesMin`. */
@@ -63,7 +75,7 @@ const releaseBytesMin = 16 * mebibyte;
 const checkMs = 50;
 const idleUtilizationMax = 0.1;
 
-const defaultFlags: HeapFlags = { small: [], large: [], growing: [], capped: [] };
+const defaultFlags: HeapFlags = { small: [], large: [], growing: [], capped: [], early: [], atLimit: [] };
 const flagsBeforeV13: HeapFlags = {
   ...defaultFlags,
   small: ['--heap-growing-percent=400'],
@@ -71,17 +83,24 @@ const flagsBeforeV13: HeapFlags = {
 };
 /** V8 13 can count external memory toward the heap limit, so less headroom achieves the same collection rate. */
 const flagsSinceV13: HeapFlags = {
+  ...defaultFlags,
   small: ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=100'],
   large: ['--no-external-memory-accounted-in-global-limit', '--heap-growing-percent=0'],
   // V8 reads --max-semi-space-size only at startup.
   growing: ['--semi-space-growth-factor=2'],
   capped: ['--semi-space-growth-factor=1'],
 };
+/** Marking starts at this percentage of the heap's headroom. With V8 14.6, that barely affects a member. */
+const flagsOfV13: HeapFlags = {
+  ...flagsSinceV13,
+  early: ['--incremental-marking-soft-trigger=1'],
+  atLimit: ['--incremental-marking-soft-trigger=0'],
+};
 /** The tested V8 releases: those of Node.js 20, 22, 24 and 26. */
 const testedFlags: ReadonlyMap<string, HeapFlags> = new Map([
   ['11.3', flagsBeforeV13],
   ['12.4', flagsBeforeV13],
-  ['13.6', flagsSinceV13],
+  ['13.6', flagsOfV13],
   ['14.6', flagsSinceV13],
 ]);
 
@@ -96,6 +115,9 @@ export class GcTuner {
   readonly #garbageBytesMax: number;
   #oldFlags: readonly string[] | undefined;
   #youngFlags: readonly string[];
+  #markingFlags: readonly string[];
+  /** The period since the last full collection, and its lowest size of old objects and buffers. */
+  #cycle = { fullCollections: 0, checks: 0, lowestBytes: Number.POSITIVE_INFINITY };
   /** The lowest size of objects and buffers since the last forced collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
   /** The lowest allocated size since memory was last returned. */
@@ -109,6 +131,7 @@ export class GcTuner {
     this.#heap = heap;
     this.#flags = flags;
     this.#youngFlags = flags.growing;
+    this.#markingFlags = flags.atLimit;
     this.#garbageBytesMax = limitBytes * garbageShare;
   }
 
@@ -116,9 +139,14 @@ export class GcTuner {
     const sample = this.#heap.sample();
     this.#measureAllocation(sample);
     this.#applyFlags(sample);
+    this.#collectEarly(sample);
     if (sample.usedBytes > forcedHeapBytesMax) return;
     this.#limitGarbage(sample);
     this.#releaseWhenIdle(sample);
+  }
+
+  get #isBusy(): boolean {
+    return this.#bytesPerCheck > busyBytesPerCheck;
   }
 
   /** Underestimates the allocation if there were several young collections since the last check. */
@@ -132,14 +160,27 @@ export class GcTuner {
   #applyFlags({ usedBytes, semiSpaceBytes }: HeapSample): void {
     const { small, large, growing, capped } = this.#flags;
     const oldFlags = usedBytes < smallHeapBytes ? small : large;
-    const isBusy = this.#bytesPerCheck > busyBytesPerCheck;
     // After doubling, its garbage must stay well below the size that forces a full collection.
     const isAffordable = 4 * semiSpaceBytes <= this.#garbageBytesMax;
-    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes || (isBusy && isAffordable) ? growing : capped;
+    const youngFlags = semiSpaceBytes < semiSpaceCappedBytes || (this.#isBusy && isAffordable) ? growing : capped;
     if (oldFlags !== this.#oldFlags) this.#heap.setFlags(oldFlags);
     if (youngFlags !== this.#youngFlags) this.#heap.setFlags(youngFlags);
     this.#oldFlags = oldFlags;
     this.#youngFlags = youngFlags;
+  }
+
+  /** Leaves the schedule to V8 if the process is busy or its heap is expensive to mark. */
+  #collectEarly({ usedBytes, youngBytes, externalBytes, fullCollections }: HeapSample): void {
+    const bytes = usedBytes - youngBytes + externalBytes;
+    if (fullCollections !== this.#cycle.fullCollections)
+      this.#cycle = { fullCollections, checks: 0, lowestBytes: bytes };
+    const cycle = this.#cycle;
+    cycle.lowestBytes = Math.min(cycle.lowestBytes, bytes);
+    const isDue = ++cycle.checks >= earlyIntervalChecks && bytes - cycle.lowestBytes > earlyGrowthBytes;
+    const isCheap = !this.#isBusy && usedBytes - youngBytes <= forcedHeapBytesMax;
+    const flags = isDue && isCheap ? this.#flags.early : this.#flags.atLimit;
+    if (flags !== this.#markingFlags) this.#heap.setFlags(flags);
+    this.#markingFlags = flags;
   }
 
   #limitGarbage({ usedBytes, externalBytes }: HeapSample): void {
@@ -180,6 +221,7 @@ export function tuneGarbageCollection(): void {
 export function nodeHeap(): Heap {
   let before = performance.eventLoopUtilization();
   let gc: ((options?: object) => void) | undefined;
+  const fullCollections = new FullCollections();
   return {
     sample: () => {
       const now = performance.eventLoopUtilization();
@@ -193,6 +235,7 @@ export function nodeHeap(): Heap {
         committedBytes: heap.total_heap_size,
         semiSpaceBytes: young === undefined ? 0 : young.space_used_size + young.space_available_size,
         youngBytes: young?.space_used_size ?? 0,
+        fullCollections: fullCollections.count,
         isIdle,
       };
     },
@@ -208,4 +251,17 @@ export function nodeHeap(): Heap {
       else gc();
     },
   };
+}
+
+/** Counts full collections, which alone finalize objects. An observer would also run for young ones. */
+class FullCollections {
+  count = 0;
+  readonly #registry: FinalizationRegistry<void> = new FinalizationRegistry(() => {
+    this.count++;
+    this.#registry.register({});
+  });
+
+  constructor() {
+    this.#registry.register({});
+  }
 }
