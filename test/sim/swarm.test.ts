@@ -26,7 +26,7 @@ test('shrinks a failure to the fault that causes it, and prints the timeline and
     const addFault = trace.addFault.bind(trace);
     trace.addFault = (text) => {
       addFault(text);
-      if (/^m\d pauses/.test(text)) scheduler.fail(new Error('a member paused'));
+      if (/^m\d pauses/.test(text ?? '')) scheduler.fail(new Error('a member paused'));
     };
   };
   let failure: unknown;

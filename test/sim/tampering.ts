@@ -101,7 +101,7 @@ export function at(line: RegExp, action: Tamper): Tamper {
     const addFault = cluster.trace.addFault.bind(cluster.trace);
     cluster.trace.addFault = (text) => {
       addFault(text);
-      if (line.test(text)) action(cluster);
+      if (text !== undefined && line.test(text)) action(cluster);
     };
   };
 }

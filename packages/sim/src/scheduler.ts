@@ -79,6 +79,11 @@ export class Scheduler {
     this.#failure = error;
   }
 
+  /** Fails the run with the result of a check, unless that is undefined. */
+  report(violation: string | undefined): void {
+    if (violation !== undefined) this.fail(new Error(violation));
+  }
+
   /** Applies `override` during every {@link run}, including one that is in progress. */
   whileRunning(override: Override): void {
     this.#overrides.push(override);
@@ -157,17 +162,14 @@ function poisonGlobals(): () => void {
   const forbidden = (name: string) => (): never => {
     throw new Error(`${name} called inside a simulation: take it from the Runtime`);
   };
-  const saved = { now: Date.now, random: Math.random, setTimeout, setInterval, setImmediate };
+  const [{ now }, { random }, timers] = [Date, Math, { setTimeout, setInterval, setImmediate }];
   Date.now = forbidden('Date.now');
   Math.random = forbidden('Math.random');
-  const timers = globalThis as unknown as Record<string, unknown>;
-  for (const name of ['setTimeout', 'setInterval', 'setImmediate']) timers[name] = forbidden(name);
+  for (const name of Object.keys(timers)) Reflect.set(globalThis, name, forbidden(name));
   return () => {
-    Date.now = saved.now;
-    Math.random = saved.random;
-    timers['setTimeout'] = saved.setTimeout;
-    timers['setInterval'] = saved.setInterval;
-    timers['setImmediate'] = saved.setImmediate;
+    Date.now = now;
+    Math.random = random;
+    Object.assign(globalThis, timers);
   };
 }
 

@@ -8,7 +8,6 @@ import type { SimMember } from '../cluster/sim-member.ts';
 
 export class ClientPort {
   readonly process: SimProcess;
-  readonly clock: Clock;
   /** Returns the group for the calls of a new connection. */
   readonly accept: () => CallGroup;
   /** Called when the process dies, one for each open connection. */
@@ -17,21 +16,28 @@ export class ClientPort {
   readonly exit: (error: unknown) => void;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
 
-  /** Serves a member, or the given methods of its peer port instead. */
-  constructor(host: SimMember, served: Member | ServiceMethod[]) {
+  /**
+   * Serves a member, or the given methods of its peer port or socket instead. It listens in the
+   * member's process, unless `owner` names the process that embeds the member.
+   */
+  constructor(host: SimMember, served: Member | ServiceMethod[], owner?: { process: SimProcess; clock: Clock }) {
     const simProcess = host.process!;
-    this.process = simProcess;
+    this.process = owner?.process ?? simProcess;
     this.exit = (error) => host.fail(error, simProcess);
-    this.clock = host.clock.forProcess(simProcess.guard);
+    const clock = owner?.clock ?? host.clock.forProcess(simProcess.guard);
     const calls = host.calls!;
     // The callers of a peer port are the embedded handles of other replicas.
-    this.accept = () => calls.connect(this.clock, Array.isArray(served));
-    const options = { clock: this.clock, meter: silentMeter, guards: [] };
+    this.accept = () => calls.connect(clock, Array.isArray(served));
+    const options = { clock, meter: silentMeter, guards: [] };
     const methods = Array.isArray(served) ? served : guardedMethods(served, memberServices(served), options).methods;
     this.#methods = new Map(methods.map((method) => [method.path, method]));
-    simProcess.onDeath(() => {
-      for (const listener of [...this.deathListeners]) listener();
-    });
+    this.process.onDeath(() => this.disconnect());
+  }
+
+  /** Resets the open connections. */
+  disconnect(): void {
+    for (const listener of [...this.deathListeners]) listener();
+    this.deathListeners.clear();
   }
 
   /** Returns the method at `path`, or one that fails with UNIMPLEMENTED. */

@@ -137,7 +137,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
   }
 
   #platform(simProcess: SimProcess, clock: Clock, closing: AbortSignal): Platform {
-    const { cluster, random, directory } = this.host;
+    const { random, directory } = this.host;
     const options = this.#platformOptions(simProcess, clock, closing);
     const contender: Contender = {
       process: simProcess,
@@ -172,13 +172,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
           checkOwner: () => Promise.resolve(),
           close: () => {},
         }),
-      prepareThread: () =>
-        simThreads({
-          scheduler: cluster.scheduler,
-          random,
-          application: simProcess,
-          thread: () => this.#thread(closing),
-        }),
+      prepareThread: () => simThreads(this.host, simProcess, () => this.#thread(closing)),
     };
   }
 

@@ -5,7 +5,6 @@ import {
   type CallGroup,
   okStatus,
   type Reply,
-  RequestQueue,
   type RpcStatus,
   type ServerStream,
   type ServiceMethod,
@@ -34,7 +33,7 @@ export interface ResponsePath {
   /** Closes the connection at the member. */
   disconnect(): void;
   /** Exits the member's process, as the real server does for a fatal error in a handler. */
-  readonly exit: ((error: FatalError) => void) | undefined;
+  readonly exit: (error: FatalError) => void;
 }
 
 /**
@@ -42,9 +41,8 @@ export interface ResponsePath {
  * the caller's window.
  */
 export class NetworkCall extends SimCall implements Reply<unknown>, ServerStream<unknown> {
-  readonly #peer: string;
+  readonly peer: string;
   readonly #responses: ResponsePath;
-  readonly #requests = new RequestQueue<unknown>(() => this.isOver);
   readonly #drainListeners: (() => void)[] = [];
   /** Invariant: readBytes <= arrivedBytes <= sentBytes. */
   #sentBytes = 0;
@@ -56,12 +54,8 @@ export class NetworkCall extends SimCall implements Reply<unknown>, ServerStream
   constructor(group: CallGroup, method: ServiceMethod, head: CallHead, responses: ResponsePath) {
     const timeoutMs = Number.isFinite(head.timeoutMs) ? head.timeoutMs : undefined;
     super(group, method, new Map(Object.entries(head.metadata)), timeoutMs);
-    this.#peer = head.peer;
+    this.peer = head.peer;
     this.#responses = responses;
-  }
-
-  get peer(): string {
-    return this.#peer;
   }
 
   /** Bytes sent that the caller has not read. */
@@ -71,16 +65,16 @@ export class NetworkCall extends SimCall implements Reply<unknown>, ServerStream
 
   /** Runs a handler that takes a stream of requests. Others wait for their request. */
   begin(): void {
-    if (this.hasRequestStream) this.run(this.#requests);
+    if (this.hasRequestStream) this.run(this.requests);
   }
 
   receive(request: unknown, sizeBytes: number): void {
-    if (this.hasRequestStream) this.#requests.push(request);
+    if (this.hasRequestStream) this.requests.push(request);
     else this.submit(request, sizeBytes);
   }
 
   halfClose(): void {
-    this.#requests.end();
+    this.requests.end();
   }
 
   /** Records that a response of `sizeBytes` has reached the caller's process. */
@@ -128,23 +122,9 @@ export class NetworkCall extends SimCall implements Reply<unknown>, ServerStream
     this.#drainListeners.push(fn);
   }
 
-  sendHeaders(): void {}
-
-  ok(response: unknown): void {
-    this.encoded(this.method.response.encode(response));
-  }
-
-  pieces(pieces: readonly Buffer[]): void {
-    this.encoded(Buffer.concat(pieces));
-  }
-
   encoded(bytes: Buffer): void {
     this.sendEncoded(bytes);
     this.end();
-  }
-
-  send(response: unknown): boolean {
-    return this.sendEncoded(this.method.response.encode(response));
   }
 
   sendEncoded(bytes: Buffer): boolean {
@@ -165,7 +145,7 @@ export class NetworkCall extends SimCall implements Reply<unknown>, ServerStream
 
   override fail(error: unknown): void {
     if (error instanceof SimulatedCrash) return;
-    if (error instanceof FatalError && this.#responses.exit !== undefined) this.#responses.exit(error);
+    if (error instanceof FatalError) this.#responses.exit(error);
     else super.fail(error);
   }
 

@@ -5,6 +5,7 @@
 import type { Random } from '@quorate/base';
 import { replaceSystem, type System } from '@quorate/client/internal';
 import type { Member } from '@quorate/server';
+import { getOrInsert } from '../cluster/maps.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
@@ -14,9 +15,7 @@ const appsByCluster = new WeakMap<SimCluster, SimApps>();
 
 /** Returns the applications of `cluster`, which all of its workloads share. */
 export function appsOf(cluster: SimCluster): SimApps {
-  const apps = appsByCluster.get(cluster) ?? new SimApps(cluster);
-  appsByCluster.set(cluster, apps);
-  return apps;
+  return getOrInsert(appsByCluster, cluster, () => new SimApps(cluster));
 }
 
 export class SimApps implements AppNetwork {
@@ -60,9 +59,7 @@ export class SimApps implements AppNetwork {
     if (host === undefined) return undefined;
     const member = host.running;
     if (member === undefined || !host.isPublished) return 'starting';
-    const port = this.#ports.get(member) ?? new ClientPort(host, member);
-    this.#ports.set(member, port);
-    return port;
+    return getOrInsert(this.#ports, member, () => new ClientPort(host, member));
   }
 
   /** Draws the latency of a message, which follows that of the members' network. */

@@ -17,13 +17,9 @@ import {
 import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
-import { type MessageFaults, noMessageFaults, strikes } from './message-faults.ts';
+import { type MessageFaults, strikes } from './message-faults.ts';
 import { NetworkCall, type ResponsePath } from './network-call.ts';
 import { Pipe, type Route } from './pipe.ts';
-
-/** What a connection needs from the process that accepts it. */
-export type ListeningPort = Pick<ClientPort, 'process' | 'accept' | 'deathListeners' | 'methodOf'> &
-  Partial<Pick<ClientPort, 'exit'>>;
 
 /** Both ends of a connection and the network between them. */
 export interface Link {
@@ -38,24 +34,24 @@ export interface Link {
   /** The application's open connections. */
   readonly connections: Set<SimConnection>;
   /** Returns the member's port, `starting` if it does not serve yet, or undefined if it is down. */
-  port(): ListeningPort | 'starting' | undefined;
+  port(): ClientPort | 'starting' | undefined;
   /** Whether both ends are on one host, whose kernel reports the death of a process at once. */
   readonly isLocal?: boolean;
   /** Decides whether the connection is reset around the message that is being sent. */
   isFlaky(): boolean;
-  /** Returns the current faults of single messages. Default: none. */
-  faults?(): MessageFaults;
+  /** Returns the current faults of single messages. */
+  faults(): MessageFaults;
   /** Called when the connection is reset. */
-  onReset?(): void;
+  onReset(): void;
   /** Called with each decoded request when it reaches the member. */
-  onRequest?(path: string, request: unknown): void;
+  onRequest(path: string, request: unknown): void;
 }
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
 type FailCall = (status: RpcStatus, end: Parameters<CallListener['onEnd']>[1]) => void;
 
 interface Established {
-  readonly port: ListeningPort;
+  readonly port: ClientPort;
   readonly up: Pipe;
   readonly down: Pipe;
 }
@@ -111,7 +107,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     const read = (): void => {
       while (!isPaused && !isDelayed && unread.length > 0 && this.#calls.has(finish)) unread.shift()!();
     };
-    const timesOut = method.kind === 'unary' && strikes(this.#link.random, this.#faults.timeoutPerMille);
+    const timesOut = method.kind === 'unary' && strikes(this.#link.random, this.#link.faults().timeoutPerMille);
     /** Undefined until the headers reach the member. */
     let served: NetworkCall | undefined;
     const respond = (arrived: () => void, deliver: () => void): void =>
@@ -187,10 +183,10 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
         this.#send(up, () => {
           this.#publish('request', path, 'arrives', bytes);
           const request = method.request.decode(bytes);
-          this.#link.onRequest?.(path, request);
+          this.#link.onRequest(path, request);
           served?.receive(request, bytes.length);
         });
-        if (method.kind === 'unary' && strikes(this.#link.random, this.#faults.latePerMille))
+        if (method.kind === 'unary' && strikes(this.#link.random, this.#link.faults().latePerMille))
           this.reset(logUniform(this.#link.random, 50, 1_500));
         return true;
       },
@@ -234,7 +230,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     down.clear();
     down.hold(Number.MAX_SAFE_INTEGER);
     clock.soon(() => this.close('read ECONNRESET'));
-    this.#link.onReset?.();
+    this.#link.onReset();
   }
 
   /** Delivers nothing in one direction for `durationMs`. */
@@ -269,12 +265,8 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     listener({ source, kind, text, process, connection: this });
   }
 
-  get #faults(): MessageFaults {
-    return this.#link.faults?.() ?? noMessageFaults;
-  }
-
   #drawDelayMs(): number {
-    const { delayPerMille, delayMsMax } = this.#faults;
+    const { delayPerMille, delayMsMax } = this.#link.faults();
     return strikes(this.#link.random, delayPerMille) ? logUniform(this.#link.random, delayMsMax / 30, delayMsMax) : 0;
   }
 
@@ -287,7 +279,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     else this.#accept(port);
   }
 
-  #accept(port: ListeningPort): void {
+  #accept(port: ClientPort): void {
     const up = new Pipe(this.#link.up, port.process);
     const down = new Pipe(this.#link.down, this.#link.process);
     this.#established = { port, up, down };
@@ -337,7 +329,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
 
   /** A flaky connection is reset while the message is in flight, or right after it has arrived. */
   #send(pipe: Pipe, deliver: () => void): void {
-    if (!this.#link.isFlaky() && !strikes(this.#link.random, this.#faults.resetPerMille)) pipe.send(deliver);
+    if (!this.#link.isFlaky() && !strikes(this.#link.random, this.#link.faults().resetPerMille)) pipe.send(deliver);
     else if (this.#link.random.below(2) === 0) {
       pipe.send(deliver);
       this.reset();

@@ -3,7 +3,7 @@
  * process that holds the lock, and stops with it.
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
-import type { CallGroup, ServiceMethod } from '@quorate/rpc';
+import type { ServiceMethod } from '@quorate/rpc';
 import type { DirectorySocket } from '@quorate/server';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
@@ -11,7 +11,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
 import type { SimNetwork } from '../cluster/sim-network.ts';
 import type { Scheduler } from '../scheduler.ts';
-import type { ListeningPort } from './sim-connection.ts';
+import { ClientPort } from './client-port.ts';
 
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
@@ -31,7 +31,7 @@ export class SimDirectory {
   readonly #random: Random;
   #holder: { readonly contender: Contender; readonly member: MemberProcess | MemberThread } | undefined;
   #host: ProgramHost | undefined;
-  #socket: ListeningPort | undefined;
+  #socket: ClientPort | undefined;
 
   constructor(cluster: SimCluster, random: Random, config: SimMember['config'], network: SimNetwork = cluster.network) {
     this.#scheduler = cluster.scheduler;
@@ -56,7 +56,7 @@ export class SimDirectory {
   }
 
   /** The socket, if its file exists. Its process may be dead. */
-  get socket(): ListeningPort | undefined {
+  get socket(): ClientPort | undefined {
     return this.#socket;
   }
 
@@ -87,23 +87,13 @@ export class SimDirectory {
   }
 
   listen(simProcess: SimProcess, clock: Clock, methods: readonly ServiceMethod[]): DirectorySocket {
-    const deathListeners = new Set<() => void>();
-    const disconnect = (): void => {
-      for (const listener of [...deathListeners]) listener();
-      deathListeners.clear();
-    };
-    const byPath = new Map(methods.map((method) => [method.path, method]));
-    const exit = (error: unknown): void => this.#host?.fail(error);
-    const methodOf = (path: string): ServiceMethod => byPath.get(path)!;
-    const calls = this.sim.calls!;
-    const accept = (): CallGroup => calls.connect(clock, true);
-    this.#socket = { process: simProcess, accept, deathListeners, exit, methodOf };
-    simProcess.onDeath(disconnect);
+    const socket = new ClientPort(this.sim, [...methods], { process: simProcess, clock });
+    this.#socket = socket;
     return {
       close: async (limitMs) => {
         this.#socket = undefined;
         await sleep(clock, logUniform(this.#random, 1, Math.max(limitMs, 1)));
-        disconnect();
+        socket.disconnect();
       },
     };
   }

@@ -1,19 +1,15 @@
 /** The thread of a member: the production code on both ends of a simulated message port. */
-import type { Random } from '@quorate/base';
 import { type Batch, hostReplica, type Platform, type StartThread } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
-import type { Scheduler } from '../scheduler.ts';
 import { Pipe } from './pipe.ts';
+import type { Host } from './sim-platform.ts';
 
-export interface SimThreadOptions {
-  readonly scheduler: Scheduler;
-  readonly random: Random;
-  readonly application: SimProcess;
-  /** Returns the part of the process that runs the member, and its platform. */
-  readonly thread: () => { readonly process: SimProcess; readonly platform: Platform };
-}
-
-export function simThreads({ scheduler, random, application, thread }: SimThreadOptions): StartThread {
+/** `thread` returns the part of the application's process that runs the member, and its platform. */
+export function simThreads(
+  { cluster: { scheduler }, random }: Host,
+  application: SimProcess,
+  thread: () => { readonly process: SimProcess; readonly platform: Platform },
+): StartThread {
   const route = { scheduler, isCut: () => false, delayMs: () => random.below(10) / 50 };
   return (_storage, startup, listener) => {
     const { process: member, platform } = thread();

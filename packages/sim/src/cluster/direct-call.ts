@@ -1,14 +1,6 @@
 /** The member's side of a call that a workload makes without a client or a network. */
 import { FatalError } from '@quorate/base';
-import {
-  type CallGroup,
-  type Metadata,
-  type Reply,
-  RequestQueue,
-  type RpcStatus,
-  type ServerStream,
-  type ServiceMethod,
-} from '@quorate/rpc';
+import type { CallGroup, Metadata, Reply, RpcStatus, ServerStream, ServiceMethod } from '@quorate/rpc';
 import { SimCall } from './member-calls.ts';
 import type { SimProcess } from './process.ts';
 import type { SimMember } from './sim-member.ts';
@@ -25,10 +17,10 @@ export interface Caller<Response> {
 const flushMs = 3;
 
 export class DirectCall<Request, Response> extends SimCall implements Reply<Response>, ServerStream<Response> {
+  readonly peer = 'simulator';
   readonly queuedBytes = 0;
   readonly #host: SimMember;
   readonly #process: SimProcess;
-  readonly #requests = new RequestQueue<Request>(() => this.isOver);
   #caller: Caller<Response> | undefined;
   #onDrain: (() => void) | undefined;
   #flushedBytes = 0;
@@ -40,16 +32,12 @@ export class DirectCall<Request, Response> extends SimCall implements Reply<Resp
     this.#caller = caller;
   }
 
-  get peer(): string {
-    return 'simulator';
-  }
-
   /** Sends a request. A paused member receives it when it resumes. */
   request(request: Request): void {
     this.#process.guard(() => {
       if (this.hasRequestStream) {
-        this.run(this.#requests);
-        this.guard(() => this.#requests.push(request));
+        this.run(this.requests);
+        this.guard(() => this.requests.push(request));
       } else this.submit(request, this.method.request.encode(request as never).length);
     })();
   }
@@ -68,26 +56,12 @@ export class DirectCall<Request, Response> extends SimCall implements Reply<Resp
     return this.#flushedBytes;
   }
 
-  sendHeaders(): void {}
-
   onDrain(fn: () => void): void {
     this.#onDrain = fn;
   }
 
-  ok(response: Response): void {
-    this.encoded(this.method.response.encode(response));
-  }
-
   encoded(bytes: Buffer): void {
     if (this.respond()) this.#deliver(bytes);
-  }
-
-  pieces(pieces: readonly Buffer[]): void {
-    this.encoded(Buffer.concat(pieces));
-  }
-
-  send(response: Response): boolean {
-    return this.sendEncoded(this.method.response.encode(response));
   }
 
   sendEncoded(bytes: Buffer): boolean {

@@ -1,7 +1,7 @@
 /** The calls that a simulated member's process serves, and the check that they release its memory. */
 import { type Clock, silentLogger } from '@quorate/base';
 import { parkedPaths, services } from '@quorate/proto';
-import { type ByteBudget, CallGroup, callOverheadBytes, ServedCall } from '@quorate/rpc';
+import { type ByteBudget, CallGroup, callOverheadBytes, RequestQueue, ServedCall } from '@quorate/rpc';
 
 export class MemberCalls {
   readonly #budget: ByteBudget;
@@ -31,6 +31,7 @@ export class MemberCalls {
 
 /** What the simulator's transports share. */
 export abstract class SimCall extends ServedCall {
+  protected readonly requests: RequestQueue<unknown> = new RequestQueue(() => this.isOver);
   #requestBytes = 0;
 
   get commonName(): undefined {
@@ -41,6 +42,26 @@ export abstract class SimCall extends ServedCall {
   get parkedBytes(): number {
     const isParked = parkedPaths.has(this.path) && !this.isReceiving && !this.isOver;
     return isParked ? this.#requestBytes + callOverheadBytes : 0;
+  }
+
+  /** Sends the only response, and ends the call. */
+  abstract encoded(bytes: Buffer): void;
+
+  /** Sends one response of a stream. Returns false if the handler must wait. */
+  abstract sendEncoded(bytes: Buffer): boolean;
+
+  sendHeaders(): void {}
+
+  ok(response: unknown): void {
+    this.encoded(this.method.response.encode(response));
+  }
+
+  pieces(pieces: readonly Buffer[]): void {
+    this.encoded(Buffer.concat(pieces));
+  }
+
+  send(response: unknown): boolean {
+    return this.sendEncoded(this.method.response.encode(response));
   }
 
   /** Runs the handler with its only request, once the budget admits it. */

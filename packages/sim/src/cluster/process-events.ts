@@ -3,6 +3,7 @@
  * these events, and take their durations from the timers that are pending.
  */
 import type { Scheduler } from '../scheduler.ts';
+import { getOrInsert } from './maps.ts';
 
 /**
  * `write` is the first application of a revision, on any member. At a `proposal`, a client has just
@@ -43,9 +44,7 @@ export interface PendingTimer {
 const eventsByScheduler = new WeakMap<Scheduler, ProcessEvents>();
 
 export function processEventsOf(scheduler: Scheduler): ProcessEvents {
-  const events = eventsByScheduler.get(scheduler) ?? new ProcessEvents();
-  eventsByScheduler.set(scheduler, events);
-  return events;
+  return getOrInsert(eventsByScheduler, scheduler, () => new ProcessEvents());
 }
 
 export class ProcessEvents {

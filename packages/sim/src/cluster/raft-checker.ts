@@ -7,6 +7,7 @@ import { formatId, type MemberId } from '@quorate/base';
 import { EntryType, type Message, MessageType } from '@quorate/proto';
 import type { RaftStatus } from '@quorate/raft';
 import type { PeerIdentity } from '@quorate/server';
+import { getOrInsert } from './maps.ts';
 
 /** What a data directory has told its peers is durable. */
 interface Promises {
@@ -112,13 +113,10 @@ export class RaftChecker {
 
   /** Checks that only one data directory ever votes or acknowledges under a member ID. */
   delivered({ memberId, incarnation }: PeerIdentity, { type, context }: Message): string | undefined {
-    if (type === MessageType.MSG_READ_INDEX) {
-      const key = context.toString('latin1');
-      if (!this.#reads.has(key)) this.#reads.set(key, this.#reads.size);
-    }
+    if (type === MessageType.MSG_READ_INDEX)
+      getOrInsert(this.#reads, context.toString('latin1'), () => this.#reads.size);
     if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return undefined;
-    const known = this.#incarnations.get(memberId) ?? incarnation;
-    this.#incarnations.set(memberId, known);
+    const known = getOrInsert(this.#incarnations, memberId, () => incarnation);
     return known === incarnation ? undefined : `two data directories responded as member ${formatId(memberId)}`;
   }
 
@@ -247,26 +245,19 @@ export class RaftChecker {
   }
 
   #term(number: number): Term {
-    let term = this.#terms.get(number);
-    if (term === undefined) {
-      term = {
-        leadership: undefined,
-        candidates: new Map(),
-        votes: new Map(),
-        admitted: new Set(),
-        confirmations: new Map(),
-      };
-      this.#terms.set(number, term);
-    }
-    return term;
+    return getOrInsert(this.#terms, number, () => ({
+      leadership: undefined,
+      candidates: new Map(),
+      votes: new Map(),
+      admitted: new Set<MemberId>(),
+      confirmations: new Map(),
+    }));
   }
 
   #promisesOf({ incarnation }: PeerIdentity): Promises {
-    let promises = this.#promises.get(incarnation);
-    if (promises === undefined) {
-      promises = { vote: { term: 0, candidate: 0n }, ack: { term: 0, index: 0 } };
-      this.#promises.set(incarnation, promises);
-    }
-    return promises;
+    return getOrInsert(this.#promises, incarnation, () => ({
+      vote: { term: 0, candidate: 0n },
+      ack: { term: 0, index: 0 },
+    }));
   }
 }

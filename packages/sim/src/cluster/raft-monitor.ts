@@ -5,6 +5,7 @@
 import type { MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
 import type { Member } from '@quorate/server';
+import { getOrInsert } from './maps.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimMember } from './sim-member.ts';
 
@@ -64,7 +65,9 @@ export class RaftMonitor {
       const possible = requests.filter((request) => request.term >= term);
       requests.shift();
       if (reject && possible.length > 0 && possible.every(({ mustBeGranted }) => mustBeGranted))
-        this.#fail(`${host?.name} rejected a pre-vote in term ${term} from a candidate with a current log`);
+        this.#cluster.scheduler.report(
+          `${host?.name} rejected a pre-vote in term ${term} from a candidate with a current log`,
+        );
     }
     if (host === undefined) return;
     const observation = this.#observationOf(host.running!);
@@ -119,7 +122,9 @@ export class RaftMonitor {
       const isActive = (id: MemberId): boolean =>
         id === status.id || ticks - Math.max(known.sinceTicks, observation.heardAt.get(id) ?? 0) <= silentTicksMax;
       if (voters.filter(isActive).length <= voters.length / 2)
-        this.#fail(`${host.name} still leads term ${term}, although it has lost contact with its quorum`);
+        this.#cluster.scheduler.report(
+          `${host.name} still leads term ${term}, although it has lost contact with its quorum`,
+        );
       clock.after(heartbeatMs, tick);
     };
     observation.ledTerm = term;
@@ -132,21 +137,15 @@ export class RaftMonitor {
   }
 
   #observationOf(member: Member): Observation {
-    let observation = this.#observations.get(member);
-    if (observation === undefined) {
-      observation = { owed: new Map(), ledTerm: 0, ticks: 0, heardAt: new Map() };
-      this.#observations.set(member, observation);
-    }
-    return observation;
+    return getOrInsert(this.#observations, member, () => ({
+      owed: new Map(),
+      ledTerm: 0,
+      ticks: 0,
+      heardAt: new Map(),
+    }));
   }
 
   #preVotesOf(voter: MemberId, candidate: MemberId): PreVote[] {
-    const key = `${voter} ${candidate}`;
-    if (!this.#preVotes.has(key)) this.#preVotes.set(key, []);
-    return this.#preVotes.get(key)!;
-  }
-
-  #fail(violation: string): void {
-    this.#cluster.scheduler.fail(new Error(violation));
+    return getOrInsert(this.#preVotes, `${voter} ${candidate}`, () => []);
   }
 }

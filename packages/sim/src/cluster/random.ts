@@ -54,6 +54,12 @@ export function pickWeighted<T>(random: Random, items: readonly (readonly [item:
   return items[0]![0];
 }
 
+/** Like {@link pickWeighted}, for items that carry their weights. */
+export function pickByWeight<T extends { readonly weight: number }>(random: Random, items: readonly T[]): T {
+  const weighted = items.map((item) => [item, item.weight] as const);
+  return pickWeighted(random, weighted);
+}
+
 /** Returns an integer in [min, max], where min >= 1. All orders of magnitude are equally likely. */
 export function logUniform(random: Random, min: number, max: number): number {
   return Math.round(min * (max / min) ** (random.below(1_001) / 1_000));

@@ -7,6 +7,7 @@ import type { Key } from '@quorate/base';
 import type { ReferenceHistory as KnownHistory, StoredValue } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
+import { getOrInsert } from './maps.ts';
 
 /** The changes of one revision. */
 interface Step {
@@ -125,9 +126,8 @@ export class ReferenceHistory implements KnownHistory {
       if (earlier !== undefined) throw new Error(`value ${value} was written at ${earlier} and again at ${revision}`);
       this.#byValue.set(value, revision);
     }
-    const versions = this.#versions.get(change.key) ?? [];
+    const versions = getOrInsert(this.#versions, change.key, () => []);
     versions.push({ revision, record: value === undefined ? undefined : record });
-    this.#versions.set(change.key, versions);
   }
 }
 

@@ -3,25 +3,15 @@
  * store must equal the replay up to its consistent index.
  */
 import { readConsistentIndex } from '@quorate/apply';
-import { allBuckets, type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
+import { allBuckets, type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, type MemberId, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ConfState, type Entry } from '@quorate/proto';
 import { type MemberConfig, type Runtime, StateMachine } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
+import { bucketParts, summaryParts } from './state-parts.ts';
 
 /** All of a member's state that the log determines, in a comparable form. */
-export interface StateDigest {
-  readonly index: number;
-  readonly term: number;
-  readonly revision: number;
-  readonly compactRevision: number;
-  readonly hash: number;
-  /** Latest version of every key, encoded, in key order. */
-  readonly rows: readonly string[];
-  readonly members: readonly string[];
-  readonly alarms: readonly string[];
-  readonly leases: readonly string[];
-}
+export type StateDigest = Readonly<Record<string, string | number>> & { readonly index: number };
 
 /** A frozen clock, so that no background work runs during a replay. */
 const frozenClock: Clock = {
@@ -90,23 +80,11 @@ function openState(config: MemberConfig, memberId: MemberId, backend: Backend): 
 }
 
 async function digest(state: StateMachine): Promise<StateDigest> {
-  const { store, backend } = state;
-  const { index, term } = readConsistentIndex(backend);
-  const { hash } = await store.hashKv(0);
-  const hex = (bucket: (typeof buckets)[keyof typeof buckets]): string[] =>
-    backend.range(bucket, { from: '' }).map((row) => `${row.key}=${row.value.toString('hex')}`);
-  return {
-    index,
-    term,
-    revision: store.currentRevision,
-    compactRevision: store.compactRevision,
-    hash,
-    rows: store
-      .read()
-      .range('\0', '\0')
-      .rows.map((row) => row.toString('hex')),
-    members: hex(buckets.members),
-    alarms: hex(buckets.alarm),
-    leases: hex(buckets.lease),
-  };
+  const { index, term } = readConsistentIndex(state.backend);
+  const { hash } = await state.store.hashKv(0);
+  const rows = state.store
+    .read()
+    .range('\0', '\0')
+    .rows.map((row) => row.toString('hex'));
+  return { index, term, hash, rows: rows.join(), ...summaryParts(state), ...bucketParts(state) };
 }

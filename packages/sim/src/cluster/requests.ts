@@ -7,6 +7,7 @@ import { KvError, type KvErrorCode, type MethodInfo, type MoveLeaderResponse, se
 import type { CallGroup, ServerCall, ServiceMethod } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
 import { type Caller, DirectCall } from './direct-call.ts';
+import { getOrInsert } from './maps.ts';
 import type { SimMember } from './sim-member.ts';
 
 /** `down`: the request was not sent. `crashed`: the member died before it responded. */
@@ -115,8 +116,7 @@ export class Requests {
   }
 
   #nextConnection(host: SimMember, member: Member): CallGroup {
-    const groups = this.#connections.get(member) ?? [];
-    this.#connections.set(member, groups);
+    const groups = getOrInsert(this.#connections, member, () => []);
     const group =
       groups.length < connectionCount
         ? host.calls!.connect(host.clock.forProcess(host.process!.guard))
@@ -126,11 +126,11 @@ export class Requests {
   }
 
   #handlerOf(host: SimMember, member: Member, path: string): ServiceMethod {
-    let handlers = this.#handlers.get(member);
-    if (handlers === undefined) {
-      handlers = new Map(memberServices(member).map((method) => [method.path, method]));
-      this.#handlers.set(member, handlers);
-    }
+    const handlers = getOrInsert(
+      this.#handlers,
+      member,
+      () => new Map(memberServices(member).map((one) => [one.path, one])),
+    );
     if (!handlers.has(path)) {
       // The methods of exactly-once writes exist only behind the guards of the client port.
       const options = { clock: host.clock.forProcess(host.process!.guard), meter: silentMeter, guards: [] };

@@ -6,6 +6,7 @@
 import { formatId, type MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
 import { entriesSizeBytes } from '@quorate/raft';
+import { getOrInsert } from './maps.ts';
 
 /** Bytes of entries sent to a member. */
 export interface SentBytes {
@@ -73,13 +74,13 @@ export class SentEntries {
   }
 
   #receiver(id: MemberId): Receiver {
-    let receiver = this.#receivers.get(id);
-    if (receiver === undefined) {
-      const bytes = { lacked: 0, justified: 0, repeated: 0 };
-      receiver = { sendings: new Map(), bytes, disturbances: 0, isRejecting: false };
-      this.#receivers.set(id, receiver);
-    }
-    return receiver;
+    const bytes = { lacked: 0, justified: 0, repeated: 0 };
+    return getOrInsert(this.#receivers, id, () => ({
+      sendings: new Map(),
+      bytes,
+      disturbances: 0,
+      isRejecting: false,
+    }));
   }
 }
 

@@ -1,16 +1,16 @@
 /**
  * A cluster of production members on a virtual clock, network and disks, with its invariant checks.
  */
-import { type CrashPointName, formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
+import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
 import { checkHistory, type Finding, History } from '@quorate/checker';
-import { type InitialMember, initialMemberIds, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
+import { initialMemberIds, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from '../scheduler.ts';
 import { forkRandom } from './random.ts';
 import { ReferenceHistory } from './reference-history.ts';
 import { checkKeys, compareReplicas, unfinishedWork } from './replica-checks.ts';
 import { Requests, type Result } from './requests.ts';
 import { checkSentBytes } from './sent-entries.ts';
-import { normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
+import { type MemberCluster, normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { SometimesAssertions } from './sometimes.ts';
 import { budgetShrinker, type TinyBudget } from './tiny-budget.ts';
@@ -34,7 +34,7 @@ export interface SimClusterOptions {
   readonly tinyBudget?: TinyBudget | undefined;
 }
 
-export class SimCluster {
+export class SimCluster implements MemberCluster {
   readonly scheduler: Scheduler = new Scheduler();
   readonly random: Random;
   readonly trace: Trace;
@@ -45,12 +45,11 @@ export class SimCluster {
   readonly sometimes: SometimesAssertions = new SometimesAssertions();
   /** The settings that all members share. */
   readonly config: typeof memberDefaults;
-  /** Number of times each crash point was reached. */
+  readonly variesDisks: boolean;
   readonly hits: Map<string, number> = new Map();
-  /** Called when a member passes a crash point. */
-  onCrashPoint: ((member: SimMember, name: CrashPointName) => void) | undefined;
-  /** Called whenever a member has started, before it serves clients. */
-  onMemberStarted: ((member: Member) => void) | undefined;
+  readonly onBudget: MemberCluster['onBudget'];
+  onCrashPoint: MemberCluster['onCrashPoint'];
+  onMemberStarted: MemberCluster['onMemberStarted'];
   /** The largest deviation of any member's clock rate so far, as a fraction. */
   clockDrift = 0;
   /** Time limit for each step of a recovery. It covers the longest backoffs and timeouts. */
@@ -62,29 +61,23 @@ export class SimCluster {
   /** IDs of the initial members. */
   readonly ids: readonly MemberId[];
   readonly #seed: number;
-  readonly #variesDisks: boolean;
-  readonly #onBudget: SimMemberOptions['onBudget'];
   #createdCount = 0;
 
   constructor(options: SimClusterOptions) {
     this.#seed = options.seed;
-    this.#variesDisks = options.variesDisks ?? false;
-    this.#onBudget = options.tinyBudget && budgetShrinker(options.tinyBudget, this.sometimes);
+    this.variesDisks = options.variesDisks ?? false;
+    this.onBudget = options.tinyBudget && budgetShrinker(options.tinyBudget, this.sometimes);
     this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
     this.trace = new Trace(this.scheduler);
-    const initialCluster: InitialMember[] = Array.from({ length: options.size }, (_, i) => ({
-      name: `m${i + 1}`,
-      peerUrls: [`http://m${i + 1}:2380`],
+    const names = Array.from({ length: options.size }, (_, i) => `m${i + 1}`);
+    const initialCluster = names.map((name) => ({ name, peerUrls: [`http://${name}:2380`] }));
+    const configs = names.map((name) => ({
+      ...this.config,
+      name,
+      initialCluster,
+      advertiseClientUrls: [`http://${name}:2379`],
     }));
-    const configs = initialCluster.map(
-      (member): MemberConfig => ({
-        ...this.config,
-        name: member.name,
-        initialCluster,
-        advertiseClientUrls: [`http://${member.name}:2379`],
-      }),
-    );
     this.ids = [...initialMemberIds(configs[0]!).values()];
     this.network = new SimNetwork(this.scheduler, this.fork('network'), this.trace, {
       initialVoters: this.ids,
@@ -98,27 +91,19 @@ export class SimCluster {
     return forkRandom(this.#seed, label);
   }
 
+  /** Returns the settings of a host that knows no other, and has no client URL. */
+  configOf(name: string, peerUrl = `http://${name}:2380`): MemberConfig {
+    return { ...this.config, name, initialCluster: [{ name, peerUrls: [peerUrl] }], advertiseClientUrls: [] };
+  }
+
   /** Creates a host with an empty disk. The caller starts it and adds it to {@link members}. */
   createMember(
     config: MemberConfig,
-    options: Partial<Pick<SimMemberOptions, 'findPeers' | 'logger' | 'program' | 'network'>> = {},
+    options: Partial<Pick<SimMemberOptions, 'findPeers' | 'program' | 'network'>> = {},
   ): SimMember {
-    const { scheduler, network, trace, truth, hits } = this;
+    const { scheduler, network, trace, truth } = this;
     const random = this.fork(`member ${this.#createdCount++}`);
-    const member: SimMember = new SimMember({
-      network,
-      ...options,
-      config,
-      scheduler,
-      random,
-      trace,
-      truth,
-      hits,
-      onCrashPoint: (name) => this.onCrashPoint?.(member, name),
-      onStarted: (started) => this.onMemberStarted?.(started),
-      onBudget: this.#onBudget,
-      variesDisk: this.#variesDisks,
-    });
+    const member = new SimMember({ network, ...options, config, scheduler, random, trace, truth, cluster: this });
     member.diskDelayMs = this.normalDiskMs;
     return member;
   }

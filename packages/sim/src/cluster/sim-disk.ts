@@ -59,56 +59,48 @@ export class SimDisk implements Disk {
   }
 
   async open(path: string, options: { readonly write: boolean }): Promise<DiskFile> {
-    await this.#wait();
-    return this.#wrap(await this.#disk.open(path, options));
+    return this.#wrap(await this.#access(() => this.#disk.open(path, options)));
   }
 
   async create(path: string): Promise<DiskFile> {
-    await this.#wait();
-    return this.#wrap(await this.#disk.create(path));
+    return this.#wrap(await this.#access(() => this.#disk.create(path)));
   }
 
-  async exists(path: string): Promise<boolean> {
-    await this.#wait();
-    return this.#disk.exists(path);
+  exists(path: string): Promise<boolean> {
+    return this.#access(() => this.#disk.exists(path));
   }
 
-  async list(directory: string): Promise<string[]> {
-    await this.#wait();
-    return this.#disk.list(directory);
+  list(directory: string): Promise<string[]> {
+    return this.#access(() => this.#disk.list(directory));
   }
 
   freeBytes(): Promise<number> {
     return this.#device.isFull() ? Promise.resolve(0) : this.#disk.freeBytes();
   }
 
-  async makeDirectory(path: string): Promise<void> {
-    await this.#wait();
-    await this.#disk.makeDirectory(path);
+  makeDirectory(path: string): Promise<void> {
+    return this.#access(() => this.#disk.makeDirectory(path));
   }
 
-  async rename(from: string, to: string): Promise<void> {
-    await this.#wait();
-    await this.#disk.rename(from, to);
+  rename(from: string, to: string): Promise<void> {
+    return this.#access(() => this.#disk.rename(from, to));
   }
 
-  async remove(path: string): Promise<void> {
-    await this.#wait();
-    await this.#disk.remove(path);
+  remove(path: string): Promise<void> {
+    return this.#access(() => this.#disk.remove(path));
   }
 
-  async syncDirectory(path: string): Promise<void> {
-    await this.#wait();
-    await this.#disk.syncDirectory(path);
+  syncDirectory(path: string): Promise<void> {
+    return this.#access(() => this.#disk.syncDirectory(path));
   }
 
-  #wait(): Promise<void> {
-    return this.#device.wait('other');
+  /** Runs `operation` after the latency of an access. */
+  #access<T>(operation: () => Promise<T>): Promise<T> {
+    return this.#device.wait('other').then(operation);
   }
 
   #wrap(file: DiskFile): DiskFile {
     const device = this.#device;
-    const wait = (): Promise<void> => this.#wait();
     // A full disk still overwrites allocated space, so a write can succeed in part.
     const write = async (position: number, bytes: Uint8Array): Promise<void> => {
       const fitting = device.isFull() ? Math.max(0, (await file.size()) - position) : bytes.length;
@@ -123,14 +115,8 @@ export class SimDisk implements Disk {
     };
     return {
       path: file.path,
-      async read(position, length, target) {
-        await wait();
-        return file.read(position, length, target);
-      },
-      async write(position, bytes) {
-        await wait();
-        await write(position, bytes);
-      },
+      read: (position, length, target) => this.#access(() => file.read(position, length, target)),
+      write: (position, bytes) => this.#access(() => write(position, bytes)),
       async writeAndSync(position, chunks) {
         // Cached now and durable later: a power loss in between may keep any part of the write.
         let at = position;
@@ -141,17 +127,9 @@ export class SimDisk implements Disk {
         await sync();
       },
       sync,
-      async truncate(sizeBytes) {
-        await wait();
-        await file.truncate(sizeBytes);
-      },
-      async size() {
-        await wait();
-        return file.size();
-      },
-      async close() {
-        await file.close();
-      },
+      truncate: (sizeBytes) => this.#access(() => file.truncate(sizeBytes)),
+      size: () => this.#access(() => file.size()),
+      close: () => file.close(),
     };
   }
 }

@@ -6,7 +6,6 @@
 import type { BackendFactory, MemoryBackendFactory } from '@quorate/backend';
 import {
   type CrashPointName,
-  type Logger,
   type MemberId,
   type MemoryDisk,
   type Random,
@@ -45,21 +44,25 @@ export interface SimMemberOptions {
   readonly network: SimNetwork;
   readonly trace: Trace;
   readonly truth: ReferenceHistory;
-  readonly logger?: Logger;
-  /** Counts how often each crash point is reached. */
-  readonly hits?: Map<string, number>;
-  /** Called at each crash point that does not crash the process. */
-  readonly onCrashPoint?: (name: CrashPointName) => void;
-  /** Called whenever a member has started. */
-  readonly onStarted?: (member: Member) => void;
-  /** Called with the byte budget of each new process, before its first call. */
-  readonly onBudget?: ((budget: ByteBudget) => void) | undefined;
-  /** Whether to draw the disk's latencies and its unit of atomic writes. */
-  readonly variesDisk?: boolean;
+  readonly cluster?: MemberCluster;
   /** Peer discovery for automatic bootstrap. */
   readonly findPeers?: Runtime['findPeers'];
   /** Runs in each process instead of a single member. */
   readonly program?: (host: ProgramHost) => Program;
+}
+
+/** What a cluster sets and observes on each of its members. */
+export interface MemberCluster {
+  /** Whether to draw the disk's latencies and its unit of atomic writes. */
+  readonly variesDisks: boolean;
+  /** Counts how often each crash point is reached. */
+  readonly hits: Map<string, number>;
+  /** Called at each crash point that does not crash the process. */
+  readonly onCrashPoint: ((member: SimMember, name: CrashPointName) => void) | undefined;
+  /** Called whenever a member has started, before it serves clients. */
+  readonly onMemberStarted: ((member: Member) => void) | undefined;
+  /** Called with the byte budget of each new process, before its first call. */
+  readonly onBudget: ((budget: ByteBudget) => void) | undefined;
 }
 
 /** The process in which a {@link Program} starts and stops members. */
@@ -226,7 +229,7 @@ export class SimMember {
       limitBytes: 16 * config.logWindowBytesMax,
     });
     this.#calls = new MemberCalls(memory.budget);
-    this.#options.onBudget?.(memory.budget);
+    this.#options.cluster?.onBudget?.(memory.budget);
     this.#program = this.#options.program?.({
       process: simProcess,
       runtime: () => this.#runtime(simProcess, memory),
@@ -305,8 +308,8 @@ export class SimMember {
     if (this.#memberId !== undefined) this.#options.network.died(this.#memberId);
     this.#member = undefined;
     if (kind === 'power') {
-      const { random, variesDisk = false } = this.#options;
-      this.disk.crash(random, variesDisk ? drawAtomicBytes(random) : undefined);
+      const { random, cluster } = this.#options;
+      this.disk.crash(random, cluster?.variesDisks ? drawAtomicBytes(random) : undefined);
       this.backends.crash({ keepUnflushed: random.below(3) });
     } else {
       this.backends.crash({ keepUnflushed: true });
@@ -318,7 +321,7 @@ export class SimMember {
     this.#member = member;
     this.#memberId = member.identity.memberId;
     this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
-    this.#options.onStarted?.(member);
+    this.#options.cluster?.onMemberStarted?.(member);
     if (this.volume.defect === 'rebuilding') this.volume.defect = undefined;
     simProcess.guard(() => this.#checkRecovery(member))();
     member.published().then(
@@ -334,8 +337,7 @@ export class SimMember {
     if (this.volume.defect === 'rolledBack') checker.rolledBack(member.identity);
     const forgotten = checker.restarted(member.identity, member.raftStatus);
     const isComparable = member.isServing && !network.branches.isSuperseded(member.identity.memberId);
-    const violation = forgotten ?? (isComparable ? checkKeys(this.name, member, truth)[0] : undefined);
-    if (violation !== undefined) this.#options.scheduler.fail(new Error(violation));
+    this.#options.scheduler.report(forgotten ?? (isComparable ? checkKeys(this.name, member, truth)[0] : undefined));
   }
 
   /** Handles an error that ends a process. Unless a fault explains it, the run fails. */
@@ -360,13 +362,13 @@ export class SimMember {
   #hit(simProcess: SimProcess, name: CrashPointName): void {
     // A pending promise can still run code of a dead process, which must stop here.
     if (!simProcess.alive) throw new SimulatedCrash(name);
-    const { hits } = this.#options;
+    const hits = this.#options.cluster?.hits;
     hits?.set(name, (hits.get(name) ?? 0) + 1);
     if (name === 'backendBeforeCommit' && this.conditions.isDiskFull) throw injectedError('backend', 'ENOSPC');
     this.#reach(name);
     const armed = this.#armed.get(name);
     if (armed === undefined || --armed.hits > 0) {
-      this.#options.onCrashPoint?.(name);
+      this.#options.cluster?.onCrashPoint?.(this, name);
       return;
     }
     this.#armed.delete(name);
@@ -392,8 +394,8 @@ export class SimMember {
   }
 
   #runtime(simProcess: SimProcess, memory: MemberMemory): Runtime {
-    const { scheduler, random, network, truth, logger } = this.#options;
-    const vary = (max: number): number => (this.#options.variesDisk === true ? logUniform(random, 1, max) : 1);
+    const { scheduler, random, network, truth, cluster } = this.#options;
+    const vary = (max: number): number => (cluster?.variesDisks ? logUniform(random, 1, max) : 1);
     // A store that syncs more slowly than the log exposes any missing wait for it.
     const storeFactor = vary(50);
     const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
@@ -416,7 +418,7 @@ export class SimMember {
       ),
       peers,
       findPeers: this.#options.findPeers,
-      logger: logger ?? silentLogger,
+      logger: silentLogger,
       meter: silentMeter,
       crash,
       checksum: crc32c,
@@ -429,7 +431,7 @@ export class SimMember {
         truth.record(this.name, revision, changes, scheduler.nowMs);
         // All members run the current release, and no workload requests a downgrade.
         if (this.serving?.state.members.hasLegacyHistory === true)
-          scheduler.fail(new Error(`the cluster version decreased on ${this.name}`));
+          scheduler.report(`the cluster version decreased on ${this.name}`);
       },
     };
   }

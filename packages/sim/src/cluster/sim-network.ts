@@ -9,6 +9,7 @@ import { Message, MessageType, type StartingMember } from '@quorate/proto';
 import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
 import { Branches } from './branches.ts';
+import { getOrInsert } from './maps.ts';
 import type { SimProcess } from './process.ts';
 import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts';
 import { SentEntries } from './sent-entries.ts';
@@ -105,8 +106,7 @@ export class SimNetwork {
   }
 
   raftCheckerOf({ clusterId, memberId }: PeerIdentity): RaftChecker {
-    if (!this.#checkers.has(clusterId)) this.#checkers.set(clusterId, []);
-    const checkers = this.#checkers.get(clusterId)!;
+    const checkers = getOrInsert(this.#checkers, clusterId, () => []);
     const branch = this.branches.of(memberId);
     checkers[branch] ??= new RaftChecker({
       ...this.#raft,
@@ -116,9 +116,15 @@ export class SimNetwork {
     return checkers[branch];
   }
 
-  /** Cuts all links between two groups of hosts, in both directions. */
-  partition(side: readonly Host[], others: readonly Host[]): void {
-    for (const [from, to] of linksBetween(side, others)) this.disturbLink(from.url, to.url, { isCut: true });
+  /** Cuts the links between two groups of hosts. `requests` are the messages that `side` sends. */
+  partition(
+    side: readonly Host[],
+    others: readonly Host[],
+    direction: 'both' | 'requests' | 'responses' = 'both',
+  ): void {
+    for (const [from, to] of linksBetween(side, others))
+      if (direction !== (side.includes(from) ? 'responses' : 'requests'))
+        this.disturbLink(from.url, to.url, { isCut: true });
   }
 
   /** Disturbs one direction between two hosts, regardless of which members run on them. */
@@ -213,7 +219,7 @@ export class SimNetwork {
 
   send(from: MemberId, message: Message, onLost: () => void): void {
     const sender = this.#endpoints.get(from)?.identity;
-    if (sender !== undefined) this.#report(this.raftCheckerOf(sender).sent(sender, message));
+    if (sender !== undefined) this.scheduler.report(this.raftCheckerOf(sender).sent(sender, message));
     this.branches.sent(message);
     this.#announce(message);
     this.sentEntries.sent(message);
@@ -275,7 +281,7 @@ export class SimNetwork {
         else {
           const message = Message.decode(bytes);
           if (sender !== undefined)
-            this.#report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
+            this.scheduler.report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
           this.sentEntries.delivered(message);
           target.handler.receive([message]);
           for (const listener of this.#deliveryListeners) listener(message, target.home);
@@ -343,10 +349,6 @@ export class SimNetwork {
 
   #isDetour(): boolean {
     return this.#random.below(1000) < this.faults.reorderPerMille;
-  }
-
-  #report(violation: string | undefined): void {
-    if (violation !== undefined) this.scheduler.fail(new Error(violation));
   }
 }
 

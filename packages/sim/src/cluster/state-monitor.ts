@@ -5,6 +5,7 @@
  */
 import type { CrashPointName, Random } from '@quorate/base';
 import type { Member, StateMachine } from '@quorate/server';
+import { getOrInsert } from './maps.ts';
 import { rebuildState } from './replay.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimMember } from './sim-member.ts';
@@ -67,12 +68,11 @@ export class StateMonitor {
     if (state.store.currentRevision === 1) this.#trusted.add(state);
     const parts = index % fullComparisonInterval === 0 ? memoryParts(state) : summaryParts(state);
     const key = `${identity.clusterId} ${this.#cluster.network.branches.of(identity.memberId)} ${index}`;
-    const first = this.#reference.get(key) ?? { name: host.name, parts };
-    this.#reference.set(key, first);
+    const first = getOrInsert(this.#reference, key, () => ({ name: host.name, parts }));
     const [part] = differingParts(parts, first.parts);
     if (part === undefined) return;
     const other = first.name === host.name ? 'its earlier process' : first.name;
-    this.#fail(`at index ${index}, ${host.name} and ${other} differ in ${part}`);
+    this.#cluster.scheduler.report(`at index ${index}, ${host.name} and ${other} differ in ${part}`);
   }
 
   #sample(host: SimMember): void {
@@ -84,11 +84,7 @@ export class StateMonitor {
     if (isRestored) this.#restoreCount++;
     this.#rebuiltRestore(isRestored);
     this.#trusted.add(member.state);
-    this.#cluster.spawn(this.compareWithStore(host).then(([violation]) => violation && this.#fail(violation)));
-  }
-
-  #fail(violation: string): void {
-    this.#cluster.scheduler.fail(new Error(violation));
+    this.#cluster.spawn(this.compareWithStore(host).then(([violation]) => this.#cluster.scheduler.report(violation)));
   }
 }
 

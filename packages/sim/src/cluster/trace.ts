@@ -24,9 +24,9 @@ export class Trace {
     this.#record(text, false);
   }
 
-  /** Records a fault or the start of a phase. A timeline never omits these. */
-  addFault(text: string): void {
-    this.#record(text, true);
+  /** Records a fault, unless it did not apply, or the start of a phase. A timeline never omits these. */
+  addFault(text: string | undefined): void {
+    if (text !== undefined) this.#record(text, true);
   }
 
   get events(): readonly TraceEvent[] {

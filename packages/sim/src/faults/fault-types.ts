@@ -6,14 +6,11 @@ import { cloggedLinks, networkFaults } from './network-faults.ts';
 import { operatorActions } from './operator-actions.ts';
 import { processFaults } from './process-faults.ts';
 
-/** The faults of hosts and links with their weights, for workloads that inject more than planned. */
-export const genericFaults: readonly (readonly [FaultType, number])[] = [...processFaults, ...networkFaults].map(
-  (type) => [type, type.weight],
-);
+/** The faults of hosts and links, for workloads that inject more than planned. */
+export const genericFaults: readonly FaultType[] = [...processFaults, ...networkFaults];
 
 export const faultTypes: readonly FaultType[] = [
-  ...processFaults,
-  ...networkFaults,
+  ...genericFaults,
   cloggedLinks,
   ...diskFaults,
   ...operatorActions,

@@ -12,7 +12,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultInjector } from './injector.ts';
-import { describeLinks } from './network-faults.ts';
+import { describeLinks, namesOf } from './network-faults.ts';
 
 const pollMs = 100;
 
@@ -152,8 +152,9 @@ export class HealthyQuorum {
   #heal(): void {
     const { members, trace } = this.#cluster;
     const isAll = this.#members.length === members.length;
-    const names = this.#members.map(({ name }) => name).join(', ');
-    trace.addFault(isAll ? 'all faults end' : `the faults among ${names} end; all others stay in place`);
+    trace.addFault(
+      isAll ? 'all faults end' : `the faults among ${namesOf(this.#members)} end; all others stay in place`,
+    );
     this.#injector.heal(isAll ? undefined : this.#members);
   }
 
@@ -186,10 +187,7 @@ export class HealthyQuorum {
       this.#probed = leader.serving;
       return;
     }
-    const followers = members.filter(
-      ({ serving, url }) =>
-        serving !== undefined && network.connects(leader.url, url) && network.connects(url, leader.url),
-    );
+    const followers = members.filter(({ serving, url }) => serving && !network.isPartitioned(leader.url, url));
     if (followers.length <= members.length / 2) return;
     this.#members = [...this.#members, leader];
     this.#heal();

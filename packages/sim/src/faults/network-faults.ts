@@ -104,7 +104,7 @@ function othersOf({ cluster, victim }: FaultContext): SimMember[] {
   return cluster.members.filter((member) => member !== victim);
 }
 
-export function namesOf(members: readonly SimMember[]): string {
+export function namesOf(members: readonly { readonly name: string }[]): string {
   return members.map(({ name }) => name).join(', ');
 }
 

@@ -1,7 +1,7 @@
 /** Draws a fault plan: which types occur, how often, when, and in reaction to which events. */
 import type { Random } from '@quorate/base';
 import type { EventSource } from '../cluster/process-events.ts';
-import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
+import { chance, logUniform, pick, pickByWeight, pickWeighted } from '../cluster/random.ts';
 import type { FaultType, PlannedFault } from './injector.ts';
 import { messageTriggers, rareTriggers } from './triggers.ts';
 
@@ -18,19 +18,12 @@ export interface PlanOptions {
 export function drawFaultTypes(random: Random, types: readonly FaultType[]): FaultType[] {
   const percent = pick(random, [15, 30, 50, 80]);
   const enabled = types.filter(() => chance(random, percent));
-  if (types.length > 0)
-    enabled.push(
-      pickWeighted(
-        random,
-        types.map((type) => [type, type.weight]),
-      ),
-    );
+  if (types.length > 0) enabled.push(pickByWeight(random, types));
   return enabled.map((type) => ({ ...type, weight: type.weight * logUniform(random, 1, 8) }));
 }
 
 export function planFaults(random: Random, { types, count, durationMs }: PlanOptions): PlannedFault[] {
   if (types.length === 0) return [];
-  const weighted = types.map((type) => [type, type.weight] as const);
   const triggerPercent = pick(random, [0, 20, 50]);
   const aims = pick<PlannedFault['aim'][]>(random, [
     ['follower'],
@@ -44,13 +37,7 @@ export function planFaults(random: Random, { types, count, durationMs }: PlanOpt
     const atMs = chance(random, 25) ? previousMs + logUniform(random, 1, 500) : random.below(durationMs);
     previousMs = atMs;
     const trigger = chance(random, triggerPercent) ? pick(random, messageTriggers) : undefined;
-    return {
-      atMs,
-      type: pickWeighted(random, weighted),
-      seed: random.below(2 ** 32),
-      trigger,
-      aim: pick(random, aims),
-    };
+    return { atMs, type: pickByWeight(random, types), seed: random.below(2 ** 32), trigger, aim: pick(random, aims) };
   });
   return faults.sort((a, b) => a.atMs - b.atMs).map((fault, id) => ({ ...fault, id }));
 }
@@ -64,7 +51,6 @@ export function planReactions(
   { types, durationMs }: Omit<PlanOptions, 'count'>,
   firstId: number,
 ): PlannedFault[] {
-  const weighted = types.map((type) => [type, type.weight] as const);
   const percent = pick(random, [50, 100]);
   return rareTriggers
     .filter(() => chance(random, percent))
@@ -72,7 +58,7 @@ export function planReactions(
     .map((trigger, i) => ({
       id: firstId + i,
       atMs: random.below(durationMs),
-      type: pickWeighted(random, weighted),
+      type: pickByWeight(random, types),
       seed: random.below(2 ** 32),
       trigger,
     }));

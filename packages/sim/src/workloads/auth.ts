@@ -22,8 +22,8 @@ import type { ServerCall } from '@quorate/rpc';
 import { chance, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { MarkReached } from '../cluster/sometimes.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 type Metadata = ServerCall['metadata'];
 type AnyResult = Result<{ readonly header?: ResponseHeader | undefined }>;
@@ -57,12 +57,11 @@ export const authWorkload: WorkloadType = {
   start: (context) => new Users(context),
 };
 
-class Users implements Workload {
-  readonly #context: WorkloadContext;
+class Users extends BaseWorkload {
   /** Users whose access was withdrawn. */
   readonly #former: User[] = [];
-  readonly #lostToken: MarkReached;
-  readonly #racedWithdrawal: MarkReached;
+  readonly #lostToken = this.sometimes('auth: a member rejects a token', 3);
+  readonly #racedWithdrawal = this.sometimes('auth: a write succeeds while its access is being withdrawn', 10);
   #hosts: readonly SimMember[];
   #userCount = 0;
   /** Number of former users at which the workload ends. */
@@ -72,15 +71,12 @@ class Users implements Workload {
   #isDone = false;
 
   constructor(context: WorkloadContext) {
-    this.#context = context;
-    const { sometimes } = context.cluster;
-    this.#lostToken = sometimes.declare('auth: a member rejects a token', 3);
-    this.#racedWithdrawal = sometimes.declare('auth: a write succeeds while its access is being withdrawn', 10);
+    super(context);
     this.#hosts = context.cluster.members;
     context.cluster.spawn(this.#run());
   }
 
-  healed(members: readonly SimMember[]): void {
+  override healed(members: readonly SimMember[]): void {
     this.#hosts = members;
     this.#target = this.#former.length + 1;
   }
@@ -89,13 +85,13 @@ class Users implements Workload {
     return this.#isDone || !this.#isSupported ? undefined : 'users to be served';
   }
 
-  stop(): void {
+  override stop(): void {
     this.#isSupported = true;
   }
 
   /** Checks that restarts and snapshots have not restored any access. */
   async check(): Promise<string[]> {
-    this.#hosts = this.#context.cluster.members;
+    this.#hosts = this.context.cluster.members;
     for (const user of this.#former.slice(-4)) {
       await this.#logIn(user);
       await this.#expectLockedOut(user);
@@ -111,7 +107,7 @@ class Users implements Workload {
     const lives = async (): Promise<void> => {
       while (this.#former.length < this.#target) {
         await this.#live(`u${this.#userCount++}`);
-        await this.#context.scheduler.sleep(this.#context.random.below(1_500));
+        await this.context.scheduler.sleep(this.context.random.below(1_500));
       }
     };
     await Promise.all([lives(), lives()]);
@@ -120,7 +116,7 @@ class Users implements Workload {
 
   /** Takes a user from creation to the loss of its access. */
   async #live(name: string): Promise<void> {
-    const { cluster, scheduler, random, tally } = this.#context;
+    const { cluster, scheduler, random, tally } = this.context;
     const user = await this.#create(name);
     if (user === undefined) return;
     for (let i = 0; i < 8; i++) {
@@ -158,7 +154,7 @@ class Users implements Workload {
   /** Returns undefined if a delayed attempt could still grant access after it was withdrawn. */
   async #create(name: string): Promise<User | undefined> {
     const { READ, WRITE, READWRITE } = PermissionType;
-    const permType = pick(this.#context.random, [READ, WRITE, READWRITE, READWRITE]);
+    const permType = pick(this.context.random, [READ, WRITE, READWRITE, READWRITE]);
     const range = { key: Buffer.from(`auth/${name}/`), rangeEnd: Buffer.from(`auth/${name}0`) };
     const steps = [
       () => this.#send(auth.userAdd, { name, password: name }),
@@ -167,15 +163,15 @@ class Users implements Workload {
       () => this.#send(auth.userGrantRole, { user: name, role: name }),
     ];
     for (const step of steps)
-      if ((await this.#context.cluster.within<AnyResult>(1_000, step())).error !== undefined) return undefined;
+      if ((await this.context.cluster.within<AnyResult>(1_000, step())).error !== undefined) return undefined;
     return { name, range, canRead: permType !== WRITE, canWrite: permType !== READ, metadata: anonymous };
   }
 
   async #logIn(user: User): Promise<void> {
     const { name } = user;
-    const isWrong = chance(this.#context.random, 10);
+    const isWrong = chance(this.context.random, 10);
     const sent = this.#send(auth.authenticate, { name, password: isWrong ? 'wrong' : name }, anonymous);
-    const { response } = await this.#context.cluster.within(1_000, sent);
+    const { response } = await this.context.cluster.within(1_000, sent);
     if (response === undefined) return;
     if (isWrong) throw new Error(`${name} logged in with the wrong password`);
     user.metadata = { get: (field) => (field === 'token' ? response.token : undefined) };
@@ -192,7 +188,7 @@ class Users implements Workload {
       as = metadata,
     ): Attempt => ({ what, isPermitted: isPermitted && as !== anonymous, send: () => this.#send(method, request, as) });
     const nested = (op: Partial<RequestOp>): Partial<TxnRequest> => {
-      const branch = (): string => pick(this.#context.random, ['success', 'failure']);
+      const branch = (): string => pick(this.context.random, ['success', 'failure']);
       return {
         [branch()]: [RequestOp.create({ requestTxn: TxnRequest.create({ [branch()]: [RequestOp.create(op)] }) })],
       };
@@ -227,7 +223,7 @@ class Users implements Workload {
 
   /** Collects the revisions that the user sees through a watch. */
   #watch({ name, range, metadata, canRead }: User, revisions: number[]): () => void {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     const request = { createRequest: WatchCreateRequest.create(range) };
     return cluster.requests.stream(this.#host(), services.watch.methods.watch, request, metadata, ({ response }) => {
       for (const event of response?.events ?? []) revisions.push(event.kv!.modRevision);
@@ -247,14 +243,14 @@ class Users implements Workload {
       () => this.#change(auth.roleDelete, { role: name }),
       () => this.#change(auth.userDelete, { name }),
     ];
-    const way = this.#context.random.below(ways.length);
+    const way = this.context.random.below(ways.length);
     return { revision: await ways[way]!(), cancelsWatches: way > 0 };
   }
 
   async #expectLockedOut({ name, range, metadata }: User): Promise<void> {
     const requests = [this.#send(kv.put, { key: range.key }, metadata), this.#send(kv.range, range, metadata)];
     for (const request of requests) {
-      const { error } = await this.#context.cluster.within<AnyResult>(1_000, request);
+      const { error } = await this.context.cluster.within<AnyResult>(1_000, request);
       if (error === undefined) throw new Error(`${name} was served after losing access`);
     }
   }
@@ -262,7 +258,7 @@ class Users implements Workload {
   /** Sends the kind of read that a read lease serves while other entries are pending. */
   async #expectNoValue({ name, range, metadata }: User, host: SimMember): Promise<void> {
     const valuesOnly: Metadata = { get: (field) => (field === valuesOnlyHeader ? 'true' : metadata.get(field)) };
-    const { error } = await this.#context.cluster.requests.send(host, kv.range, { key: range.key }, valuesOnly);
+    const { error } = await this.context.cluster.requests.send(host, kv.range, { key: range.key }, valuesOnly);
     if (error === undefined) throw new Error(`${name} read a value on ${host.name} after losing access`);
   }
 
@@ -271,7 +267,7 @@ class Users implements Workload {
     method: MethodInfo<Request, NonNullable<AnyResult['response']>, false, false>,
     request: Partial<Request>,
   ): Promise<number> {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     for (let mayBeDone = false; ; await scheduler.sleep(100)) {
       const { response, error } = await cluster.within(1_000, this.#send(method, request));
       if (error === undefined) return response.header?.revision ?? cluster.truth.lastRevision;
@@ -286,10 +282,10 @@ class Users implements Workload {
     request: Partial<Request>,
     metadata?: Metadata,
   ): Promise<Result<Response>> {
-    return this.#context.cluster.requests.send(this.#host(), method, request, metadata);
+    return this.context.cluster.requests.send(this.#host(), method, request, metadata);
   }
 
   #host(): SimMember {
-    return pick(this.#context.random, this.#hosts);
+    return pick(this.context.random, this.#hosts);
   }
 }

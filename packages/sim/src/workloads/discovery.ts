@@ -9,8 +9,8 @@
  */
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { MarkReached } from '../cluster/sometimes.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 export const discoveryWorkload: WorkloadType = {
   name: 'discovery',
@@ -20,25 +20,18 @@ export const discoveryWorkload: WorkloadType = {
   start: (context) => new Hosts(context),
 };
 
-class Hosts implements Workload {
-  readonly #context: WorkloadContext;
+class Hosts extends BaseWorkload {
   readonly #urls: readonly string[];
   /** Hosts with their lost disks, oldest first. */
   readonly #former: SimMember[] = [];
-  readonly #returnedDisk: MarkReached;
-  #isHealed = false;
+  readonly #returnedDisk = this.sometimes('discovery: the disk of a replaced member returns', 10);
 
   constructor(context: WorkloadContext) {
+    super(context);
     const { members } = context.cluster;
-    this.#context = context;
-    this.#returnedDisk = context.cluster.sometimes.declare('discovery: the disk of a replaced member returns', 10);
     this.#urls = members.map(({ url }) => url);
     members.splice(0, members.length, ...members.map((member) => this.#emptyHost(member, members.length)));
     context.cluster.spawn(this.#loseDisks());
-  }
-
-  healed(): void {
-    this.#isHealed = true;
   }
 
   waitingFor(): string | undefined {
@@ -46,7 +39,7 @@ class Hosts implements Workload {
   }
 
   async check(): Promise<string[]> {
-    const { cluster, random } = this.#context;
+    const { cluster, random } = this.context;
     await this.#returnDisk();
     if (chance(random, 50)) return [];
     const violations = await (chance(random, 50) ? this.#unmountAll() : this.#unmountQuorum());
@@ -55,7 +48,7 @@ class Hosts implements Workload {
   }
 
   async #loseDisks(): Promise<void> {
-    const { cluster, scheduler, random, faultsMs } = this.#context;
+    const { cluster, scheduler, random, faultsMs } = this.context;
     const { members } = cluster;
     // Half of the seeds lose the first disks during the bootstrap.
     let mustWait = chance(random, 50);
@@ -75,7 +68,7 @@ class Hosts implements Workload {
   }
 
   #loseDisk(slot: number, expected: number): void {
-    const { cluster, trace, tally } = this.#context;
+    const { cluster, trace, tally } = this.context;
     const victim = cluster.members[slot]!;
     victim.crash('power');
     victim.disarm();
@@ -87,7 +80,7 @@ class Hosts implements Workload {
 
   /** Starts a member on the most recently lost disk, alongside its replacement. */
   async #returnDisk(): Promise<void> {
-    const { cluster, trace } = this.#context;
+    const { cluster, trace } = this.context;
     const { state } = (await cluster.converge()).running!;
     const former = this.#former.findLast(({ id }) => id !== undefined && state.members.wasRemoved(id));
     if (former === undefined) return;
@@ -102,7 +95,7 @@ class Hosts implements Workload {
 
   /** All hosts start without their volumes, which then return one at a time. */
   async #unmountAll(): Promise<string[]> {
-    const { cluster, scheduler, random } = this.#context;
+    const { cluster, scheduler, random } = this.context;
     const { clusterId } = (await cluster.converge()).running!.identity;
     const empty = this.#startWithoutVolumes(cluster.members);
     await cluster.waitFor(() => (cluster.leaderOf(empty) === undefined ? 'an empty cluster to bootstrap' : undefined));
@@ -117,7 +110,7 @@ class Hosts implements Workload {
 
   /** A quorum starts without its volumes, and its `--join` names none of the other members. */
   async #unmountQuorum(): Promise<string[]> {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     const quorum = cluster.members.slice(0, (cluster.members.length + 1) / 2);
     const empty = this.#startWithoutVolumes(quorum);
     await scheduler.sleep(10_000);
@@ -128,7 +121,7 @@ class Hosts implements Workload {
   }
 
   #startWithoutVolumes(members: readonly SimMember[]): SimMember[] {
-    this.#context.trace.addFault(`${members.map(({ name }) => name).join(', ')} restart without their volumes`);
+    this.context.trace.addFault(`${members.map(({ name }) => name).join(', ')} restart without their volumes`);
     const urls = members.map(({ url }) => url);
     return members.map((member) => {
       member.crash('process');
@@ -141,7 +134,7 @@ class Hosts implements Workload {
 
   #emptyHost({ config }: SimMember, expected: number, findPeers = () => this.#findPeers()): SimMember {
     const initialCluster = config.initialCluster.filter(({ name }) => name === config.name);
-    return this.#context.cluster.createMember(
+    return this.context.cluster.createMember(
       { ...config, initialCluster, discovery: { expected, rejoins: true } },
       { findPeers },
     );
@@ -149,8 +142,8 @@ class Hosts implements Workload {
 
   /** Simulates DNS, which lists hosts late and sometimes fails. */
   #findPeers(): Promise<readonly string[]> {
-    const { random } = this.#context;
-    if (this.#isHealed) return Promise.resolve(this.#urls);
+    const { random } = this.context;
+    if (this.isHealed) return Promise.resolve(this.#urls);
     if (chance(random, 15)) return Promise.reject(new Error('DNS lookup timed out'));
     return Promise.resolve(this.#urls.filter(() => chance(random, 85)));
   }
@@ -160,7 +153,7 @@ class Hosts implements Workload {
    * the others have applied a promotion could cost the quorum.
    */
   #areAllVoters(): boolean {
-    const { members } = this.#context.cluster;
+    const { members } = this.context.cluster;
     return members.every(({ serving }) => {
       const list = serving?.state.members.list() ?? [];
       return (

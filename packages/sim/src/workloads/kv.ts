@@ -9,6 +9,7 @@ import {
   Compare,
   CompareCompareResult,
   CompareCompareTarget,
+  type MethodInfo,
   PutRequest,
   RequestOp,
   type ResponseHeader,
@@ -195,54 +196,46 @@ export class Client {
   }
 }
 
-async function send({ requests }: SimCluster, host: SimMember, call: Call): Promise<Result<CallResult>> {
+type WithoutRevision<T> = T extends unknown ? Omit<T, 'revision'> : never;
+
+function send({ requests }: SimCluster, host: SimMember, call: Call): Promise<Result<CallResult>> {
   const { put, range, deleteRange, txn } = services.kv.methods;
   const key = Buffer.from(call.key);
+  const ask = async <Request, Response extends { readonly header?: ResponseHeader | undefined }>(
+    method: MethodInfo<Request, Response, false, false>,
+    request: Partial<Request>,
+    read: (response: Response) => WithoutRevision<CallResult>,
+  ): Promise<Result<CallResult>> => {
+    const { response, error } = await requests.send(host, method, request);
+    return error === undefined ? { response: { ...read(response), revision: response.header!.revision } } : { error };
+  };
   switch (call.kind) {
     case 'put':
-      return convert(await requests.send(host, put, { key, value: Buffer.from(call.value) }), () => ({ kind: 'put' }));
+      return ask(put, { key, value: Buffer.from(call.value) }, () => ({ kind: 'put' }));
     case 'delete':
-      return convert(await requests.send(host, deleteRange, { key }), ({ deleted }) => ({ kind: 'delete', deleted }));
+      return ask(deleteRange, { key }, ({ deleted }) => ({ kind: 'delete', deleted }));
     case 'get':
-      return convert(await requests.send(host, range, { key, serializable: call.serializable }), ({ kvs: [kv] }) => ({
+      return ask(range, { key, serializable: call.serializable }, ({ kvs: [kv] }) => ({
         kind: 'get',
         found: kv === undefined ? undefined : { value: kv.value.toString('latin1'), modRevision: kv.modRevision },
       }));
     case 'clear':
-      return convert(
-        await requests.send(host, deleteRange, { key, rangeEnd: endOfAll, prevKv: true }),
-        ({ deleted, prevKvs }) => {
-          if (deleted !== prevKvs.length) throw new Error(`${deleted} keys deleted, ${prevKvs.length} returned`);
-          return { kind: 'clear', deleted: prevKvs.map((kv) => kv.key.toString('latin1')) };
-        },
-      );
+      return ask(deleteRange, { key, rangeEnd: endOfAll, prevKv: true }, ({ deleted, prevKvs }) => {
+        if (deleted !== prevKvs.length) throw new Error(`${deleted} keys deleted, ${prevKvs.length} returned`);
+        return { kind: 'clear', deleted: prevKvs.map((kv) => kv.key.toString('latin1')) };
+      });
     case 'list':
-      return convert(
-        await requests.send(host, range, { key, rangeEnd: endOfAll, serializable: call.serializable }),
-        ({ kvs }) => ({
-          kind: 'list',
-          found: kvs.map((kv) => [kv.key.toString('latin1'), kv.value.toString('latin1')] as const),
-        }),
-      );
+      return ask(range, { key, rangeEnd: endOfAll, serializable: call.serializable }, ({ kvs }) => ({
+        kind: 'list',
+        found: kvs.map((kv) => [kv.key.toString('latin1'), kv.value.toString('latin1')] as const),
+      }));
     case 'swap': {
       const { MOD: target } = CompareCompareTarget;
       const compare = [
         Compare.create({ key, target, result: CompareCompareResult.EQUAL, modRevision: call.expectModRevision }),
       ];
       const success = [RequestOp.create({ requestPut: PutRequest.create({ key, value: Buffer.from(call.value) }) })];
-      return convert(await requests.send(host, txn, { compare, success }), ({ succeeded }) => ({
-        kind: 'swap',
-        succeeded,
-      }));
+      return ask(txn, { compare, success }, ({ succeeded }) => ({ kind: 'swap', succeeded }));
     }
   }
-}
-
-type WithoutRevision<T> = T extends unknown ? Omit<T, 'revision'> : never;
-
-function convert<Response extends { readonly header?: ResponseHeader | undefined }>(
-  { response, error }: Result<Response>,
-  read: (response: Response) => WithoutRevision<CallResult>,
-): Result<CallResult> {
-  return error === undefined ? { response: { ...read(response), revision: response.header!.revision } } : { error };
 }

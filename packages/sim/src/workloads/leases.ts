@@ -10,9 +10,9 @@ import type { Change } from '@quorate/mvcc';
 import { type PutRequest, services } from '@quorate/proto';
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { MarkReached } from '../cluster/sometimes.ts';
 import { leaderFaults } from '../faults/compound-faults.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const { kv, lease: leaseService } = services;
 const { leaseGrant, leaseRevoke, leaseKeepAlive, leaseTimeToLive } = leaseService.methods;
@@ -155,9 +155,7 @@ class Lease {
 
   fail(text: string): void {
     const renewed = (this.#renewedMs / 1_000).toFixed(3);
-    this.#context.scheduler.fail(
-      new Error(`lease ${this.id} (TTL ${this.ttlMs / 1_000} s, renewed at ${renewed} s) ${text}`),
-    );
+    this.#context.scheduler.report(`lease ${this.id} (TTL ${this.ttlMs / 1_000} s, renewed at ${renewed} s) ${text}`);
   }
 
   #expectDueAt(atMs: number, how: string): void {
@@ -180,37 +178,27 @@ class Lease {
   }
 }
 
-class ShortLeases implements Workload {
-  readonly #context: WorkloadContext;
+class ShortLeases extends BaseWorkload {
   readonly #leases = new Map<string, Lease>();
-  readonly #endedAmidFaults: MarkReached;
-  readonly #renewedLate: MarkReached;
-  #isHealed = false;
-  #isStopped = false;
+  readonly #endedAmidFaults = this.sometimes('leases: a lease with keys ends during the faults', 20);
+  readonly #renewedLate = this.sometimes('leases: a renewal comes after the expiry', 5);
   /** The current leader's term, and when it was first seen in the healthy quorum. */
   #leadership = { term: 0, sinceMs: 0 };
 
   constructor(context: WorkloadContext) {
-    this.#context = context;
-    const { sometimes } = context.cluster;
-    this.#endedAmidFaults = sometimes.declare('leases: a lease with keys ends during the faults', 20);
-    this.#renewedLate = sometimes.declare('leases: a renewal comes after the expiry', 5);
+    super(context);
     context.cluster.truth.onRecorded((changes) => this.#recorded(changes));
     for (let i = 1 + context.random.below(3); i >= 0; i--) context.cluster.spawn(this.#hold());
   }
 
-  healed(): void {
-    this.#isHealed = true;
-  }
-
   waitingFor(): string | undefined {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     const leader = cluster.leader();
     if (leader?.serving === undefined) return 'a leader';
     if (leader.term !== this.#leadership.term) this.#leadership = { term: leader.term, sinceMs: scheduler.nowMs };
     const { leases } = leader.serving.state;
     // A grant can still be in flight. It may wait for a member outside the quorum until faults end.
-    const isOpen = ({ settledMs }: Lease): boolean => this.#isStopped && settledMs === Number.POSITIVE_INFINITY;
+    const isOpen = ({ settledMs }: Lease): boolean => this.isStopped && settledMs === Number.POSITIVE_INFINITY;
     const left = [...this.#leases.values()].filter((lease) => leases.has(lease.id) || isOpen(lease));
     for (const lease of left) {
       const fromMs = Math.max(lease.settledMs, this.#leadership.sinceMs + cluster.config.electionMs);
@@ -220,13 +208,9 @@ class ShortLeases implements Workload {
     return left.length === 0 ? undefined : `lease ${left[0]!.id} to expire`;
   }
 
-  stop(): void {
-    this.#isStopped = true;
-  }
-
   /** Lets each voter lead until a lease that an earlier leader granted has expired. */
   async probe(): Promise<void> {
-    const { cluster, random } = this.#context;
+    const { cluster, random } = this.context;
     const voters = cluster.members.filter(({ running }) => running?.isLearner === false);
     if (voters.length < 2 || chance(random, 25)) return;
     for (const voter of shuffled(random, voters)) {
@@ -240,7 +224,7 @@ class ShortLeases implements Workload {
   }
 
   check(): string[] {
-    const { truth } = this.#context.cluster;
+    const { truth } = this.context.cluster;
     return [...this.#leases.values()].flatMap(({ id, keys }) => {
       const ends = keys.map((key) => truth.deletedAt(key));
       if (ends.includes(undefined)) return [`lease ${id} is gone, but its keys still exist`];
@@ -249,34 +233,34 @@ class ShortLeases implements Workload {
   }
 
   async #moveLeader({ id, name }: SimMember): Promise<void> {
-    const { cluster, trace } = this.#context;
+    const { cluster, trace } = this.context;
     const leader = await cluster.converge();
     trace.addFault(`leadership is transferred to ${name} while a lease is running`);
     await cluster.requests.moveLeader(leader, id!);
   }
 
   #newLease(): Lease {
-    const { cluster, random } = this.#context;
+    const { cluster, random } = this.context;
     const ttl = minimumTtl(cluster.config.electionMs) + pick(random, [0, 0, 1]);
-    const lease = new Lease(this.#context, BigInt(this.#leases.size + 1), ttl);
+    const lease = new Lease(this.context, BigInt(this.#leases.size + 1), ttl);
     this.#leases.set(`${lease.id}`, lease);
     return lease;
   }
 
   /** Holds one lease after another. */
   async #hold(): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
-    const host = (): SimMember => pick(random, cluster.members);
-    while (!this.#isHealed) {
+    const { cluster, scheduler, random } = this.context;
+    const host = (): SimMember => this.randomMember();
+    while (!this.isHealed) {
       await scheduler.sleep(random.below(500));
-      if (this.#isHealed) return;
+      if (this.isHealed) return;
       const lease = this.#newLease();
       if ((await cluster.within(1_000, lease.grant(host()))) !== true) continue;
       for (const name of ['a', 'b', 'c'].slice(random.below(3)))
         cluster.spawn(lease.attach(host(), name, pick(random, attachments)));
       // Some renewals come at the last moment, or too late.
       const pauseMs = pick(random, [0.3, 0.6, 1.5]) * lease.ttlMs;
-      for (let left = pick(random, [0, 0, 2, 7]); left > 0 && !lease.isGone && !this.#isHealed; left--) {
+      for (let left = pick(random, [0, 0, 2, 7]); left > 0 && !lease.isGone && !this.isHealed; left--) {
         await scheduler.sleep(random.below(pauseMs));
         cluster.spawn(chance(random, 80) ? this.#renew(lease, host()) : lease.remainingMs(host()));
       }
@@ -292,8 +276,8 @@ class ShortLeases implements Workload {
 
   /** Queries an abandoned lease until it is gone. */
   async #observe(lease: Lease): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
-    while (!lease.isGone && !this.#isStopped) {
+    const { cluster, scheduler, random } = this.context;
+    while (!lease.isGone && !this.isStopped) {
       await cluster.within(500, lease.remainingMs(cluster.leader() ?? pick(random, cluster.members)));
       await scheduler.sleep(random.below(1_000));
     }
@@ -301,31 +285,25 @@ class ShortLeases implements Workload {
 
   /** Detects the end of a lease from the deletion of its keys. */
   #recorded(changes: readonly Change[]): void {
-    const { truth } = this.#context.cluster;
+    const { truth } = this.context.cluster;
     for (const { type, key, modRevision } of changes) {
       if (type !== 'delete' || !key.startsWith('lease/')) continue;
       const lease = this.#leases.get(key.split('/')[1]!);
       if (truth.recordAt(key, modRevision - 1)?.lease === 0n) lease?.fail(`deleted ${key}, which was detached from it`);
-      this.#endedAmidFaults(!this.#isHealed);
+      this.#endedAmidFaults(!this.isHealed);
       lease?.ended(`${key} was deleted at revision ${modRevision}`);
     }
   }
 }
 
 /** Lets two leases age until they are checkpointed, renews one, and then replaces the leader. */
-class LongLeases implements Workload {
-  readonly #context: WorkloadContext;
+class LongLeases extends BaseWorkload {
   readonly #leases: Lease[] = [];
-  #isHealed = false;
   #isAged = false;
 
   constructor(context: WorkloadContext) {
-    this.#context = context;
+    super(context);
     context.cluster.spawn(this.#age());
-  }
-
-  healed(): void {
-    this.#isHealed = true;
   }
 
   waitingFor(): string | undefined {
@@ -333,10 +311,10 @@ class LongLeases implements Workload {
   }
 
   async check(): Promise<string[]> {
-    const { cluster, random, trace } = this.#context;
+    const { cluster, random, trace } = this.context;
     const [idle, renewed] = this.#leases as [Lease, Lease];
-    await this.#until('a renewal', async () => ((await renewed.renew(this.#host())) ? true : undefined));
-    const victims = chance(random, 50) ? cluster.members : [cluster.leader() ?? this.#host()];
+    await this.#until('a renewal', async () => ((await renewed.renew(this.randomMember())) ? true : undefined));
+    const victims = chance(random, 50) ? cluster.members : [cluster.leader() ?? this.randomMember()];
     trace.addFault(`${victims.map(({ name }) => name).join(', ')} lose power after a long lease was renewed`);
     for (const member of victims) member.crash('power');
     await this.#remainingMs(renewed);
@@ -348,13 +326,13 @@ class LongLeases implements Workload {
   }
 
   async #age(): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
+    const { cluster, scheduler, random } = this.context;
     for (let id = 1_000_000n; this.#leases.length < 2; id++) {
-      const lease = new Lease(this.#context, id, 400 + random.below(10_000));
-      if ((await cluster.within(1_000, lease.grant(this.#host()))) === true) this.#leases.push(lease);
+      const lease = new Lease(this.context, id, 400 + random.below(10_000));
+      if ((await cluster.within(1_000, lease.grant(this.randomMember()))) === true) this.#leases.push(lease);
       else await scheduler.sleep(200);
     }
-    while (!this.#isHealed) await scheduler.sleep(200);
+    while (!this.isHealed) await scheduler.sleep(200);
     // Under a stable leader, the checkpoint follows within a few seconds.
     await scheduler.sleep(checkpoint.doneMs - checkpoint.dueMs);
     for (const lease of this.#leases) {
@@ -364,17 +342,13 @@ class LongLeases implements Workload {
   }
 
   #remainingMs(lease: Lease): Promise<number> {
-    return this.#until('a lease query', () => lease.remainingMs(this.#host()));
+    return this.#until('a lease query', () => lease.remainingMs(this.randomMember()));
   }
 
   #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
-    return this.#context.cluster.retry(what, async () => {
+    return this.context.cluster.retry(what, async () => {
       const response = await attempt();
       return response === undefined ? { error: 'other' } : { response };
     });
-  }
-
-  #host(): SimMember {
-    return pick(this.#context.random, this.#context.cluster.members);
   }
 }

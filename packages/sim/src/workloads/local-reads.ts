@@ -21,7 +21,8 @@ import { rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { clockDriftMax } from '../faults/process-faults.ts';
 import { holderFaults, localReadsToggle } from '../faults/read-lease-faults.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const prefix = 'local/';
 const endOfAll = Buffer.from('local0');
@@ -42,17 +43,15 @@ export const localReadWorkload: WorkloadType = {
   start: (context) => new LocalReaders(context),
 };
 
-export class LocalReaders implements Workload {
-  readonly #context: WorkloadContext;
+export class LocalReaders extends BaseWorkload {
   readonly #keys: readonly string[];
   /** Includes removed members, which serve reads until they exit. */
   readonly #hosts = new Set<SimMember>();
   #writeCount = 0;
-  #isStopped = false;
 
   constructor(context: WorkloadContext) {
+    super(context);
     const { cluster, scheduler, random } = context;
-    this.#context = context;
     this.#keys = Array.from({ length: logUniform(random, 1, 6) }, (_, i) => `${prefix}${i}`);
     if (chance(random, 50)) {
       for (const { clock } of cluster.members) clock.setRate(1 + pick(random, [-1, 1]) * clockDriftMax);
@@ -71,17 +70,13 @@ export class LocalReaders implements Workload {
   }
 
   /** Without faults there is little left to find, and other workloads may take a long time. */
-  healed(): void {
-    this.#context.scheduler.after(1_000, () => this.stop());
-  }
-
-  stop(): void {
-    this.#isStopped = true;
+  override healed(): void {
+    this.context.scheduler.after(1_000, () => this.stop());
   }
 
   /** Requires that a sole voter and every member with the setting read locally again. */
   async probe(): Promise<void> {
-    const { cluster } = this.#context;
+    const { cluster } = this.context;
     let waiting = cluster.members.filter(({ running }, _, all) => all.length === 1 || running?.config.localReads);
     await cluster.waitFor(() => {
       waiting = waiting.filter((host) => !this.readsLocally(host));
@@ -95,8 +90,8 @@ export class LocalReaders implements Workload {
   }
 
   async #repeat(meanPauseMs: number, action: () => unknown): Promise<void> {
-    const { scheduler, random } = this.#context;
-    while (!this.#isStopped) {
+    const { scheduler, random } = this.context;
+    while (!this.isStopped) {
       await action();
       await scheduler.sleep(random.below(2 * meanPauseMs));
     }
@@ -106,23 +101,23 @@ export class LocalReaders implements Workload {
    * Planned faults often strike while no lease is valid, so these wait until most members hold one.
    */
   #disturbHolder(): void {
-    const { cluster, injector, random } = this.#context;
+    const { cluster, injector, random } = this.context;
     const holders = cluster.members.filter((host) => this.#read(host, 'local-unwritten'));
     if (holders.length <= cluster.members.length / 2) return;
     injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32) }, holders);
     for (const delayMs of [random.below(300), 500 + random.below(500)]) {
-      cluster.spawn(cluster.scheduler.sleep(delayMs).then(() => this.#isStopped || this.#write()));
+      cluster.spawn(cluster.scheduler.sleep(delayMs).then(() => this.isStopped || this.#write()));
     }
   }
 
   #readEverywhere(key: string): void {
-    for (const host of this.#context.cluster.members) this.#hosts.add(host);
+    for (const host of this.context.cluster.members) this.#hosts.add(host);
     for (const host of this.#hosts) if (host.running !== undefined) this.#read(host, key);
   }
 
   /** Starts a read and checks its result. Returns whether it was served immediately. */
   #read(host: SimMember, name: string): boolean {
-    const { cluster, random, tally } = this.#context;
+    const { cluster, random, tally } = this.context;
     const floor = cluster.truth.lastRevision;
     let isLocal = false;
     const check = (names: readonly string[], found: readonly (KeyValue | undefined)[]): void => {
@@ -158,7 +153,7 @@ export class LocalReaders implements Workload {
 
   /** Requires that the keys had the state `found` at one revision during the read. */
   #check(host: SimMember, floor: number, names: readonly string[], found: readonly (KeyValue | undefined)[]): void {
-    const { truth } = this.#context.cluster;
+    const { truth } = this.context.cluster;
     for (let revision = floor; revision <= truth.lastRevision; revision++) {
       if (names.every((name, i) => truth.recordAt(name, revision)?.modRevision === found[i]?.modRevision)) return;
     }
@@ -170,11 +165,11 @@ export class LocalReaders implements Workload {
   }
 
   #fail({ name }: SimMember, what: string, floor: number): void {
-    this.#context.scheduler.fail(new Error(`stale read: ${name} returned ${what} after revision ${floor} was applied`));
+    this.context.scheduler.fail(new Error(`stale read: ${name} returned ${what} after revision ${floor} was applied`));
   }
 
   async #write(): Promise<unknown> {
-    const { cluster, scheduler, random } = this.#context;
+    const { cluster, scheduler, random } = this.context;
     const { requests } = cluster;
     const host = (chance(random, 50) ? cluster.leader() : undefined) ?? pick(random, cluster.members);
     const key = Buffer.from(pick(random, this.#keys));
@@ -201,7 +196,7 @@ export class LocalReaders implements Workload {
 
   /** Changes `key` in either branch, possibly of a nested transaction. */
   #transaction(key: Buffer, value: Buffer): TxnRequest {
-    const { random } = this.#context;
+    const { random } = this.context;
     const change = pick<Partial<RequestOp>>(random, [
       { requestPut: PutRequest.create({ key, value }) },
       { requestDeleteRange: DeleteRangeRequest.create({ key, rangeEnd: endOfAll }) },

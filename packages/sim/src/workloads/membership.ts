@@ -11,7 +11,8 @@ import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { MarkReached } from '../cluster/sometimes.ts';
 import { leaderFaults } from '../faults/compound-faults.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const { memberAdd, memberPromote, memberRemove, memberUpdate, memberList } = services.cluster.methods;
 const sizeMax = 5;
@@ -27,34 +28,21 @@ export const membershipWorkload: WorkloadType = {
   start: (context) => new Operator(context),
 };
 
-export class Operator implements Workload {
-  readonly #context: WorkloadContext;
+export class Operator extends BaseWorkload {
   /** Removed members, which keep their data. */
   readonly #removed: SimMember[] = [];
   /** URLs that an attempt with an unknown outcome could add again, so they are not removed. */
   readonly #ambiguousUrls = new Set<string>();
-  readonly #removedLeader: MarkReached;
-  readonly #promoted: MarkReached;
+  readonly #removedLeader = this.sometimes('membership: the leader is removed', 10);
+  readonly #promoted = this.sometimes('membership: a learner is promoted during the faults', 10);
   #addedCount = 0;
   #absentCount = 0;
-  #isHealed = false;
   #current: string | undefined = 'a leader';
 
   /** `plan` makes the changes. Default: random ones. */
   constructor(context: WorkloadContext, plan?: () => Promise<void>) {
-    this.#context = context;
-    const { sometimes } = context.cluster;
-    this.#removedLeader = sometimes.declare('membership: the leader is removed', 10);
-    this.#promoted = sometimes.declare('membership: a learner is promoted during the faults', 10);
+    super(context);
     context.cluster.spawn(this.#run(plan ?? this.#randomPlan()));
-  }
-
-  get isHealed(): boolean {
-    return this.#isHealed;
-  }
-
-  healed(): void {
-    this.#isHealed = true;
   }
 
   waitingFor(): string | undefined {
@@ -63,7 +51,7 @@ export class Operator implements Workload {
 
   /** Restarts all removed members with their old data, and checks that they stay out. */
   async check(): Promise<string[]> {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     const list = await cluster.retry('the member list', () => this.#send(memberList, { linearizable: true }));
     const [listed, expected] = [list.members, cluster.members].map((all) =>
       all
@@ -88,25 +76,25 @@ export class Operator implements Workload {
   }
 
   isRemovable({ url }: SimMember): boolean {
-    return this.#context.cluster.members.length > 1 && !this.#ambiguousUrls.has(url);
+    return this.context.cluster.members.length > 1 && !this.#ambiguousUrls.has(url);
   }
 
   async #run(plan: () => Promise<void>): Promise<void> {
-    const { cluster, scheduler } = this.#context;
+    const { cluster, scheduler } = this.context;
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
     await plan();
     this.#current = undefined;
   }
 
   #randomPlan(): () => Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
+    const { cluster, scheduler, random } = this.context;
     const { members, sometimes } = cluster;
     const lostRace = sometimes.declare('membership: only some concurrent additions pass the strict check', 3);
     const restMs = logUniform(random, 100, 1_500);
     return async () => {
       // The last change starts after the faults, and shows that no earlier one blocks it.
       for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
-        isLast = this.#isHealed;
+        isLast = this.isHealed;
         const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
         const isRemovable = this.isRemovable(victim);
         if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.add();
@@ -120,7 +108,7 @@ export class Operator implements Workload {
 
   /** Adds a voter, directly or as a learner that is then promoted. */
   async add(): Promise<void> {
-    const { random, tally } = this.#context;
+    const { random, tally } = this.context;
     const name = `n${++this.#addedCount}`;
     const url = `http://${name}:2380`;
     const isLearner = chance(random, 70);
@@ -140,12 +128,12 @@ export class Operator implements Workload {
       if (error === undefined) return true;
       return this.#localList().some((member) => member.id === id && !member.isLearner) || undefined;
     });
-    this.#promoted(!this.#isHealed);
+    this.#promoted(!this.isHealed);
   }
 
   /** Starts the new member, retrying while the peers that it contacts are down. */
   async #join(name: string, url: string, id: MemberId): Promise<void> {
-    const { cluster } = this.#context;
+    const { cluster } = this.context;
     const joined = cluster.createMember({
       ...cluster.config,
       name,
@@ -164,7 +152,7 @@ export class Operator implements Workload {
   }
 
   async remove(victim: SimMember): Promise<void> {
-    const { cluster, tally } = this.#context;
+    const { cluster, tally } = this.context;
     const wasLeader = victim === cluster.leader();
     await this.#until(`${victim.name} is removed`, async () => {
       const list = (await this.#send(memberList, { linearizable: true })).response?.members;
@@ -187,7 +175,7 @@ export class Operator implements Workload {
 
   /** Concurrently adds more voters that never start than the quorum allows, and removes them again. */
   async #race(lostRace: MarkReached): Promise<void> {
-    const { cluster, random, scheduler } = this.#context;
+    const { cluster, random, scheduler } = this.context;
     const hosts = [...cluster.members];
     const urls = hosts.map(() => `http://absent${++this.#absentCount}:2380`);
     this.#current = 'concurrent additions';
@@ -215,11 +203,11 @@ export class Operator implements Workload {
 
   /** A removed member that knows no current member can neither learn of its removal nor disrupt. */
   #isLost({ serving }: SimMember): boolean {
-    return serving !== undefined && this.#context.cluster.members.every(({ id }) => !serving.state.members.has(id!));
+    return serving !== undefined && this.context.cluster.members.every(({ id }) => !serving.state.members.has(id!));
   }
 
   async #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
-    const { scheduler, trace } = this.#context;
+    const { scheduler, trace } = this.context;
     this.#current = `this change: ${what}`;
     for (; ; await scheduler.sleep(retryMs)) {
       const result = await attempt();
@@ -230,14 +218,14 @@ export class Operator implements Workload {
   }
 
   #localList(): readonly MemberInfo[] {
-    return pick(this.#context.random, this.#context.cluster.members).serving?.state.members.list() ?? [];
+    return pick(this.context.random, this.context.cluster.members).serving?.state.members.list() ?? [];
   }
 
   #send<Request, Response>(
     method: MethodInfo<Request, Response, false, false>,
     request: Partial<Request>,
   ): Promise<Result<Response>> {
-    const { cluster, random } = this.#context;
+    const { cluster, random } = this.context;
     // An update that changes nothing competes with the real change.
     const { id, url } = pick(random, cluster.members);
     if (id !== undefined && chance(random, 15))

@@ -3,7 +3,6 @@
  * locally, so it must stop doing that before another member can lead without it.
  */
 import { logUniform, pick } from '../cluster/random.ts';
-import type { MarkReached } from '../cluster/sometimes.ts';
 import { leaderFaults } from '../faults/compound-faults.ts';
 import { holderFaults } from '../faults/read-lease-faults.ts';
 import { LocalReaders } from './local-reads.ts';
@@ -20,56 +19,33 @@ export const soleVoterWorkload: WorkloadType = {
   faults: [...leaderFaults, ...holderFaults],
   // The strict check would delay each addition by five seconds.
   settings: () => ({ strictReconfigCheck: false, maxLearners: 2 }),
-  start: (context) => new GrowAndShrink(context),
+  start,
 };
 
-class GrowAndShrink implements Workload {
-  readonly #context: WorkloadContext;
-  readonly #readers: LocalReaders;
-  readonly #operator: Operator;
-  readonly #readLocally: MarkReached;
-
-  constructor(context: WorkloadContext) {
-    const { sometimes } = context.cluster;
-    this.#context = context;
-    this.#readLocally = sometimes.declare('sole voter: a read is local after growing to three and shrinking back', 40);
-    this.#readers = new LocalReaders(context);
-    this.#operator = new Operator(context, () => this.#run());
-  }
-
-  healed(): void {
-    this.#operator.healed();
-  }
-
-  waitingFor(): string | undefined {
-    return this.#operator.waitingFor();
-  }
-
-  stop(): void {
-    this.#readers.stop();
-  }
-
-  probe(): Promise<void> {
-    return this.#readers.probe();
-  }
-
-  check(): Promise<string[]> {
-    return this.#operator.check();
-  }
-
-  async #run(): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
-    const { members } = cluster;
+function start(context: WorkloadContext): Workload {
+  const { cluster, scheduler, random } = context;
+  const { members, sometimes } = cluster;
+  const readLocally = sometimes.declare('sole voter: a read is local after growing to three and shrinking back', 40);
+  const growAndShrink = async (): Promise<void> => {
     const restMs = logUniform(random, 50, 1_000);
     const rest = () => scheduler.sleep(random.below(restMs));
     await rest();
-    const removable = () => members.filter((member) => this.#operator.isRemovable(member));
+    const removable = () => members.filter((member) => operator.isRemovable(member));
     do {
-      for (; members.length < 3; await rest()) await this.#operator.add();
-      for (; removable().length > 0; await rest()) await this.#operator.remove(pick(random, removable()));
-      this.#readLocally(members.length === 1 && this.#readers.readsLocally(members[0]!));
+      for (; members.length < 3; await rest()) await operator.add();
+      for (; removable().length > 0; await rest()) await operator.remove(pick(random, removable()));
+      readLocally(members.length === 1 && readers.readsLocally(members[0]!));
       await rest();
-    } while (!this.#operator.isHealed);
-    this.#readers.stop();
-  }
+    } while (!operator.isHealed);
+    readers.stop();
+  };
+  const readers = new LocalReaders(context);
+  const operator: Operator = new Operator(context, growAndShrink);
+  return {
+    healed: (quorum) => operator.healed(quorum),
+    waitingFor: () => operator.waitingFor(),
+    stop: () => readers.stop(),
+    probe: () => readers.probe(),
+    check: () => operator.check(),
+  };
 }

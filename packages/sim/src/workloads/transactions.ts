@@ -22,9 +22,8 @@ import {
 import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { ReferenceHistory } from '../cluster/reference-history.ts';
 import { isAmbiguous } from '../cluster/requests.ts';
-import type { SimMember } from '../cluster/sim-member.ts';
-import type { MarkReached } from '../cluster/sometimes.ts';
-import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload } from './base-workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const prefix = 'txn/';
 /** Groups of keys. A put never shares its group with another write, which etcd would reject. */
@@ -44,28 +43,22 @@ export const transactionWorkload: WorkloadType = {
   start: (context) => new Transactions(context),
 };
 
-class Transactions implements Workload {
-  readonly #context: WorkloadContext;
+class Transactions extends BaseWorkload {
   /** Values that rejected transactions tried to write. */
   readonly #rejected: string[] = [];
-  readonly #rejectedWrite: MarkReached;
-  readonly #nextPage: MarkReached;
+  readonly #rejectedWrite = this.sometimes('transactions: a transaction with writes is rejected', 5);
+  readonly #nextPage = this.sometimes('transactions: a read continues on another page', 20);
   #valueCount = 0;
   #missing = 1;
-  #isHealed = false;
-  #isStopped = false;
 
   constructor(context: WorkloadContext) {
-    this.#context = context;
-    const { sometimes } = context.cluster;
-    this.#rejectedWrite = sometimes.declare('transactions: a transaction with writes is rejected', 5);
-    this.#nextPage = sometimes.declare('transactions: a read continues on another page', 20);
+    super(context);
     context.cluster.truth.expectUniqueValues(prefix);
     context.cluster.spawn(this.#run());
   }
 
-  healed(): void {
-    this.#isHealed = true;
+  override healed(): void {
+    this.isHealed = true;
     this.#missing = 3;
   }
 
@@ -73,34 +66,30 @@ class Transactions implements Workload {
     return this.#missing > 0 ? 'transactions to succeed' : undefined;
   }
 
-  stop(): void {
-    this.#isStopped = true;
-  }
-
   check(): string[] {
-    const { truth } = this.#context.cluster;
+    const { truth } = this.context.cluster;
     return this.#rejected
       .filter((value) => truth.revisionOf(value) !== undefined)
       .map((value) => `a rejected transaction wrote ${value}`);
   }
 
   async #run(): Promise<void> {
-    const { cluster, scheduler, random, faultsMs } = this.#context;
+    const { cluster, scheduler, random, faultsMs } = this.context;
     const pauseMs = Math.ceil(faultsMs / logUniform(random, 15, 60));
-    while (!this.#isStopped) {
+    while (!this.isStopped) {
       cluster.spawn(chance(random, 70) ? this.#transact() : this.#readPages());
-      await scheduler.sleep(random.below(this.#isHealed && this.#missing <= 0 ? 2_000 : 2 * pauseMs));
+      await scheduler.sleep(random.below(this.isHealed && this.#missing <= 0 ? 2_000 : 2 * pauseMs));
     }
   }
 
   async #transact(): Promise<void> {
-    const { cluster, random, tally } = this.#context;
+    const { cluster, random, tally } = this.context;
     const { truth } = cluster;
     const firstValue = this.#valueCount;
     const request = this.#drawTxn({ free: chance(random, 15) ? [] : shuffled(random, groups), deleted: [] }, 0);
     const values = Array.from({ length: this.#valueCount - firstValue }, (_, i) => `t${firstValue + i}`);
     const floor = truth.lastRevision;
-    const { response, error } = await cluster.requests.send(this.#host(), kv.methods.txn, request);
+    const { response, error } = await cluster.requests.send(this.randomMember(), kv.methods.txn, request);
     if (error === 'duplicateKey') throw new Error('a valid transaction was rejected for duplicate keys');
     if (error !== undefined && !isAmbiguous(error)) this.#rejected.push(...values);
     this.#rejectedWrite(error === 'compacted' && values.length > 0);
@@ -125,11 +114,11 @@ class Transactions implements Workload {
 
   /** Reads one revision in pages, each from any member. */
   async #readPages(): Promise<void> {
-    const { cluster, random, tally } = this.#context;
+    const { cluster, random, tally } = this.context;
     const { truth } = cluster;
     let revision = chance(random, 50) ? 0 : this.#drawPastRevision();
-    for (let { key } = everything; !this.#isStopped; ) {
-      const host = this.#host();
+    for (let { key } = everything; !this.isStopped; ) {
+      const host = this.randomMember();
       const request = RangeRequest.create({ ...drawRangeOptions(random), ...everything, key, revision });
       const { response, error } = await cluster.requests.send(host, kv.methods.range, request);
       if (error === 'futureRev') throw new Error(`${host.name} called the applied revision ${revision} a future one`);
@@ -155,16 +144,12 @@ class Transactions implements Workload {
 
   /** Draws a recent revision, which may be compacted. */
   #drawPastRevision(): number {
-    const { random, cluster } = this.#context;
+    const { random, cluster } = this.context;
     return Math.max(1, cluster.truth.lastRevision + 1 - logUniform(random, 1, 100));
   }
 
-  #host(): SimMember {
-    return pick(this.#context.random, this.#context.cluster.members);
-  }
-
   #drawTxn(writable: Groups, depth: number): TxnRequest {
-    const { random } = this.#context;
+    const { random } = this.context;
     const compare = Array.from({ length: random.below(3) }, () => this.#drawCompare());
     const ops = (): RequestOp[] => Array.from({ length: 1 + random.below(4) }, () => this.#drawOp(writable, depth));
     const [success, failure] = shuffled(random, [ops(), ops()]);
@@ -172,7 +157,7 @@ class Transactions implements Workload {
   }
 
   #drawOp(writable: Groups, depth: number): RequestOp {
-    const { random } = this.#context;
+    const { random } = this.context;
     const { free, deleted } = writable;
     const dice = random.below(10);
     if (dice < 2 && depth < 3) return RequestOp.create({ requestTxn: this.#drawTxn(writable, depth + 1) });
@@ -197,7 +182,7 @@ class Transactions implements Workload {
   }
 
   #drawCompare(): Compare {
-    const { random, cluster } = this.#context;
+    const { random, cluster } = this.context;
     const keys = drawKeys(random, pick(random, groups));
     const near = cluster.truth.recordAt(keys.key.toString('latin1'), cluster.truth.lastRevision) ?? KeyValue.create();
     const { VERSION, CREATE, MOD, VALUE } = CompareCompareTarget;

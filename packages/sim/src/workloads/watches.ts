@@ -18,22 +18,10 @@ import {
 import type { Member } from '@quorate/server';
 import type { DirectCall } from '../cluster/direct-call.ts';
 import { chance, pick } from '../cluster/random.ts';
-import type { ReferenceHistory } from '../cluster/reference-history.ts';
-import { type Requests, rootMetadata } from '../cluster/requests.ts';
+import { rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { MarkReached, SometimesAssertions } from '../cluster/sometimes.ts';
-import type { Scheduler } from '../scheduler.ts';
-import type { WorkloadType } from './workload.ts';
-
-export interface WatchClientOptions {
-  readonly name: string;
-  readonly scheduler: Scheduler;
-  readonly random: Random;
-  readonly members: readonly SimMember[];
-  readonly requests: Requests;
-  readonly truth: ReferenceHistory;
-  readonly sometimes: SometimesAssertions;
-}
+import type { MarkReached } from '../cluster/sometimes.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 /** A watch stream to one member. */
 interface Connection {
@@ -61,11 +49,10 @@ const readPauseMaxMs = 3_000;
 export const watchWorkload: WorkloadType = {
   name: 'watches',
   percent: 50,
-  start({ cluster, scheduler, random, tally }) {
-    const { members, requests, truth, sometimes } = cluster;
-    const clients = [1, 2, 3].map(
-      (i) => new WatchClient({ name: `watcher ${i}`, scheduler, random, members, requests, truth, sometimes }),
-    );
+  start(context) {
+    const { cluster, tally } = context;
+    const { members, truth } = cluster;
+    const clients = [1, 2, 3].map((i) => new WatchClient(`watcher ${i}`, context));
     for (const client of clients) client.start();
     let target = 0;
     const expectEvents = (hosts: readonly SimMember[]): void => {
@@ -88,7 +75,8 @@ export const watchWorkload: WorkloadType = {
 };
 
 class WatchClient {
-  readonly #options: WatchClientOptions;
+  readonly #name: string;
+  readonly #context: WorkloadContext;
   readonly #shape: Shape;
   readonly #compacted: MarkReached;
   readonly #caughtUp: MarkReached;
@@ -104,28 +92,28 @@ class WatchClient {
   #hosts: readonly SimMember[];
   eventCount = 0;
 
-  constructor(options: WatchClientOptions) {
-    const { random, sometimes } = options;
+  constructor(name: string, context: WorkloadContext) {
+    const { random } = context;
+    const { members, sometimes } = context.cluster;
     this.#compacted = sometimes.declare('watches: a compaction cancels a watch', 10);
     this.#caughtUp = sometimes.declare('watches: a response has several revisions', 20);
     this.#progressed = sometimes.declare('watches: a progress notification advances a watch', 20);
-    this.#options = options;
-    this.#hosts = options.members;
-    this.#next = [0, 1, 1 + random.below(100)][random.below(3)]!;
-    const [key, end] = (
-      [
-        ['\0', '\0'],
-        ['kv/', 'kv0'],
-        ['kv/1', ''],
-        ['lease/', '\0'],
-      ] as const
-    )[random.below(4)]!;
+    this.#name = name;
+    this.#context = context;
+    this.#hosts = members;
+    this.#next = pick(random, [0, 1, 1 + random.below(100)]);
+    const [key, end] = pick(random, [
+      ['\0', '\0'],
+      ['kv/', 'kv0'],
+      ['kv/1', ''],
+      ['lease/', '\0'],
+    ] as const);
     const filter = random.below(6);
     this.#shape = { key, end, noPut: filter === 0, noDelete: filter === 1, prevKv: random.below(2) === 0 };
   }
 
   start(): void {
-    const { scheduler, random } = this.#options;
+    const { scheduler, random } = this.#context;
     scheduler.after(random.below(tickMs), () => this.#tick());
   }
 
@@ -133,9 +121,7 @@ class WatchClient {
   calm(hosts: readonly SimMember[]): void {
     this.#isCalm = true;
     this.#hosts = hosts;
-    if (this.#connection === undefined || hosts.includes(this.#connection.host)) return;
-    this.#connection.cancel();
-    this.#connection = undefined;
+    if (this.#connection !== undefined && !hosts.includes(this.#connection.host)) this.#disconnect();
   }
 
   /** Whether the client has received all its events up to `revision`. */
@@ -144,7 +130,7 @@ class WatchClient {
   }
 
   #tick(): void {
-    const { scheduler, random } = this.#options;
+    const { scheduler, random } = this.#context;
     const connection = this.#connection;
     const compactRevision = connection?.host.serving?.state.store.compactRevision ?? 0;
     // Rereads what a compaction has left, starting with its own revision.
@@ -156,18 +142,21 @@ class WatchClient {
         connection.host.running !== connection.member ||
         !this.#hosts.includes(connection.host) ||
         (!this.#isCalm && random.below(12) === 0))
-    ) {
-      connection.cancel();
-      this.#connection = undefined;
-    }
+    )
+      this.#disconnect();
     if (rewinds) this.#next = compactRevision;
     if (this.#connection === undefined) this.#connect();
     else if (chance(random, 30)) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
     scheduler.after(tickMs / 2 + random.below(tickMs), () => this.#tick());
   }
 
+  #disconnect(): void {
+    this.#connection?.cancel();
+    this.#connection = undefined;
+  }
+
   #connect(): void {
-    const { random } = this.#options;
+    const { random } = this.#context;
     const host = pick(random, this.#hosts);
     const member = host.serving;
     if (member === undefined) return;
@@ -191,9 +180,9 @@ class WatchClient {
       startRevision,
       prevKv,
       filters,
-      progressNotify: chance(this.#options.random, 50),
+      progressNotify: chance(this.#context.random, 50),
     });
-    const { scheduler, random } = this.#options;
+    const { scheduler, random } = this.#context;
     if (!connection.send(WatchRequest.create({ createRequest }))) {
       scheduler.after(tickMs, () => this.#createAgain(connection));
     } else if (chance(random, 30)) {
@@ -207,7 +196,7 @@ class WatchClient {
   }
 
   #open(host: SimMember, member: Member): Connection {
-    const call: DirectCall<WatchRequest, WatchResponse> = this.#options.requests.open(
+    const call: DirectCall<WatchRequest, WatchResponse> = this.#context.cluster.requests.open(
       host,
       watchService.methods.watch,
       rootMetadata,
@@ -236,7 +225,7 @@ class WatchClient {
 
   /** Occasionally applies backpressure by pausing reads. */
   #takesMore(drained: () => void): boolean {
-    const { scheduler, random } = this.#options;
+    const { scheduler, random } = this.#context;
     if (this.#isCalm || random.below(20) > 0) return true;
     scheduler.after(random.below(readPauseMaxMs), drained);
     return false;
@@ -260,11 +249,11 @@ class WatchClient {
     this.#next = compactRevision;
     this.#isCreated = false;
     // Avoid calling into the member from its own callback.
-    this.#options.scheduler.after(1, () => this.#createAgain(connection));
+    this.#context.scheduler.after(1, () => this.#createAgain(connection));
   }
 
   #progress(revision: number): void {
-    if (revision > this.#options.truth.lastRevision) this.#fail(`received progress at ${revision}`);
+    if (revision > this.#context.cluster.truth.lastRevision) this.#fail(`received progress at ${revision}`);
     if (revision < this.#next - 1) this.#fail(`received stale progress at ${revision}`);
     const passed = this.#due(revision)[0];
     if (passed !== undefined) this.#fail(`received progress at ${revision} past ${passed.key}@${passed.modRevision}`);
@@ -294,7 +283,7 @@ class WatchClient {
     const { key, end, noPut, noDelete } = this.#shape;
     const due: Change[] = [];
     for (let revision = this.#next; revision <= through; revision++) {
-      for (const change of this.#options.truth.changesAt(revision)) {
+      for (const change of this.#context.cluster.truth.changesAt(revision)) {
         if (change.type === 'put' ? noPut : noDelete) continue;
         if (end === '' ? change.key === key : change.key >= key && (end === '\0' || change.key < end)) due.push(change);
       }
@@ -304,7 +293,7 @@ class WatchClient {
 
   #checkPrevious(member: Member, { kv, prevKv }: Event): void {
     const { key, modRevision } = kv!;
-    const before = this.#options.truth.at(key.toString('latin1'), modRevision - 1);
+    const before = this.#context.cluster.truth.at(key.toString('latin1'), modRevision - 1);
     if (prevKv === undefined) {
       const isCompacted = member.state.store.compactRevision >= modRevision;
       if (before !== undefined && !isCompacted) this.#fail(`received no previous value for ${key}@${modRevision}`);
@@ -314,9 +303,10 @@ class WatchClient {
   }
 
   #fail(text: string): void {
-    const { name, scheduler } = this.#options;
     const host = this.#connection?.host.name ?? 'nowhere';
-    scheduler.fail(new Error(`${name} (${JSON.stringify(this.#shape)}, next ${this.#next}, on ${host}) ${text}`));
+    this.#context.scheduler.report(
+      `${this.#name} (${JSON.stringify(this.#shape)}, next ${this.#next}, on ${host}) ${text}`,
+    );
   }
 }
 

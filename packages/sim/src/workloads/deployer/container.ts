@@ -38,11 +38,14 @@ export interface Site {
   readonly cluster: SimCluster;
   readonly random: Random;
   readonly ports: Map<string, ClientPort>;
-  readonly checks: { quarantined(container: Container): void };
+  readonly containers: readonly Container[];
+  readonly checks: {
+    started(container: Container, member: Member): void;
+    opened(container: Container, all: readonly Container[]): void;
+    quarantined(container: Container): void;
+  };
   /** The addresses that the name in `join` resolves to. */
   addresses(): readonly string[];
-  started(container: Container, member: Member): void;
-  opened(container: Container): void;
 }
 
 export interface ShutdownCode {
@@ -66,10 +69,8 @@ export class Container extends EmbeddedApp {
   constructor(spec: ContainerSpec, site: Site) {
     const { address: name, isScript = false } = spec;
     const { cluster, random, ports } = site;
-    const initialCluster = [{ name, peerUrls: [`http://${name}:2380`] }];
-    const config = { ...cluster.config, name, initialCluster, advertiseClientUrls: [] };
-    const directory = new SimDirectory(cluster, random, config, spec.network);
-    const started = isScript ? undefined : (member: Member) => site.started(this, member);
+    const directory = new SimDirectory(cluster, random, cluster.configOf(name), spec.network);
+    const started = isScript ? undefined : (member: Member) => site.checks.started(this, member);
     const host = { cluster, random, directory, ports, resolve: () => site.addresses(), started };
     super(host, { name, main: (context) => this.#main(context) });
     this.spec = spec;
@@ -139,7 +140,7 @@ export class Container extends EmbeddedApp {
       ...(timeoutMs === undefined ? {} : { timeoutMs }),
     };
     return this.serve(options, clock, () => {
-      if (!isScript) this.#site.opened(this);
+      if (!isScript) this.#site.checks.opened(this, this.#site.containers);
       this.#site.cluster.trace.add(`${this.name} is ready`);
     });
   }

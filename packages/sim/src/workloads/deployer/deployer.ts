@@ -2,9 +2,9 @@
  * Plays the operator of an application that embeds a fleet. It installs the application, or grows
  * it from a single member, and goes through a few operations and incidents under writes.
  */
-import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
+import { chance, logUniform, pick, pickByWeight, pickWeighted } from '../../cluster/random.ts';
 import { genericFaults } from '../../faults/fault-types.ts';
-import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import type { ShutdownCode } from './container.ts';
 import { DeploymentChecks } from './deployment-checks.ts';
 import type { Operation, OperationContext } from './operation.ts';
@@ -22,16 +22,18 @@ export const deployerWorkload: WorkloadType = {
   testsClient: true,
   changesMembers: true,
   sizes: [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5],
-  start: (context) => new Deployer(context),
+  start(context) {
+    const { traffic, finished } = new Deployer(context);
+    return Object.assign(traffic, { finished });
+  },
 };
 
-class Deployer implements Workload {
+class Deployer {
   readonly finished: Promise<void>;
   readonly #context: WorkloadContext;
   readonly #site: Orchestrator;
-  readonly #checks: DeploymentChecks;
   readonly #code: ShutdownCode;
-  readonly #traffic: Traffic;
+  readonly traffic: Traffic;
   #beforeGrowth: OperationContext['beforeGrowth'];
 
   constructor(context: WorkloadContext) {
@@ -44,28 +46,11 @@ class Deployer implements Workload {
     };
     this.#context = context;
     this.#code = { leaves: chance(random, 60), drainMs: logUniform(random, 1, 2_000), graceMs: 30_000 };
-    this.#checks = new DeploymentChecks(cluster);
-    this.#site = new Orchestrator(context, fleet, this.#checks);
-    this.#traffic = new Traffic(context, this.#site);
+    this.#site = new Orchestrator(context, fleet, new DeploymentChecks(cluster));
+    this.traffic = new Traffic(context, this.#site);
     if (chance(random, 60)) this.#injectLater(logUniform(random, 2_000, 20_000));
     this.finished = this.#operate();
     cluster.spawn(this.finished);
-  }
-
-  healed(): void {
-    this.#traffic.forgetSuccesses();
-  }
-
-  waitingFor(): string | undefined {
-    return this.#traffic.waitingFor(this.#site.containers);
-  }
-
-  stop(): void {
-    this.#traffic.stop();
-  }
-
-  check(): string[] {
-    return this.#checks.lostWrites();
   }
 
   async #operate(): Promise<void> {
@@ -80,7 +65,7 @@ class Deployer implements Workload {
       if (operation.startsWithSurge !== true || chance(random, 50)) await settled(site);
       trace.addFault(`next: ${operation.name}`);
       const healing = scheduler.after(faultsPerOperationMs, () => injector.isInjecting && injector.heal());
-      await operation.run({ site, random, traffic: this.#traffic, code: this.#code, beforeGrowth: this.#beforeGrowth });
+      await operation.run({ site, random, traffic: this.traffic, code: this.#code, beforeGrowth: this.#beforeGrowth });
       healing.cancel();
       tally('operations of the deployer');
     }
@@ -119,7 +104,7 @@ class Deployer implements Workload {
   #injectLater(gapMs: number): void {
     const { random, injector } = this.#context;
     injector.after(random.below(2 * gapMs), () => {
-      injector.inject({ type: pickWeighted(random, genericFaults), seed: random.below(2 ** 30) });
+      injector.inject({ type: pickByWeight(random, genericFaults), seed: random.below(2 ** 30) });
       this.#injectLater(gapMs);
     });
   }

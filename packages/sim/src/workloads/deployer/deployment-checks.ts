@@ -72,19 +72,19 @@ export class DeploymentChecks {
   started({ sim, spec }: Container, { identity }: Member): void {
     const { clusterId, memberId } = identity;
     this.#clusterId ??= clusterId;
-    if (clusterId !== this.#clusterId) this.#fail(`${sim.name} runs a member of a second cluster`);
+    if (clusterId !== this.#clusterId) this.#cluster.scheduler.report(`${sim.name} runs a member of a second cluster`);
     if (!this.#volumes.has(memberId)) this.#volumes.set(memberId, spec.volume);
     // A copy of a removed member is harmless, because it only finds out that it was removed.
     const isListed = this.members.length === 0 || this.isMember(memberId);
     if (isListed && this.#volumes.get(memberId) !== spec.volume) {
-      this.#fail(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
+      this.#cluster.scheduler.report(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
     }
   }
 
   quarantined({ sim, spec }: Container): void {
     this.#quarantined();
     const isExplained = spec.volume.defect !== undefined || this.#cluster.network.branches.isSuperseded(sim.id);
-    if (!isExplained) this.#fail(`${sim.name} quarantines intact data`);
+    if (!isExplained) this.#cluster.scheduler.report(`${sim.name} quarantines intact data`);
   }
 
   created({ spec: { volume } }: Container): void {
@@ -97,8 +97,8 @@ export class DeploymentChecks {
     if (createdMs === undefined) return;
     this.observe(containers);
     const voters = this.#voters().map(({ id }) => id);
-    const violation = checkReadiness(sim.name, createdMs, voters, (id) => this.#deleted.get(this.#volumes.get(id)!));
-    if (violation !== undefined) this.#fail(violation);
+    const lostMs = (id: MemberId): number | undefined => this.#deleted.get(this.#volumes.get(id)!);
+    this.#cluster.scheduler.report(checkReadiness(sim.name, createdMs, voters, lostMs));
   }
 
   observe(containers: readonly Container[]): void {
@@ -115,14 +115,16 @@ export class DeploymentChecks {
     this.#deleted.set(volume, this.#cluster.scheduler.nowMs);
     const voters = this.#voters();
     const lost = voters.filter(({ id }) => this.#deleted.has(this.#volumes.get(id)!));
-    if (2 * lost.length >= voters.length) this.#fail(`the disks of ${lost.length} of ${voters.length} voters are gone`);
+    if (2 * lost.length >= voters.length)
+      this.#cluster.scheduler.report(`the disks of ${lost.length} of ${voters.length} voters are gone`);
   }
 
   /** Rejects if the call fails, which is not a violation. */
   async read(name: string, db: Quorate): Promise<void> {
     const last = this.#acknowledged.at(-1);
     if (last === undefined || (await db.text.get(last)) !== undefined) return;
-    if (this.#acknowledged.includes(last)) this.#fail(`${name} serves a second cluster, which does not have ${last}`);
+    if (this.#acknowledged.includes(last))
+      this.#cluster.scheduler.report(`${name} serves a second cluster, which does not have ${last}`);
   }
 
   /** `isExcused` tells whether the acknowledgment may have come from a superseded cluster. */
@@ -141,9 +143,5 @@ export class DeploymentChecks {
 
   #voters(): MemberRecord[] {
     return this.members.filter(({ isLearner }) => !isLearner);
-  }
-
-  #fail(violation: string): void {
-    this.#cluster.scheduler.fail(new Error(violation));
   }
 }

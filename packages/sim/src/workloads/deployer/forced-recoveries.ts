@@ -3,7 +3,7 @@
  * a copy of a voter, which must have no effect on the fleet.
  */
 import type { Change } from '@quorate/mvcc';
-import { Member, type MemberConfig, standalonePeerUrl, storeName } from '@quorate/server';
+import { Member, standalonePeerUrl, storeName } from '@quorate/server';
 import { standaloneTransport } from 'quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -108,15 +108,7 @@ async function forceNewCluster(
   volume: Volume,
   onReady: DeploymentChecks['recovered'],
 ): Promise<void> {
-  const name = 'default';
-  const initialCluster = [{ name, peerUrls: [standalonePeerUrl] }];
-  const config: MemberConfig = {
-    ...cluster.config,
-    name,
-    initialCluster,
-    advertiseClientUrls: [],
-    forceNewCluster: true,
-  };
+  const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true };
   const run = async (host: ProgramHost): Promise<void> => {
     const replayed = new Map<number, readonly Change[]>();
     const member = await Member.start(config, {

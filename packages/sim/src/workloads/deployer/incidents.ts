@@ -7,6 +7,7 @@ import { storeName, walDirectory } from '@quorate/server';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { corruptRow, crashWithCorruptLog } from '../../faults/data-faults.ts';
+import { namesOf } from '../../faults/network-faults.ts';
 import type { Container } from './container.ts';
 import type { Operation, OperationContext } from './operation.ts';
 import { settled, sparesOf, votersOf } from './settled.ts';
@@ -183,8 +184,4 @@ function markCorrupt(volume: Volume): void {
 async function removeFiles({ disk }: Volume, matches: (path: string) => boolean): Promise<void> {
   for (const path of [...disk.contents().keys()].filter(matches)) await disk.remove(path);
   for (const directory of ['.', walDirectory]) await disk.syncDirectory(directory);
-}
-
-function namesOf(containers: readonly Container[]): string {
-  return containers.map(({ sim }) => sim.name).join(', ');
 }

@@ -8,6 +8,7 @@ import { forcedRecoveries } from './forced-recoveries.ts';
 import { incidents } from './incidents.ts';
 import type { Operation, OperationContext } from './operation.ts';
 import type { Orchestrator } from './orchestrator.ts';
+import { sparesOf } from './settled.ts';
 import { revertRollout } from './stateful-set.ts';
 
 const replicasMax = 6;
@@ -123,8 +124,7 @@ async function restartAll({ site, random, code }: OperationContext): Promise<voi
 
 /** Stops a replica, and runs a script on its directory that forgets or changes `cluster`. */
 async function runScript({ site, random, code }: OperationContext): Promise<void> {
-  const voters = site.checks.votersAmong(site.containers);
-  const spares = site.containers.filter((container) => !voters.includes(container));
+  const spares = sparesOf(site);
   const service = pick(random, spares.length > 0 && chance(random, 60) ? spares : site.containers);
   const { address, volume } = service.spec;
   await site.stop(service, { ...code, leaves: false });

@@ -3,7 +3,6 @@
  * knows readiness and the termination grace period, but not which replicas are voters.
  */
 import type { Random } from '@quorate/base';
-import type { Member } from '@quorate/server';
 import type { ClusterOptions } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
@@ -61,14 +60,6 @@ export class Orchestrator implements Site {
 
   addresses(): readonly string[] {
     return this.containers.map(({ spec }) => spec.address);
-  }
-
-  started(container: Container, member: Member): void {
-    this.checks.started(container, member);
-  }
-
-  opened(container: Container): void {
-    this.checks.opened(container, this.containers);
   }
 
   /** Returns an address that no container has, and that is not one of `reserved`. */

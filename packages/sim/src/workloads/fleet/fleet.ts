@@ -5,7 +5,7 @@
  * must serve calls.
  */
 import type { Random } from '@quorate/base';
-import { chance, logUniform, pick, pickWeighted } from '../../cluster/random.ts';
+import { chance, logUniform, pick, pickByWeight } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import { genericFaults } from '../../faults/fault-types.ts';
@@ -33,7 +33,7 @@ export const fleetTopology: WorkloadType = {
   faults: [
     fleetFault('scale-up', 10, scaleUp),
     fleetFault('leave', 30, leave),
-    fleetFault('lose-host', 12, loseHost),
+    fleetFault('lose-host', 12, (fleet, { random }) => destroy(fleet, random)),
     fleetFault('long-absence', 12, longAbsence),
     fleetFault('isolated-newcomers', 3, isolateNewcomers),
     ...handleFaults,
@@ -50,7 +50,7 @@ export const fleetTopology: WorkloadType = {
     let hasLastLoss = chance(random, 35);
     const loseLastHost = async (): Promise<void> => {
       await cluster.waitFor(() => unsettled(fleet));
-      record(fleet, destroy(fleet, random));
+      cluster.trace.addFault(destroy(fleet, random));
       hasLastLoss = false;
     };
     scheduler.after(faultsMs, () => {
@@ -59,7 +59,7 @@ export const fleetTopology: WorkloadType = {
       fleet.onStep = undefined;
       for (const { sim } of fleet.hosts) sim.disarm();
       if (hasLastLoss) cluster.spawn(loseLastHost());
-      else record(fleet, startLeaving(fleet, random));
+      else cluster.trace.addFault(startLeaving(fleet, random));
     });
     if (chance(random, 40)) interruptWrites(context);
     calmOf(cluster)?.planHandovers(() => (fleet.isIdle ? startLeaving(fleet, random) : undefined));
@@ -103,18 +103,13 @@ function disturbHandovers(fleet: SimFleet, context: FaultContext): void {
   const { cluster, random, injector } = context;
   const strike = (): void => {
     const victim = (chance(random, 60) ? cluster.leader() : undefined) ?? pick(random, fleet.hosts).sim;
-    const type = chance(random, 60) ? crashFault : pickWeighted(random, genericFaults);
-    record(fleet, type.inject({ ...context, victim }));
+    const type = chance(random, 60) ? crashFault : pickByWeight(random, genericFaults);
+    cluster.trace.addFault(type.inject({ ...context, victim }));
   };
   let left = random.below(4);
   fleet.onStep = () => {
     if (chance(random, 50) && left-- > 0) injector.after(logUniform(random, 1, 100), strike);
   };
-}
-
-/** Adds a fault that is not in the plan to the timeline, if it applied. */
-function record({ cluster }: SimFleet, text: string | undefined): void {
-  if (text !== undefined) cluster.trace.addFault(text);
 }
 
 function scaleUp(fleet: SimFleet): string | undefined {
@@ -128,7 +123,7 @@ function leave(fleet: SimFleet, { random }: FaultContext): string | undefined {
   if (text !== undefined && chance(random, 30)) {
     fleet.afterHandover = () => {
       fleet.afterHandover = undefined;
-      record(fleet, destroy(fleet, random));
+      fleet.cluster.trace.addFault(destroy(fleet, random));
     };
   }
   return text;
@@ -140,10 +135,6 @@ function startLeaving(fleet: SimFleet, random: Random): string | undefined {
   if (fleet.staying.length <= fleet.settings.voters) fleet.addHost();
   host.leave();
   return `${host.sim.name} calls leave()`;
-}
-
-function loseHost(fleet: SimFleet, { random }: FaultContext): string | undefined {
-  return destroy(fleet, random);
 }
 
 /** Destroys a host or its disk. No cluster survives that for more than a minority at a time. */
@@ -166,7 +157,7 @@ function interruptStartup(fleet: SimFleet, host: ReplicaHost, random: Random): v
   if (chance(random, 30)) return;
   fleet.cluster.scheduler.after(500 + random.below(1_500), () => {
     if (host.hasJoined || host.isRemoved) return;
-    record(fleet, `${host.sim.name} is stopped before it has opened`);
+    fleet.cluster.trace.addFault(`${host.sim.name} is stopped before it has opened`);
     for (const app of host.apps) app.close();
   });
 }

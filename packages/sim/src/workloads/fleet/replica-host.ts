@@ -40,8 +40,7 @@ export class ReplicaHost extends AppHost {
 
   constructor(name: string, fleet: HostFleet, processCount: number) {
     const { site, settings } = fleet;
-    const initialCluster = [{ name, peerUrls: [`http://${name}:2380`] }];
-    const config = { ...site.context.cluster.config, name, initialCluster, advertiseClientUrls: [] };
+    const config = site.context.cluster.configOf(name);
     const cluster = {
       join: ['peers'],
       voters: settings.voters,

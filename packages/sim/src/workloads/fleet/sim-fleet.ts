@@ -40,7 +40,6 @@ export class SimFleet implements HostFleet {
   readonly settings: FleetSettings;
   /** The hosts that exist, oldest first. */
   readonly hosts: ReplicaHost[] = [];
-  readonly tally: WorkloadContext['tally'];
   /** Whether faults can hit all hosts. Afterward, `cluster.members` has only those with a seat. */
   isDisturbed = true;
   /** Called once after the next handover of a leaving voter. */
@@ -78,7 +77,7 @@ export class SimFleet implements HostFleet {
   readonly #acknowledged = new Map<MemberId, { readonly index: number; readonly atMs: number }>();
 
   constructor(context: WorkloadContext, settings: FleetSettings) {
-    const { cluster, random, tally } = context;
+    const { cluster, random } = context;
     this.site = new EmbeddedTopology(context, 'fleet');
     this.#random = random;
     this.#replaced = cluster.sometimes.declare('fleet: an absent voter is replaced', 5);
@@ -86,7 +85,6 @@ export class SimFleet implements HostFleet {
     this.#sharedPercent = pick(random, [0, 0, 50]);
     this.cluster = cluster;
     this.settings = settings;
-    this.tally = tally;
     this.#hasSeeds = chance(random, 30);
     cluster.members.length = 0;
     const observe = ({ type }: Message): void => {
@@ -179,19 +177,19 @@ export class SimFleet implements HostFleet {
     this.#observe();
     const voters = votersIn(this.#latest.members);
     const violation = checkReadiness(sim.name, diskCreatedMs, voters, (id) => this.#lostMs.get(id));
-    if (violation !== undefined && !hasJoined) this.#fail(violation);
+    if (violation !== undefined && !hasJoined) this.cluster.scheduler.report(violation);
     // A read lease, which ends within an election timeout, confirms a read without a message.
     const { localReads, electionMs } = this.cluster.config;
     if (this.#followedAtMs < sinceMs - (localReads ? electionMs : 0))
-      this.#fail(`${sim.name} opened although the cluster had no quorum`);
+      this.cluster.scheduler.report(`${sim.name} opened although the cluster had no quorum`);
   }
 
   started({ sim }: ReplicaHost, { identity }: Member): void {
     const { clusterId, memberId, incarnation } = identity;
     this.#clusterId ??= clusterId;
-    if (clusterId !== this.#clusterId) this.#fail(`${sim.name} is in a second cluster`);
+    if (clusterId !== this.#clusterId) this.cluster.scheduler.report(`${sim.name} is in a second cluster`);
     if ((this.#incarnations.get(memberId) ?? incarnation) !== incarnation) {
-      this.#fail(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
+      this.cluster.scheduler.report(`${sim.name} runs member ${formatId(memberId)} on a second data directory`);
     }
     this.#incarnations.set(memberId, incarnation);
     // The leader can see an outage that falls between two polls.
@@ -204,14 +202,17 @@ export class SimFleet implements HostFleet {
     const { nowMs } = this.cluster.scheduler;
     const spare = this.staying.find((host) => host.sim.running === undefined && host.openedMs < nowMs - knownSpareMs);
     if (spare === undefined || calmOf(this.cluster)?.isInEffect !== true) return;
-    this.#fail(`leave() resolved on ${sim.name} without a handover, although ${spare.sim.name} is a spare`);
+    this.cluster.scheduler.report(
+      `leave() resolved on ${sim.name} without a handover, although ${spare.sim.name} is a spare`,
+    );
   }
 
   retiring({ sim }: ReplicaHost, { identity }: Member): void {
     this.#observe();
-    this.tally('seats given up');
+    this.site.context.tally('seats given up');
     this.cluster.trace.add(`${sim.name} discards its data`);
-    if (!this.#removed.has(identity.memberId)) this.#fail(`${sim.name} discards its data, but is still a member`);
+    if (!this.#removed.has(identity.memberId))
+      this.cluster.scheduler.report(`${sim.name} discards its data, but is still a member`);
   }
 
   #poll(): void {
@@ -236,10 +237,10 @@ export class SimFleet implements HostFleet {
     const isVoter = this.#latest.members.some(
       ({ peerUrls, isLearner, id }) => peerUrls.includes(url) && !isLearner && !this.#replaceable.has(id),
     );
-    if (isVoter) this.#fail(`leave() resolved on ${name}, which is a voter`);
+    if (isVoter) this.cluster.scheduler.report(`leave() resolved on ${name}, which is a voter`);
     if (hasJustLeft) {
       trace.add(`${name} has left`);
-      this.tally('replicas that left');
+      this.site.context.tally('replicas that left');
       this.#exitMs.set(host, scheduler.nowMs + (chance(this.#random, 50) ? 0 : logUniform(this.#random, 100, 4_000)));
     }
     if (scheduler.nowMs >= this.#exitMs.get(host)! || !host.hasLeaver) this.removeHost(host);
@@ -290,18 +291,22 @@ export class SimFleet implements HostFleet {
     const isVacant =
       Math.min(before.length, after.length) < target ||
       [...before, ...after].some((id) => this.#replaceable.has(id) || this.#isLeaving(id));
-    if (added.length > 0 && !isVacant) this.#fail('a replica was added although no seat was vacant');
+    if (added.length > 0 && !isVacant) this.cluster.scheduler.report('a replica was added although no seat was vacant');
     if (hasSameVoters) return;
     const names = members.filter(({ id }) => after.includes(id)).map(({ name }) => name);
     this.cluster.trace.add(`the voters are ${names.join(', ')}`);
-    if (Math.abs(after.length - target) > 1) this.#fail(`there are ${after.length} voters instead of ${target}`);
+    if (Math.abs(after.length - target) > 1)
+      this.cluster.scheduler.report(`there are ${after.length} voters instead of ${target}`);
     this.#replaced(before.some((id) => !after.includes(id) && !this.#isLeaving(id)));
     this.#handedOver(before.some((id) => !after.includes(id) && this.#isLeaving(id)));
     const evicted = before.find((id) => !after.includes(id) && !this.#replaceable.has(id));
     if (evicted !== undefined && after.length < target) {
-      this.#fail(`voter ${formatId(evicted)} was removed without a successor, although it was not absent for long`);
+      this.cluster.scheduler.report(
+        `voter ${formatId(evicted)} was removed without a successor, although it was not absent for long`,
+      );
     }
-    if (after.length > target && !isVacant) this.#fail('a replica was promoted although no seat was vacant');
+    if (after.length > target && !isVacant)
+      this.cluster.scheduler.report('a replica was promoted although no seat was vacant');
   }
 
   #isLeaving(id: MemberId): boolean {
@@ -309,8 +314,7 @@ export class SimFleet implements HostFleet {
   }
 
   #isConnected({ sim }: ReplicaHost, others: readonly ReplicaHost[] = this.hosts): boolean {
-    const { network } = this.cluster;
-    return others.every(({ sim: { url } }) => network.connects(url, sim.url) && network.connects(sim.url, url));
+    return others.every((other) => !this.cluster.network.isPartitioned(other.sim.url, sim.url));
   }
 
   #selectMembers(): void {
@@ -318,10 +322,6 @@ export class SimFleet implements HostFleet {
     const hasSeat = (host: ReplicaHost): boolean => this.isMember(host);
     const hosts = this.isDisturbed || !this.hosts.some(hasSeat) ? this.hosts : this.hosts.filter(hasSeat);
     members.splice(0, members.length, ...hosts.map(({ sim }) => sim));
-  }
-
-  #fail(violation: string): void {
-    this.cluster.scheduler.fail(new Error(violation));
   }
 }
 

@@ -6,35 +6,27 @@ import { services, type TxnRequest } from '@quorate/proto';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { MemberNode } from './member-node.ts';
 import type { Site } from './site.ts';
+import { getOrInsert } from '../../cluster/maps.ts';
 
 const { txn } = services.kv.methods;
 /** Number of recent transactions that are kept for each group. */
 const keptMax = 12;
 
-export class LateWrites {
-  readonly #site: Site;
-  readonly #percent: number;
-  readonly #recent = new Map<string, { readonly name: string; readonly request: TxnRequest }[]>();
-
-  constructor(site: Site, nodes: readonly MemberNode[]) {
-    this.#site = site;
-    this.#percent = pick(site.random, [0, 10, 30]);
-    for (const { app, group, name } of nodes) {
-      const recent = this.#recent.get(group.stored.name) ?? [];
-      this.#recent.set(group.stored.name, recent);
-      app.onRequest = (path, request) => {
-        if (path === txn.path && recent.push({ name, request: request as TxnRequest }) > keptMax) recent.shift();
-      };
-    }
+/** The policy checks allow no delays, so this ends with the faults. */
+export function repeatWritesLate(site: Site, nodes: readonly MemberNode[]): void {
+  const { cluster, scheduler, trace } = site.context;
+  const percent = pick(site.random, [0, 10, 30]);
+  const recentByGroup = new Map<string, { readonly name: string; readonly request: TxnRequest }[]>();
+  for (const { app, group, name } of nodes) {
+    const recent = getOrInsert(recentByGroup, group.stored.name, () => []);
+    app.onRequest = (path, request) => {
+      if (path === txn.path && recent.push({ name, request: request as TxnRequest }) > keptMax) recent.shift();
+    };
   }
-
-  /** Call when a role of `group` changes. The policy checks allow no delays, so this ends with the faults. */
-  changed(group: string): void {
-    const site = this.#site;
-    const { cluster, scheduler, trace } = site.context;
-    const recent = this.#recent.get(group)!;
+  site.onRoleChange = (group) => {
+    const recent = recentByGroup.get(group)!;
     for (const sent of [...recent]) {
-      if (site.phase !== 'faults' || !chance(site.random, this.#percent)) continue;
+      if (site.phase !== 'faults' || !chance(site.random, percent)) continue;
       const { name, request } = sent;
       // A late write can change a role, so repeating it would start a chain reaction.
       recent.splice(recent.indexOf(sent), 1);
@@ -46,5 +38,5 @@ export class LateWrites {
         void cluster.requests.send(leader, txn, request);
       });
     }
-  }
+  };
 }

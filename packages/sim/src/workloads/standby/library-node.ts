@@ -3,7 +3,7 @@ import { type Clock, Deferred, sleep } from '@quorate/base';
 import { type Client, KvError, op, RpcError } from '@quorate/client';
 import { type ActiveRole, RoleLostError, StandbyGroup, StandbyStop } from '@quorate/standby';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
-import { type Instance, includesState } from './checks/safety-checks.ts';
+import { includesState } from './checks/safety-checks.ts';
 import { MemberNode } from './member-node.ts';
 import type { OsProcess } from './os/host.ts';
 
@@ -56,26 +56,23 @@ export class LibraryNode extends MemberNode {
     const { site, group, host, app } = this;
     const { random } = site;
     const { signal, token } = role;
-    const state = { isOver: false, isStopping: false, wasReady: false, hasFailed: false };
+    let isOver = false;
+    let isStopping = false;
     const leftMs = (): number => this.#deadlineMs - clock.nowMs();
-    const instance: Instance = {
+    const instance = {
+      wasReady: false,
+      hasFailed: false,
       get isRunning() {
-        return self.alive && !state.isOver;
+        return self.alive && !isOver;
       },
       get isStopping() {
-        return state.isStopping || !self.alive;
+        return isStopping || !self.alive;
       },
       get isCleanedUp() {
         return !this.isRunning;
       },
       get isFinished() {
         return !this.isRunning;
-      },
-      get wasReady() {
-        return state.wasReady;
-      },
-      get hasFailed() {
-        return state.hasFailed;
       },
       get isUnstoppable() {
         return site.nowMs < Math.max(app.pausedUntilMs, self.pausedUntilMs) + stopMsMax + 20;
@@ -94,7 +91,7 @@ export class LibraryNode extends MemberNode {
       const term = group.stored.terms.get(token);
       if (term !== undefined && signal.reason instanceof StandbyStop && signal.reason.reason !== 'lost')
         group.policy?.stopping(term);
-      state.isStopping = true;
+      isStopping = true;
       site.onTransition?.(group.stored.name, host.name);
       // A late abort leaves less time.
       const forMs = Math.min(
@@ -106,18 +103,19 @@ export class LibraryNode extends MemberNode {
     if (signal.aborted || leftMs() <= 0) group.fail(`${host.name} starts its function too late`);
     signal.addEventListener('abort', stop, { once: true });
     clock.after(logUniform(random, 1, 500), () => {
-      state.wasReady = true;
+      instance.wasReady = true;
       role.ready();
     });
-    site.context.cluster.spawn(this.#work(role, db, clock, () => state.isOver));
+    site.context.cluster.spawn(this.#work(role, db, clock, () => isOver));
     try {
       await over.promise;
     } catch (error) {
-      state.hasFailed = !signal.aborted;
+      instance.hasFailed = !signal.aborted;
       throw error;
     } finally {
       signal.removeEventListener('abort', stop);
-      Object.assign(state, { isOver: true, isStopping: true });
+      isOver = true;
+      isStopping = true;
       this.#crash = undefined;
     }
   }

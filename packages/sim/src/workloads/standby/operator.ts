@@ -30,7 +30,7 @@ export class Operator {
       const requests = [...this.#requests].filter((request) => request.group === group);
       for (const request of requests) this.#observe(request);
       const requested = requests.flatMap(({ facts }) => facts);
-      this.#report(group, checkSettings(group.stored, before, requested));
+      group.fail(checkSettings(group.stored, before, requested));
     };
   }
 
@@ -165,13 +165,13 @@ export class Operator {
     const revision = truth.lastRevision;
     if (chance(this.#site.random, 70)) {
       const status = await this.#admin(group).status(limits);
-      if (truth.lastRevision === revision) this.#report(group, checkStatus(stored, status));
+      if (truth.lastRevision === revision) group.fail(checkStatus(stored, status));
       return;
     }
     const { groups } = await new StandbyFleet(this.#db).overview(limits);
     for (const summary of truth.lastRevision === revision ? groups : []) {
       const one = this.#site.groups.get(summary.group)!;
-      this.#report(one, checkSummary(one.stored, summary));
+      one.fail(checkSummary(one.stored, summary));
     }
   }
 
@@ -206,10 +206,6 @@ export class Operator {
 
   #admin({ stored }: Group): StandbyAdmin {
     return new StandbyAdmin(this.#db, stored.name);
-  }
-
-  #report({ fail }: Group, violation: string | undefined): void {
-    if (violation !== undefined) fail(violation);
   }
 
   #log({ stored }: Group, what: string): void {

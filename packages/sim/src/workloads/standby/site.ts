@@ -16,7 +16,8 @@ export interface Group {
   readonly deadlines: DeadlineChecks;
   /** Set while the cluster is known to be healthy. */
   policy?: PolicyChecks | undefined;
-  readonly fail: (violation: string) => void;
+  /** Reports the result of a check, unless that is undefined. */
+  readonly fail: (violation: string | undefined) => void;
 }
 
 /** The rare paths, each with a lower bound on the percentage of the seeds that reach it. */
@@ -86,8 +87,8 @@ export class Site {
 
   addGroup(name: string, members: readonly StandbyMemberOptions[]): Group {
     const stored = new StoredGroup(name, members);
-    const fail = (violation: string): void =>
-      this.context.scheduler.fail(new Error(`standby: in ${name}, ${violation}`));
+    const fail: Group['fail'] = (violation) =>
+      this.context.scheduler.report(violation && `standby: in ${name}, ${violation}`);
     const safety = new SafetyChecks(stored, fail);
     const group = { stored, safety, deadlines: new DeadlineChecks(stored, safety, fail), fail };
     this.groups.set(name, group);

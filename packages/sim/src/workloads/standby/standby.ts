@@ -14,7 +14,7 @@ import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { checkIdle } from './checks/admin-checks.ts';
 import { PolicyChecks, type Reason } from './checks/policy-checks.ts';
 import { HostFaults } from './host-faults.ts';
-import { LateWrites } from './late-writes.ts';
+import { repeatWritesLate } from './late-writes.ts';
 import { drawMember, drawPlan } from './layout.ts';
 import { LibraryNode } from './library-node.ts';
 import type { MemberNode } from './member-node.ts';
@@ -167,10 +167,7 @@ class StandbyWorkload implements Workload {
     await site.context.scheduler.sleep(idleMs);
     // An earlier fault can still end a process, whose long lease then blocks its name.
     if (this.#nodes.some(({ diedMs }) => diedMs > startMs)) return;
-    for (const { stored, fail } of site.groups.values()) {
-      const violation = checkIdle(stored, startMs + 30_000);
-      if (violation !== undefined) fail(violation);
-    }
+    for (const { stored, fail } of site.groups.values()) fail(checkIdle(stored, startMs + 30_000));
   }
 
   /** An etcd leader can revoke any lease early. The next heartbeat must restore the key. */
@@ -205,8 +202,7 @@ class StandbyWorkload implements Workload {
     const faults = new HostFaults(site, this.#nodes);
     this.#faults = faults;
     for (const host of this.#hosts) host.watchdog.onReset = () => this.#resetByWatchdog(host);
-    const lateWrites = new LateWrites(site, this.#nodes);
-    site.onRoleChange = (group) => lateWrites.changed(group);
+    repeatWritesLate(site, this.#nodes);
     const strikePercent = pick(random, [3, 8, 15]);
     site.onTransition = (group, host) => {
       if (!chance(random, site.phase === 'faults' ? strikePercent : strikePercent / 3)) return;
@@ -242,8 +238,7 @@ class StandbyWorkload implements Workload {
   }
 
   #breakProgram(): void {
-    const text = this.#site.hasFaults ? this.#pickNode().breakProgram() : undefined;
-    if (text !== undefined) this.#site.context.trace.addFault(text);
+    if (this.#site.hasFaults) this.#site.context.trace.addFault(this.#pickNode().breakProgram());
   }
 
   #resetByWatchdog(host: Host): void {

@@ -60,17 +60,14 @@ export class AppHost implements TopologyHost {
 
   partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void {
     const { injector } = this.#site.context;
-    const { network } = this.cluster;
-    const own = this.sim.url;
-    const others = this.#site.hosts.filter((host) => host !== this && (names?.includes(host.sim.name) ?? true));
+    const others = this.#site.hosts
+      .map(({ sim }) => sim)
+      .filter((sim) => sim !== this.sim && (names?.includes(sim.name) ?? true));
     if (!injector.isInjecting || others.length === 0) return;
-    const apply = (): void => {
-      for (const { sim } of others) {
-        if (direction !== 'responses') network.disturbLink(own, sim.url, { isCut: true });
-        if (direction !== 'requests') network.disturbLink(sim.url, own, { isCut: true });
-      }
-    };
-    injector.hold({ members: [], apply }, durationMs);
+    injector.hold(
+      { members: [], apply: () => this.cluster.network.partition([this.sim], others, direction) },
+      durationMs,
+    );
   }
 
   opened(handle: EmbeddedHandle): void {

@@ -6,7 +6,8 @@ import type { ClientOptions } from '@quorate/client';
 import { type MethodInfo, Permission, PermissionType, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
+import { BaseWorkload } from '../base-workload.ts';
+import type { WorkloadContext, WorkloadType } from '../workload.ts';
 
 const auth = services.auth.methods;
 const user = 'app';
@@ -33,22 +34,15 @@ export function precedesAuthentication(cluster: SimCluster, atMs: number): boole
   return atMs < (enabledMs.get(cluster) ?? Number.NEGATIVE_INFINITY);
 }
 
-class Administrator implements Workload {
-  readonly #context: WorkloadContext;
-  #isHealed = false;
-
+class Administrator extends BaseWorkload {
   constructor(context: WorkloadContext) {
-    this.#context = context;
+    super(context);
     enabledMs.set(context.cluster, Number.POSITIVE_INFINITY);
     context.cluster.spawn(this.#run());
   }
 
-  healed(): void {
-    this.#isHealed = true;
-  }
-
   async #run(): Promise<void> {
-    const { cluster, scheduler, random, trace } = this.#context;
+    const { cluster, scheduler, random, trace } = this.context;
     const enabled = cluster.sometimes.declare('authentication: is enabled during the faults', 20);
     const perm = Permission.create({
       permType: PermissionType.READWRITE,
@@ -68,9 +62,9 @@ class Administrator implements Workload {
     await this.#change(auth.authEnable, {});
     enabledMs.set(cluster, scheduler.nowMs);
     trace.add('authentication is enabled');
-    enabled(!this.#isHealed);
+    enabled(!this.isHealed);
     // A new role outdates the requests in flight, and a password change revokes the user's tokens.
-    for (let i = 0; !this.#isHealed; i++) {
+    for (let i = 0; !this.isHealed; i++) {
       await scheduler.sleep(logUniform(random, 1_000, 6_000));
       if (chance(random, 50)) await this.#change(auth.roleAdd, { name: `unused${i}` });
       else await this.#change(auth.userChangePassword, { name: user, password: user });
@@ -79,8 +73,8 @@ class Administrator implements Workload {
 
   /** Retries a change until it has been made. Never resolves once the faults have ended. */
   async #change<Request>(method: MethodInfo<Request, unknown, false, false>, request: Partial<Request>): Promise<void> {
-    const { cluster, scheduler, random } = this.#context;
-    for (; !this.#isHealed; await scheduler.sleep(100)) {
+    const { cluster, scheduler, random } = this.context;
+    for (; !this.isHealed; await scheduler.sleep(100)) {
       const member = cluster.leader() ?? pick(random, cluster.members);
       const { error } = await cluster.within(1_000, cluster.requests.send(member, method, request));
       if (error === undefined || error.includes('Already')) return;

@@ -227,13 +227,12 @@ export class EmbeddedTopology implements Topology, Site, Workload {
     const { scheduler } = this.context;
     const { apps, directory, sim } = host;
     const impostor = apps.find((app) => app.handle?.db.isOwner === true && !app.holdsLock);
-    if (impostor !== undefined)
-      scheduler.fail(new Error(`${impostor.name} claims to own a directory without its lock`));
+    if (impostor !== undefined) scheduler.report(`${impostor.name} claims to own a directory without its lock`);
     const hasCandidate = apps.some(({ handle, isPaused }) => handle !== undefined && !isPaused);
     if (directory.holder !== undefined || sim.conditions.isDown || !hasCandidate)
       this.#ownedMs.set(host, scheduler.nowMs);
     else if (scheduler.nowMs - this.#ownedMs.get(host)! > takeoverMsMax)
-      scheduler.fail(new Error(`no process took over the directory of ${sim.name} for ${takeoverMsMax} ms`));
+      scheduler.report(`no process took over the directory of ${sim.name} for ${takeoverMsMax} ms`);
   }
 
   #wrongStatus(): string | undefined {

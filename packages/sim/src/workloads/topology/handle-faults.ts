@@ -1,5 +1,6 @@
 /** Faults of the processes that embed a member: graceful shutdowns, and faults of an owner. */
 import type { Random } from '@quorate/base';
+import { pauseApp } from '../../apps/app-faults.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -20,15 +21,10 @@ const close: Strike = (app) => {
   return `${app.name} closes its handle`;
 };
 
-const pause: Strike = (app, forMs) => {
-  app.pause(forMs);
-  return `${app.name} pauses for ${forMs} ms`;
-};
-
 export const handleFaults: readonly FaultType[] = [
   handleFault('kill-owner', 6, kill),
   handleFault('close-owner', 6, close),
-  handleFault('pause-owner', 2, pause),
+  handleFault('pause-owner', 2, (app, forMs) => pauseApp(app, { forMs })),
   handleFault('close-handle', 4, close),
 ];
 
@@ -38,10 +34,7 @@ export const handleFaults: readonly FaultType[] = [
  */
 export function interruptWrites({ cluster, scheduler, random, injector, trace, faultsMs }: WorkloadContext): void {
   if (calmOf(cluster) !== undefined) return;
-  const strike = (): void => {
-    const text = injector.isInjecting ? stopOwner(cluster, random) : undefined;
-    if (text !== undefined) trace.addFault(text);
-  };
+  const strike = (): void => trace.addFault(injector.isInjecting ? stopOwner(cluster, random) : undefined);
   const gapMs = pick(random, [1_000, 3_000, Number.POSITIVE_INFINITY]);
   let nextMs = gapMs * (0.5 + random.below(100) / 100);
   cluster.truth.onRecorded(() => {

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { StandbyGroupSummary, StandbyStatus } from '@quorate/standby';
 import { conditionOf } from './rules.ts';
-import type { StoredGroup, StoredSettings } from './stored-group.ts';
+import type { StoredGroup, StoredSettings, Term } from './stored-group.ts';
 
 /** Lists the settings as facts, such as `actives=2`, `drained a` and `resumed b`. */
 export function factsOf({ drained, ...settings }: Partial<StoredSettings>, hosts: readonly string[] = []): string[] {
@@ -70,10 +70,7 @@ export function stayedActive(group: StoredGroup, name: string, sinceMs: number):
   return (group.termOf(name)?.acquiredMs ?? sinceMs) < sinceMs;
 }
 
-function slotsOf({
-  slots,
-  settings,
-}: StoredGroup): { slot: number; holder: StoredGroup['holders'][number] | undefined }[] {
+function slotsOf({ slots, settings }: StoredGroup): { slot: number; holder: Term | undefined }[] {
   return slots.flatMap(({ holder }, slot) => (slot < settings.actives || holder ? [{ slot, holder }] : []));
 }
 

@@ -105,20 +105,20 @@ export class PolicyChecks {
     this.#track(term);
     if (!this.#isHealthy(name) || this.#nowMs < this.#startedMs + lagMs) return;
     if (this.#nowMs - (this.#candidateMs.get(name) ?? 0) > lagMs)
-      this.#fail(`${name} acquires a role without being eligible`);
+      this.#options.fail(`${name} acquires a role without being eligible`);
     const sinceMs = this.#nowMs - lagMs;
     const successor = [...group.options.keys()].find(
       (other) => this.#conditions.sinceMs(`slot ${slot} is reserved for ${other}`) <= this.#nowMs,
     );
     if (successor === name) return;
     if (successor !== undefined && this.#isRival(successor, sinceMs) && group.settings.actives === 1)
-      this.#fail(`${name} acquires the role that was handed to ${successor}`);
+      this.#options.fail(`${name} acquires the role that was handed to ${successor}`);
     // Candidates race when a reservation lapses, and wait for different times after an expiry.
     if (successor !== undefined) return;
     if (this.#conditions.sinceMs(`slot ${slot} is the only one, and was released`) > this.#nowMs) return;
     const better = this.#betterThan(name, sinceMs);
     if (better !== undefined && group.settingsChangedMs < sinceMs)
-      this.#fail(`${name} acquires a role although ${better} ranks higher`);
+      this.#options.fail(`${name} acquires a role although ${better} ranks higher`);
   }
 
   #ended(term: Term, { reasons, firstReasonMs, isDisturbed, failures }: Tenure): void {
@@ -130,21 +130,22 @@ export class PolicyChecks {
     this.#tenures.delete(term);
     if (isDisturbed || this.#options.healthOf(name).healthySinceMs === undefined) return;
     if (member === undefined || term.releasedMs === undefined)
-      return void this.#fail(`${name} loses its lease without a fault`);
+      return void this.#options.fail(`${name} loses its lease without a fault`);
     const hasFailed = instance?.hasFailed === true;
     if (hasFailed) reasons.add('failure');
-    if (reasons.size === 0) this.#fail(`${name} releases token ${token} without a reason`);
+    if (reasons.size === 0) this.#options.fail(`${name} releases token ${token} without a reason`);
     if (hasFailed !== (member.failing !== undefined) || member.failures !== failures + Number(hasFailed))
-      this.#fail(`${name} ${hasFailed ? 'does not back off after a' : 'backs off without a'} failure`);
+      this.#options.fail(`${name} ${hasFailed ? 'does not back off after a' : 'backs off without a'} failure`);
     if (hasFailed) this.#backoffs.set(name, this.#nowMs);
     if (instance?.written !== undefined && !includesState(state, instance.written))
-      this.#fail(`${name} releases its role without saving the state ${instance.written}`);
+      this.#options.fail(`${name} releases its role without saving the state ${instance.written}`);
     const isSwitch = last?.ordered === true;
     if (isSwitch ? !reasons.has('switch') : reasons.size === 1 && reasons.has('switch'))
-      this.#fail(`${name} misreports why it releases its role`);
+      this.#options.fail(`${name} misreports why it releases its role`);
     if (last?.to !== undefined && !reasons.has('switch') && !reasons.has('spare') && !reasons.has('failback')) {
       const better = this.#betterThan(last.to, firstReasonMs - lagMs);
-      if (better !== undefined) this.#fail(`${name} hands its role to ${last.to} although ${better} ranks higher`);
+      if (better !== undefined)
+        this.#options.fail(`${name} hands its role to ${last.to} although ${better} ranks higher`);
     }
     this.#options.onRelease(reasons);
   }
@@ -177,7 +178,7 @@ export class PolicyChecks {
     if (failing !== undefined) this.#limit(`${name} has been backing off`, backoffMs * drift + actionMs);
     else if (failedMs !== undefined) {
       this.#backoffs.delete(name);
-      if (this.#nowMs - failedMs < backoffMs / drift - lagMs) this.#fail(`${name} ends its backoff early`);
+      if (this.#nowMs - failedMs < backoffMs / drift - lagMs) this.#options.fail(`${name} ends its backoff early`);
     }
     if (!group.writers.has(name) && joinedMs > this.#startedMs && this.#nowMs - joinedMs < 2 * actionMs)
       this.#limit(`${name} has had no heartbeat`, actionMs);
@@ -211,7 +212,7 @@ export class PolicyChecks {
     if (due !== undefined && !hasFollower) this.#limit(`${who} has not stopped for ${due}`, actionMs);
     if (due !== undefined && hasFollower && phase !== 'stopping')
       this.#limit(`${who} has not told its followers to stop`, actionMs);
-    if (phase === 'stopping' && !this.#mayLeave(term, candidates))
+    if (phase === 'stopping' && this.#reasons(term, candidates, groups).length === 0)
       this.#limit(`${who} has been stopping without a reason`, actionMs);
     if (instance.wasReady && phase === 'starting') this.#limit(`${who} has not announced that it is ready`, actionMs);
     if (instance.written !== undefined && !includesState(group.slots[term.slot]!.state, instance.written))
@@ -230,16 +231,16 @@ export class PolicyChecks {
     const sinceMs = this.#conditions.sinceMs(`${term.name} with token ${term.token} has a follower`);
     // A target waits for at most 30 s.
     if (sinceMs < this.#nowMs - lagMs && this.#nowMs - tenure.firstReasonMs < 29_000)
-      this.#fail(`${term.name} stops before the groups that are colocated with it`);
+      this.#options.fail(`${term.name} stops before the groups that are colocated with it`);
   }
 
   /** Checks the graceful exit of a member that was asked to leave at `sinceMs`. */
   left(name: string, sinceMs: number): void {
     const { members, hasLeft, terms } = this.#group;
-    if (members.has(name) || hasLeft.get(name) === false) this.#fail(`${name} exits without leaving the group`);
+    if (members.has(name) || hasLeft.get(name) === false) this.#options.fail(`${name} exits without leaving the group`);
     const held = [...terms.values()].findLast((term) => term.name === name && term.acquiredMs < sinceMs - lagMs);
     if (held !== undefined && (held.endedMs ?? sinceMs) >= sinceMs && held.releasedMs === undefined)
-      this.#fail(`${name} exits without releasing its role`);
+      this.#options.fail(`${name} exits without releasing its role`);
   }
 
   /** Records the reasons that allow the holder to leave, and returns one that requires it to. */
@@ -252,10 +253,6 @@ export class PolicyChecks {
       if (isDue) due ??= reason;
     }
     return due;
-  }
-
-  #mayLeave(term: Term, candidates: readonly string[]): boolean {
-    return this.#reasons(term, candidates, this.#options.groups).length > 0;
   }
 
   /** Lists the reasons that allow the holder to leave now, and whether each requires it. */
@@ -346,10 +343,6 @@ export class PolicyChecks {
 
   /** Notes a condition that must end within `limitMs`. */
   #limit(condition: string, limitMs: number): void {
-    if (this.#conditions.holds(condition) > limitMs) this.#fail(`${condition} for ${Math.round(limitMs)} ms`);
-  }
-
-  #fail(violation: string): void {
-    this.#options.fail(violation);
+    if (this.#conditions.holds(condition) > limitMs) this.#options.fail(`${condition} for ${Math.round(limitMs)} ms`);
   }
 }

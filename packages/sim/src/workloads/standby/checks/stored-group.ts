@@ -97,7 +97,6 @@ export class StoredGroup {
   /** Whether each member that ever joined has left gracefully. */
   readonly hasLeft: Map<string, boolean> = new Map();
   readonly writers: Set<string> = new Set();
-  readonly followers: Set<string> = new Set();
   readonly slots: StoredSlot[] = [{}, {}];
   /** All terms by token. */
   readonly terms: Map<number, Term> = new Map();
@@ -150,7 +149,6 @@ export class StoredGroup {
     else if (kind === 'known' && record !== undefined) this.hasLeft.set(name, fields.ended);
     else if (kind === 'known') this.hasLeft.delete(name);
     else if (kind === 'can-write') this.writers[record === undefined ? 'delete' : 'add'](name);
-    else if (kind === 'followers') this.followers[record === undefined ? 'delete' : 'add'](name);
     else if (kind === 'orders') slot.order = fields;
     else if (kind === 'state') slot.state = text;
     else if (kind === 'last') {
