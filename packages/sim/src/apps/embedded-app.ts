@@ -3,7 +3,7 @@
  * member crashes with it. Subclasses provide the program, and restart it.
  */
 import { type Clock, type Logger, SimulatedCrash } from '@quorate/base';
-import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
+import { parseEndpoint } from '@quorate/client/internal';
 import type { OwnerChannel, SharedDirectory } from '@quorate/server';
 import { type DurableOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
@@ -11,7 +11,7 @@ import { chance, logUniform } from '../cluster/random.ts';
 import { isInjected } from '../cluster/sim-disk.ts';
 import { type AppOptions, nodeLikeClock, SimApp } from './sim-app.ts';
 import { appsOf } from './sim-apps.ts';
-import { type Link, SimConnection } from './sim-connection.ts';
+import { type Link, simChannel } from './sim-connection.ts';
 import type { Contender } from './sim-directory.ts';
 import { type Host, type SimPlatformOptions, simPlatform, simStorage } from './sim-platform.ts';
 import { simThreads } from './sim-thread.ts';
@@ -205,12 +205,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       port: () => (directory.socket?.process.alive === true ? directory.socket : undefined),
       onReset: () => {},
     };
-    return new Http2Channel(parseEndpoint('unix:socket'), {
-      clock,
-      keepalive: socketKeepalive,
-      connect: (events) => new SimConnection(link, events),
-      explain: (reason) => reason,
-    });
+    return simChannel(parseEndpoint('unix:socket'), link, socketKeepalive);
   }
 
   #setFrozen(simProcess: SimProcess, isFrozen: boolean): void {

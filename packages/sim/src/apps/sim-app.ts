@@ -4,14 +4,13 @@
  */
 import type { Clock, Random } from '@quorate/base';
 import { Client, type ClientOptions } from '@quorate/client';
-import { type Channel, type ConnectionEvents, type Endpoint, Http2Channel } from '@quorate/client/internal';
 import { HostClock } from '../cluster/host-clock.ts';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
 import { type MessageFaults, noMessageFaults, strikes } from './message-faults.ts';
-import { type Link, SimConnection } from './sim-connection.ts';
+import { type Link, type SimConnection, simChannel } from './sim-connection.ts';
 
 /** What the code of one process works with. */
 export interface AppContext {
@@ -129,7 +128,7 @@ export class SimApp {
       new Client({
         endpoints: this.#network.endpoints(),
         clock,
-        transport: (endpoint) => this.#channel(endpoint, simProcess, clock),
+        transport: (endpoint) => simChannel(endpoint, this.link(endpoint.host, simProcess, clock), keepalive),
         ...options,
       });
     const { client, main } = this.#options;
@@ -222,12 +221,6 @@ export class SimApp {
   #logAfter(delayMs: number, text: string, isTrue: () => boolean): void {
     const { log } = this.#options;
     if (log !== undefined) this.#network.scheduler.after(delayMs, () => isTrue() && log(`${this.name} ${text}`));
-  }
-
-  #channel(endpoint: Endpoint, simProcess: SimProcess, clock: Clock): Channel {
-    const link = this.link(endpoint.host, simProcess, clock);
-    const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
-    return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
   }
 
   /** Returns the link from one of its processes to `member`, which carries all of its faults. */

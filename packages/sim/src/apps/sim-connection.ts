@@ -4,7 +4,7 @@
  * keepalive or be reset with requests and responses in flight.
  */
 import { type Clock, type Random, silentLogger, type Timer } from '@quorate/base';
-import type { ChannelConnection, ConnectionEvents } from '@quorate/client/internal';
+import { type ChannelConnection, type ConnectionEvents, type Endpoint, Http2Channel } from '@quorate/client/internal';
 import { identifiedMethods, KvError, Status } from '@quorate/proto';
 import { type CallGroup, type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
 import type { SimProcess } from '../cluster/process.ts';
@@ -64,6 +64,12 @@ const writePaths: ReadonlySet<string> = new Set(
   [...identifiedMethods].flatMap(([path, method]) => [path, method.path]),
 );
 const dropped: RpcStatus = { code: Status.UNAVAILABLE, message: 'Connection dropped' };
+
+/** Returns the production channel, with simulated connections over `link`. */
+export function simChannel(endpoint: Endpoint, link: Link, keepalive: ConnectionEvents['keepalive']): Http2Channel {
+  const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
+  return new Http2Channel(endpoint, { clock: link.clock, keepalive, connect, explain: (reason) => reason });
+}
 
 export class SimConnection implements ChannelConnection, FaultyConnection {
   readonly #link: Link;

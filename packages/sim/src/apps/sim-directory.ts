@@ -29,7 +29,7 @@ export class SimDirectory {
   readonly sim: SimMember;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
-  #holder: { readonly contender: Contender; readonly member: MemberProcess | MemberThread } | undefined;
+  #holder: { readonly contender: Contender; readonly member: SimProcess } | undefined;
   #host: ProgramHost | undefined;
   #socket: ClientPort | undefined;
 
@@ -47,7 +47,7 @@ export class SimDirectory {
 
   /** Whether the member runs in a thread that is paused. */
   get isThreadPaused(): boolean {
-    return this.#holder?.member instanceof MemberThread && this.#holder.member.isPaused;
+    return this.#holder?.contender.usesThread === true && this.#holder.member.isPaused;
   }
 
   /** The host of the member, for the holder of the lock. */
@@ -64,8 +64,8 @@ export class SimDirectory {
   tryLock(contender: Contender): boolean {
     const { sim } = this;
     if (this.#holder !== undefined || sim.conditions.isDown) return false;
-    const member = contender.usesThread
-      ? new MemberThread(this.#scheduler, sim)
+    const member: SimProcess = contender.usesThread
+      ? new SimProcess(this.#scheduler, (error) => sim.fail(error, member))
       : new MemberProcess(this.#scheduler, contender, sim);
     const holder = { contender, member };
     this.#holder = holder;
@@ -133,31 +133,5 @@ class MemberProcess extends SimProcess {
 
   override setPaused(isPaused: boolean): void {
     if (this.alive) this.#contender.setPaused(isPaused);
-  }
-}
-
-/** The thread of an application's process that runs the member. The two pause separately. */
-class MemberThread extends SimProcess {
-  readonly #scheduler: Scheduler;
-  #resumesMs = 0;
-  #isFrozen = false;
-
-  constructor(scheduler: Scheduler, sim: SimMember) {
-    super(scheduler, (error) => sim.fail(error, this));
-    this.#scheduler = scheduler;
-  }
-
-  get isPaused(): boolean {
-    return this.#isFrozen || this.#resumesMs > this.#scheduler.nowMs;
-  }
-
-  override pause(durationMs: number): void {
-    super.pause(durationMs);
-    this.#resumesMs = Math.max(this.#resumesMs, this.#scheduler.nowMs + durationMs);
-  }
-
-  override setPaused(isPaused: boolean): void {
-    super.setPaused(isPaused);
-    this.#isFrozen = isPaused;
   }
 }

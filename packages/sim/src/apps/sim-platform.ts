@@ -3,7 +3,7 @@
  * DNS and the connections between peer ports are simulated.
  */
 import type { Clock, Random } from '@quorate/base';
-import { Http2Channel, parseEndpoint } from '@quorate/client/internal';
+import { parseEndpoint } from '@quorate/client/internal';
 import {
   type FleetHost,
   fleetKeepalive,
@@ -17,7 +17,7 @@ import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { originOf } from '../cluster/sim-network.ts';
 import { ClientPort } from './client-port.ts';
-import { type Link, SimConnection } from './sim-connection.ts';
+import { type Link, simChannel } from './sim-connection.ts';
 import type { SimDirectory } from './sim-directory.ts';
 
 /** What the applications on one host have in common. */
@@ -52,17 +52,8 @@ export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openSt
     // A name with a single address is dialed by name, which the simulated network cannot do.
     lookup: () => Promise.resolve([...host.resolve(), ...host.resolve()]),
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
-    peerChannels:
-      () =>
-      ({ url }) => {
-        const link = peerLink(originOf(url), options);
-        return new Http2Channel(parseEndpoint(url), {
-          clock,
-          keepalive: fleetKeepalive,
-          connect: (events) => new SimConnection(link, events),
-          explain: (reason) => reason,
-        });
-      },
+    peerChannels: () => (peer) =>
+      simChannel(parseEndpoint(peer.url), peerLink(originOf(peer.url), options), fleetKeepalive),
     startMember: (config, runtime, fleet) => startMember(config, runtime, fleet, options),
   };
 }

@@ -38,6 +38,10 @@ export class SimProcess {
     return this.#alive;
   }
 
+  get isPaused(): boolean {
+    return this.#frozen.isClosed || this.#pausedUntilMs > this.#scheduler.nowMs;
+  }
+
   /**
    * Wraps a callback so that it is dropped if the process is dead, and deferred while it is paused.
    */
@@ -70,22 +74,24 @@ export class SimProcess {
     }
   }
 
+  /** Calls `run` after a delay, through {@link guard}. */
+  after(delayMs: number, run: () => void): void {
+    this.#scheduler.after(delayMs, this.guard(run));
+  }
+
   /**
    * Runs `make` after a delay, through {@link guard}, and settles with its result. Never settles if
    * the process has died.
    */
   later<T>(delayMs: number, make: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#scheduler.after(
-        delayMs,
-        this.guard(() => {
-          try {
-            resolve(make());
-          } catch (error) {
-            reject(error);
-          }
-        }),
-      );
+      this.after(delayMs, () => {
+        try {
+          resolve(make());
+        } catch (error) {
+          reject(error);
+        }
+      });
     });
   }
 

@@ -102,7 +102,7 @@ export class RaftMonitor {
       request.classify = undefined;
     };
     // The turn that handles the request is already scheduled.
-    this.#cluster.scheduler.after(0, host!.process!.guard(afterTurn));
+    host!.process!.after(0, afterTurn);
   }
 
   /** Requires a leader to step down after two election timeouts without contact with a quorum. */

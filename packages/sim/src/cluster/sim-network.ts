@@ -182,10 +182,7 @@ export class SimNetwork {
     this.sentEntries.disturbed(...this.#endpoints.keys());
     for (const [other, endpoint] of this.#endpoints) {
       if (other === id || this.#isCut(other, id)) continue;
-      this.scheduler.after(
-        this.delayMs() + this.delayMs(),
-        endpoint.process.guard(() => endpoint.handler.gone(id)),
-      );
+      endpoint.process.after(this.delayMs() + this.delayMs(), () => endpoint.handler.gone(id));
     }
   }
 
@@ -332,8 +329,7 @@ export class SimNetwork {
   #rejects(one: Endpoint, other: Endpoint): boolean {
     const rejection = one.handler.rejectionOf({ ...speakerOf(other.identity), epoch: other.handler.epoch?.() });
     if (rejection === undefined) return false;
-    const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, rejection));
-    this.scheduler.after(this.delayMs(), told);
+    other.process.after(this.delayMs(), () => other.handler.rejectedBy(one.identity.memberId, rejection));
     return true;
   }
 

@@ -186,10 +186,7 @@ export class SimPeers implements PeerTransport {
   #reconnectAll(): void {
     if (this.#isStopped) return;
     for (const peer of this.#listed) this.#network.reconnect(this.#id, peer);
-    this.#network.scheduler.after(
-      reconnectMs,
-      this.#process.guard(() => this.#reconnectAll()),
-    );
+    this.#process.after(reconnectMs, () => this.#reconnectAll());
   }
 
   #probe(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse> {
@@ -242,10 +239,7 @@ export class SimPeers implements PeerTransport {
           if (back()) guard(settle)();
         });
       };
-      scheduler.after(
-        timeoutMs,
-        guard(() => reject(new Error('request timed out'))),
-      );
+      this.#process.after(timeoutMs, () => reject(new Error('request timed out')));
       scheduler.after(network.delayMs(), () => {
         const target = there();
         target?.process.guard(() => {

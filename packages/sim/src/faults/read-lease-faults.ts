@@ -1,6 +1,6 @@
 /** Faults that target read leases. */
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import type { LinkFaults } from '../cluster/sim-network.ts';
+import { type LinkFaults, linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 /** Faults that keep a holder from learning of writes while it believes that its lease is valid. */
@@ -44,12 +44,8 @@ function disturbInbound(
   faults: Partial<LinkFaults>,
   effect: string,
 ): string {
-  const senders = cluster.members.filter((member) => member !== victim);
-  injector.disturb(
-    senders.map((from) => [from, victim]),
-    faults,
-    forMs,
-  );
+  const links = linksBetween([victim], cluster.members).filter(([, to]) => to === victim);
+  injector.disturb(links, faults, forMs);
   return `messages to ${victim.name} ${effect} for ${forMs} ms`;
 }
 

@@ -3,7 +3,7 @@ import type { Random } from '@quorate/base';
 import { appFaults } from '../apps/app-faults.ts';
 import { connectionFaults } from '../apps/connection-faults.ts';
 import type { EventSource } from '../cluster/process-events.ts';
-import { chance, forkRandom, logUniform, pick, pickWeighted, shuffled } from '../cluster/random.ts';
+import { chance, forkRandom, logUniform, pick, pickByWeight, shuffled } from '../cluster/random.ts';
 import type { EventTimes } from '../faults/client-triggers.ts';
 import { diskFaults } from '../faults/disk-faults.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
@@ -92,13 +92,12 @@ function planTriggered(random: Random, sources: EventSource[], types: FaultType[
   const { eventTimes, startMs, runMs } = baseline;
   const isSpread = chance(random, 50);
   const seen = sources.filter((source) => eventTimes.has(source));
-  const weighted = types.map((type) => [type, type.weight] as const);
   return Array.from({ length: types.length * seen.length === 0 ? 0 : logUniform(random, 2, 10) }, (_, id) => {
     const clientTrigger = pick(random, seen);
     const eventMs = pick(random, pick(random, [...eventTimes.get(clientTrigger)!.values()])) - startMs;
     // Each seed has its own latencies.
     const atMs = isSpread ? random.below(spanOf(runMs)) : Math.max(0, eventMs - logUniform(random, 10, 200));
-    return { id, atMs, type: pickWeighted(random, weighted), seed: random.below(2 ** 32), clientTrigger };
+    return { id, atMs, type: pickByWeight(random, types), seed: random.below(2 ** 32), clientTrigger };
   });
 }
 

@@ -65,10 +65,7 @@ export class ServiceNetwork {
       if (call.caller.app !== app) continue;
       this.#open.delete(call);
       const error = resetError();
-      this.#cluster.scheduler.after(
-        0,
-        call.caller.process.guard(() => call.reject(error)),
-      );
+      call.caller.process.after(0, () => call.reject(error));
     }
   }
 

@@ -63,9 +63,7 @@ export class PrivateCluster implements AppNetwork {
     const { trace } = this.#cluster;
     const name = this.#name;
     const config: MemberConfig = {
-      ...this.#cluster.config,
-      name,
-      initialCluster: [{ name, peerUrls: [`http://${name}:2380`] }],
+      ...this.#cluster.configOf(name),
       advertiseClientUrls: this.endpoints(),
       autoCompaction: undefined,
       disarmNoSpace: false,

@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest';
 import { SimCluster } from '../../cluster/sim-cluster.ts';
 import { FaultInjector } from '../../faults/injector.ts';
 import { steadyLoad } from '../client/load-shape.ts';
-import { Calm } from '../topology/calm.ts';
+import { calmOf, calmWorkload } from '../topology/calm.ts';
 import { checkReadiness } from './readiness-check.ts';
 import { expectStatus } from './settled-fleet.ts';
 import { SimFleet } from './sim-fleet.ts';
@@ -92,7 +92,8 @@ test('reports a new replica that opens while the cluster could not lose another 
 
 test('reports a voter that keeps its seat although a spare is known', async () => {
   const { context, fleet, host, violations } = fakeFleet();
-  vi.spyOn(new Calm(context), 'isInEffect', 'get').mockReturnValue(true);
+  calmWorkload.start(context);
+  vi.spyOn(calmOf(context.cluster)!, 'isInEffect', 'get').mockReturnValue(true);
   host.isLeaving = true;
   const spare = fleet.addHost();
   spare.openedMs = 0;

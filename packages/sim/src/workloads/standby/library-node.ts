@@ -37,7 +37,7 @@ export class LibraryNode extends MemberNode {
       ...(chance(random, 30) && { stopMs: pick(random, [500, 5_000]) }),
       onRole: (change) => {
         token = change.token ?? token;
-        this.site.log(`${this.name} is ${change.role}: ${change.reason}`);
+        this.site.context.trace.add(`${this.name} is ${change.role}: ${change.reason}`);
       },
       onDeadline: (deadlineMs) => {
         this.#deadlineMs = deadlineMs;

@@ -67,7 +67,8 @@ export abstract class MemberNode implements MemberHealth {
   /** Asks the main process to leave the group. */
   terminate(): void {
     if (this.process?.alive !== true) return;
-    if (!this.isLeaving) this.#wasHealthy = this.hasJoined && !this.isDisturbed && this.#isRegisteredFor(100);
+    const joinedMs = this.group.stored.members.get(this.host.name)?.joinedMs ?? Number.POSITIVE_INFINITY;
+    if (!this.isLeaving) this.#wasHealthy = this.hasJoined && !this.isDisturbed && joinedMs < this.site.nowMs - 100;
     this.#leavingMs ??= this.site.nowMs;
     if (this.group.stored.termOf(this.host.name) !== undefined)
       this.site.reached('a member leaves gracefully while active');
@@ -116,10 +117,6 @@ export abstract class MemberNode implements MemberHealth {
     if (this.#leavingMs === undefined) this.group.fail(`${name} exits without being asked to`);
     else if (this.#wasHealthy && this.#disturbedUntilMs < this.#leavingMs)
       this.group.policy?.left(name, this.#leavingMs);
-  }
-
-  #isRegisteredFor(durationMs: number): boolean {
-    return this.group.stored.members.get(this.host.name)!.joinedMs < this.site.nowMs - durationMs;
   }
 
   #exited(): void {

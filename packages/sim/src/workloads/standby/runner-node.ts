@@ -78,7 +78,7 @@ export class RunnerNode extends MemberNode {
         clock,
         os,
         env: { JOURNAL_STREAM: '1' },
-        write: (text) => site.log(`${this.name}: ${text.slice(text.indexOf(':') + 2, -1)}`),
+        write: (text) => site.context.trace.add(`${this.name}: ${text.slice(text.indexOf(':') + 2, -1)}`),
         onInterrupt: (fn) => {
           self.handlers.set('SIGTERM', () => fn('SIGTERM'));
           return () => self.handlers.delete('SIGTERM');

@@ -100,10 +100,6 @@ export class Site {
     this.#paths.get(path)!();
   }
 
-  log(text: string): void {
-    this.context.trace.add(text);
-  }
-
   check(): void {
     for (const { safety, deadlines, policy } of this.groups.values()) {
       safety.check();
@@ -135,7 +131,7 @@ export class Site {
       group.safety.changing(change);
       group.stored.apply(change, this.nowMs);
       isRelevant = true;
-      if (rest[0] !== 'known') this.log(`${name}/${change.key} ${describe(change.record)}`);
+      if (rest[0] !== 'known') this.context.trace.add(`${name}/${change.key} ${describe(change.record)}`);
       if (change.key === 'settings') this.onSettings?.(group, settings);
       if (slot !== undefined) this.onRoleChange?.(name);
       const hasMoved = previous?.lease !== previousLease;

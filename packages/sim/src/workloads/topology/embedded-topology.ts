@@ -163,15 +163,12 @@ export class EmbeddedTopology implements Topology, Site, Workload {
   #place(apps: readonly HostedApp[]): void {
     if (apps.length === 0) return;
     for (const role of this.#unplaced()) {
-      const weightOf = (app: HostedApp): number => {
+      const weighted = apps.map((app) => {
         const load = [...this.#placements.values()].filter((other) => other === app).length;
         const hasMember = app.holdsLock && app.host.directory.sim.running !== undefined;
-        return Math.ceil((hasMember ? 100 : 300) / (1 + load));
-      };
-      const app = pickWeighted(
-        this.context.random,
-        apps.map((one) => [one, weightOf(one)]),
-      );
+        return [app, Math.ceil((hasMember ? 100 : 300) / (1 + load))] as const;
+      });
+      const app = pickWeighted(this.context.random, weighted);
       this.#placements.set(role, app);
       if (app.handle !== undefined) this.#start(role, app.handle);
     }

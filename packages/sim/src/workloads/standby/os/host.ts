@@ -113,7 +113,7 @@ export class OsProcess {
 
   /** Runs `fn` in this process after a delay. */
   after(delayMs: number, fn: () => void): void {
-    this.host.scheduler.after(delayMs, this.sim.guard(fn));
+    this.sim.after(delayMs, fn);
   }
 
   onExit(fn: (exit: Exit) => void): void {
