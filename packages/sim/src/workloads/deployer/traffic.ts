@@ -1,10 +1,10 @@
 /** The application's reads and writes, through every replica that is ready. */
 import type { Quorate } from 'quorate/internal';
 import { pick } from '../../cluster/random.ts';
+import { BaseWorkload } from '../base-workload.ts';
 import type { WorkloadContext } from '../workload.ts';
 import type { Container } from './container.ts';
 import type { Orchestrator } from './orchestrator.ts';
-import { BaseWorkload } from '../base-workload.ts';
 
 export class Traffic extends BaseWorkload {
   /** The replicas that may serve a superseded cluster, because they cannot know better yet. */

@@ -3,10 +3,10 @@
  * after a timeout, so to the cluster this looks like a first attempt that was delayed.
  */
 import { services, type TxnRequest } from '@quorate/proto';
+import { getOrInsert } from '../../cluster/maps.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { MemberNode } from './member-node.ts';
 import type { Site } from './site.ts';
-import { getOrInsert } from '../../cluster/maps.ts';
 
 const { txn } = services.kv.methods;
 /** Number of recent transactions that are kept for each group. */
