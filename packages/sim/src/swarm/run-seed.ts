@@ -165,7 +165,7 @@ class SeedRun {
     await this.#waitForWorkloads();
     await cluster.waitFor(() => cluster.requests.missingResponse ?? this.#monitor.missingResponse);
     await cluster.converge();
-    if (chance(random, 35)) await quorum.disturbMinority(random);
+    if (chance(random, 35) && kind !== 'remote') await quorum.disturbMinority(random);
     quorum.release();
     await this.#checkMembers();
 

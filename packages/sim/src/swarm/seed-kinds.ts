@@ -11,7 +11,7 @@ import { workloadTypes } from '../workloads/workload-types.ts';
  */
 const kinds = {
   core: { cpuPercent: 18, cost: 1 },
-  remote: { cpuPercent: 39, cost: 0.85 },
+  remote: { cpuPercent: 39, cost: 0.7 },
   embedded: { cpuPercent: 2, cost: 1.3 },
   'shared-directory': { cpuPercent: 8, cost: 1.3 },
   fleet: { cpuPercent: 13, cost: 3.2 },

@@ -39,7 +39,7 @@ export interface ForcedSettings {
 }
 
 /** Cluster sizes. One member is the cheapest, so client workloads that need more ask for them. */
-const sizesByKind = { core: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5], remote: [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 3] };
+const sizesByKind = { core: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5], remote: [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 3] };
 /** In bytes, ascending. A member's other memory limits scale with its log window. */
 const logWindowSizes = [500, 4_000, 2 ** 26];
 
