@@ -80,6 +80,7 @@ class LockServices extends ClientWorkload {
       do {
         const release = await this.#acquireWithRetries(caller, acquire);
         if (release === undefined) break;
+        this.#duplicate(caller, acquire);
         await this.#hold(caller);
         wasHeld = true;
         await release();
@@ -104,6 +105,7 @@ class LockServices extends ClientWorkload {
     for (let attempt = 1; attempt <= attemptsMax && session.isAlive; attempt++) {
       const earlier = this.history.live.get(key);
       const isLong = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
+      this.#duplicate(caller, acquire);
       try {
         const release = await acquire(caller, this.#callOptions(actor, isLong));
         this.#adopted(earlier !== undefined && earlier.createRevision === this.history.live.get(key)?.createRevision);
@@ -116,6 +118,13 @@ class LockServices extends ClientWorkload {
     }
     await this.#expectWithdrawal(caller);
     return undefined;
+  }
+
+  /** Sometimes starts a call with the same lease whose result is ignored, like a proxy that hedges requests. */
+  #duplicate(caller: Caller, acquire: Acquire): void {
+    if (this.calm !== undefined || !this.topology.isRemote || this.phase !== 'faults') return;
+    for (let i = this.random.below(3); i > 0; i--)
+      this.runIn(caller.actor, () => this.attempt(acquire(caller, this.#callOptions(caller.actor, false))));
   }
 
   /** Most limits are as short as a commit, so that they interrupt every step of a call. */
@@ -161,6 +170,6 @@ class LockServices extends ClientWorkload {
 }
 
 export const lockServiceWorkload: WorkloadType = {
-  ...clientWorkload('lock-services', 16, LockServices),
+  ...clientWorkload('lock-services', 22, LockServices),
   sizes: [3],
 };
