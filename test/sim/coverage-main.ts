@@ -1,7 +1,7 @@
 /**
  * Measures which functions and blocks of the product run in simulator seeds.
  *
- *   npm run sim:coverage -- [--seeds 300] [--cpu-seconds S] [--first N] [--uncovered PATH]
+ *   npm run sim:coverage -- [--seeds 300] [--cpu-seconds S] [--first N] [--kind NAME] [--uncovered PATH]
  */
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
@@ -30,6 +30,7 @@ const { values } = parseArgs({
     seeds: { type: 'string', default: '300' },
     'cpu-seconds': { type: 'string', default: '86400' },
     first: { type: 'string', default: String(randomInt(1, 2 ** 40)) },
+    kind: { type: 'string' },
     uncovered: { type: 'string' },
   },
 });
@@ -83,12 +84,14 @@ async function measure(): Promise<Map<string, MeasuredUnit[]>> {
   return byFile;
 }
 
-async function runSeeds({ runSeed }: typeof import('@quorate/sim')): Promise<void> {
+async function runSeeds({ runSeed, seedKinds }: typeof import('@quorate/sim')): Promise<void> {
+  const kind = seedKinds.find((name) => name === values.kind);
+  if (kind !== values.kind) throw new Error(`--kind must be one of ${seedKinds.join(', ')}`);
   tuneSimulatorHeap();
   // Crashed members leave rejected promises behind. `npm run sim` is the one that checks them.
   process.on('unhandledRejection', () => {});
   for (; count < countMax && cpuSeconds() < cpuSecondsMax; count++) {
-    await runSeed({ seed: first + count }).catch((error: Error) => {
+    await runSeed({ seed: first + count, kind }).catch((error: Error) => {
       console.log(error.message.split('\n')[0]);
       process.exitCode = 1;
     });

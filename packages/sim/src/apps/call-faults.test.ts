@@ -52,3 +52,20 @@ test('only delays a write without a timeout', async () => {
 test('injects nothing after the faults have ended', async () => {
   expect(await outcomesOf({ retry: 'always' }, 0, false)).toEqual(['succeeded 1']);
 });
+
+test.for([
+  { limit: 1_000, isActive: true, isShortened: true },
+  { limit: 1_000, isActive: false, isShortened: false },
+  { limit: 20, isActive: true, isShortened: false },
+])('shortens only the pages of scans, and only during faults: %o', async ({ limit, isActive, isShortened }) => {
+  const [scheduler, random] = [new Scheduler(), new SeededRandom(1)];
+  const clock = clockOf(scheduler, (run) => run);
+  const limits: number[] = [];
+  const unary = async (_method: unknown, request: { limit: number }): Promise<void> => void limits.push(request.limit);
+  const rates = { percent: 0, rarePercent: 100 };
+  const faults = new CallFaults({ random, rates, isActive: () => isActive, log: () => {} });
+  const caller = faults.wrap({ clock, unary } as unknown as Caller, { id: 'app', clock, drawDelayMs: () => 50 });
+  for (let i = 0; i < 20; i++) caller.unary(services.kv.methods.range, { limit }).catch(() => {});
+  await scheduler.run(1_000);
+  expect(limits.some((sent) => sent < limit)).toBe(isShortened);
+});

@@ -7,7 +7,7 @@ import { type Clock, type Random, sleep, unlessAborted } from '@quorate/base';
 import { type CallOptions, ClosedError, RpcError, StatusCode } from '@quorate/client';
 import { type BidiCall, type Caller, deadlineError, isRead, within } from '@quorate/client/internal';
 import { type MethodInfo, type RequestOp, services, type TxnRequest } from '@quorate/proto';
-import { chance, pick } from '../cluster/random.ts';
+import { chance, logUniform, pick } from '../cluster/random.ts';
 
 export interface CallFaultRates {
   /** Share of all calls that get a fault. */
@@ -45,6 +45,8 @@ const delayStepMs = 200;
 const followUpCalls = 3;
 const followUpPercent = 15;
 const percentMax = 35;
+/** A read with at least this limit is one page of a scan, which continues while the response has `more`. */
+const pageKeysMin = 500;
 
 export function drawCallFaultRates(random: Random): CallFaultRates {
   return { percent: pick(random, [0, 0, 3, 10]), rarePercent: pick(random, [0, 30, 100]) };
@@ -85,13 +87,21 @@ export class CallFaults {
       get acceptsLargeResponses() {
         return caller.acceptsLargeResponses === true;
       },
-      unary: (method, request, options) => this.#unary(caller, target, method, request, options),
+      unary: (method, request, options) => this.#unary(caller, target, method, this.#shortenPage(request), options),
       serverStream: (method, request, options) => caller.serverStream(method, request, options),
       bidiStream: async (method, options) => {
         const call = await caller.bidiStream(method, options);
         return method.path === services.watch.methods.watch.path ? this.#watch(call, target, options) : call;
       },
     };
+  }
+
+  /** Makes a few keys span several pages, so that writes can fall between them. */
+  #shortenPage<Request>(request: Partial<Request>): Partial<Request> {
+    const { random, rates, isActive } = this.#options;
+    const isPage = ((request as { limit?: number }).limit ?? 0) >= pageKeysMin;
+    if (!isPage || !isActive() || !chance(random, 0.8 * rates.rarePercent)) return request;
+    return { ...request, limit: logUniform(random, 1, 8) };
   }
 
   #unary<Request, Response>(

@@ -19,6 +19,16 @@ class Locks extends Contenders {
       if (chance(this.random, 70))
         this.repeat(actor, 'a mutex', () => this.withSession(actor, (session) => this.#useMutex(actor, session)));
     });
+    if (this.calm === undefined && this.topology.isRemote && chance(this.random, 25))
+      this.spawn('crowd', 1, (actor) => this.#crowd(actor));
+  }
+
+  /** Makes a queue so long that the other processes do not copy it. */
+  async #crowd(actor: Actor): Promise<void> {
+    await this.rest(actor, 8_000);
+    const body = (): Promise<boolean> => this.rest(actor, 100).then(() => true);
+    if (this.phase === 'faults')
+      await this.concurrently(80, () => actor.space.withLock('queue/a', body, { ttl: 2, timeoutMs: 4_000 }));
   }
 
   /** Starts calls in the same turn, so that they share a lease and batches. */

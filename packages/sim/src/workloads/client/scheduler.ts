@@ -42,7 +42,7 @@ class Schedules extends ClientWorkload {
   readonly #deployMs = this.random.below(Math.ceil(this.context.faultsMs / 2));
   /** When the first process with each expression started, on the wall clock. */
   readonly #startedMs = new Map<string, number>();
-  readonly #attempts = pick(this.random, [2, manyAttempts, manyAttempts]);
+  readonly #attempts = pick(this.random, [1, 2, manyAttempts, manyAttempts]);
   readonly #longRunPercent = pick(this.random, this.context.load.pace < 0.1 ? [5, 25] : [25, 70]);
   readonly #running = new Map<Run, Actor>();
   /** The processes that have not closed their schedule for good. */
@@ -177,7 +177,8 @@ class Schedules extends ClientWorkload {
     if (this.phase === 'faults' && chance(this.random, this.#longRunPercent))
       await sleep(actor.clock, this.random.below(longRunMsMax));
     this.#running.delete(run);
-    if (chance(this.random, 10)) throw new Error('the run failed');
+    const isFlaky = this.phase === 'faults' && this.#attempts < manyAttempts;
+    if (chance(this.random, isFlaky ? 40 : 10)) throw new Error('the run failed');
     const success = [op.put(requestedMs === undefined ? 'completed' : 'requested', String(dueMs)), ...run.finishOps()];
     await actor.space.kv.txn({ compare: [run.isOwner()], success }, { retry: 'always' });
   }
