@@ -105,7 +105,6 @@ class LockServices extends ClientWorkload {
     for (let attempt = 1; attempt <= attemptsMax && session.isAlive; attempt++) {
       const earlier = this.history.live.get(key);
       const isLong = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
-      this.#duplicate(caller, acquire);
       try {
         const release = await acquire(caller, this.#callOptions(actor, isLong));
         this.#adopted(earlier !== undefined && earlier.createRevision === this.history.live.get(key)?.createRevision);
@@ -120,7 +119,7 @@ class LockServices extends ClientWorkload {
     return undefined;
   }
 
-  /** Sometimes starts a call with the same lease whose result is ignored, like a proxy that hedges requests. */
+  /** Starts up to two late duplicates of a call that has succeeded, like a proxy that hedges requests. */
   #duplicate(caller: Caller, acquire: Acquire): void {
     if (this.calm !== undefined || !this.topology.isRemote || this.phase !== 'faults') return;
     for (let i = this.random.below(3); i > 0; i--)
