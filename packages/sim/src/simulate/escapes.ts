@@ -1,7 +1,8 @@
 /** Detects code in a simulated process that starts real I/O or a real timer. */
 import { createHook } from 'node:async_hooks';
+import type { Scheduler } from '../scheduler.ts';
 import { Patches } from './patches.ts';
-import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { currentProcess } from './process-context.ts';
 
 /** The types of asynchronous resources that complete in real time. */
 const escapes: readonly (readonly [type: RegExp, what: string])[] = [
@@ -17,12 +18,6 @@ const suspects: typeof escapes = [
   [/^MESSAGEPORT$/, 'a MessageChannel'],
   [/^(?!HTTP)[A-Z0-9]+REQUEST$/, 'a crypto operation'],
 ];
-
-export interface EscapeListener {
-  onEscape(error: EscapeError): void;
-  /** Called for the first use of each kind of work that may be asynchronous. */
-  onSuspect(error: EscapeError): void;
-}
 
 /** Code in a simulated process depends on real time. */
 export class EscapeError extends Error {
@@ -44,26 +39,27 @@ export class EscapeError extends Error {
 }
 
 /**
- * Reports escapes to `listener` until the returned function is called. `isOwn` rules out the
- * processes of earlier simulations, whose real I/O may still be in progress.
+ * Fails the run on an escape until the returned function is called, and adds the first use of each
+ * kind of work that may be asynchronous to `uses`. `owner` rules out the processes of earlier
+ * simulations, whose real I/O may still be in progress.
  */
-export function detectEscapes(isOwn: (current: CurrentProcess) => boolean, listener: EscapeListener): () => void {
+export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeError[]): () => void {
   const report = (name: string, what: string): EscapeError => {
     const error = withCallerStack(() => new EscapeError(name, what));
-    listener.onEscape(error);
+    scheduler.fail(error);
     return error;
   };
   const suspected = new Set<string>();
   const hook = createHook({
     init: (_id, type) => {
       const current = type === 'PROMISE' ? undefined : currentProcess.getStore();
-      if (current === undefined || !isOwn(current)) return;
+      if (current?.owner !== owner) return;
       const what = escapes.find(([pattern]) => pattern.test(type))?.[1];
       if (what !== undefined) report(current.name, what);
       const suspect = suspects.find(([pattern]) => pattern.test(type))?.[1];
       if (suspect === undefined || suspected.has(suspect)) return;
       suspected.add(suspect);
-      listener.onSuspect(withCallerStack(() => new EscapeError(current.name, suspect)));
+      uses.push(withCallerStack(() => new EscapeError(current.name, suspect)));
     },
   }).enable();
   // A pooled connection would create no new resource.

@@ -47,7 +47,7 @@ export class LivelockDetector {
   #event = 0;
   #steps = 0;
   /** The resources at the moment when the current event reached the limit of steps. */
-  #usageAtLimit: Usage | undefined;
+  #usageAtLimit: { readonly cpuMs: number; readonly freeBytes: number } | undefined;
   #stepsSinceError = 0;
   #error: LivelockError | undefined;
 
@@ -112,21 +112,12 @@ export class LivelockDetector {
 
   #isExhausted(): boolean {
     if (this.#usageAtLimit !== undefined && this.#steps % sampleSteps !== 0) return false;
-    const now = measureUsage();
+    const now = { cpuMs: nodeProcess.cpuUsage().user / 1_000, freeBytes: getHeapStatistics().total_available_size };
     this.#usageAtLimit ??= now;
     // A recursive retry builds a chain of promises, which could fill the heap first.
     const { cpuMs, freeBytes } = this.#usageAtLimit;
     return now.cpuMs - cpuMs >= this.#limit.cpuMs || now.freeBytes < freeBytes / 2;
   }
-}
-
-interface Usage {
-  readonly cpuMs: number;
-  readonly freeBytes: number;
-}
-
-function measureUsage(): Usage {
-  return { cpuMs: nodeProcess.cpuUsage().user / 1_000, freeBytes: getHeapStatistics().total_available_size };
 }
 
 /**

@@ -88,10 +88,7 @@ export class ScenarioRun {
 
   async execute(): Promise<RunResult> {
     let failure: RunResult['failure'];
-    const stopCatching = catchUncaught({
-      onException: (error) => this.#cluster.scheduler.fail(error),
-      onRejection: (error) => (failure ??= { error }),
-    });
+    const stopCatching = catchUncaught(this.#cluster.scheduler, (error) => (failure ??= { error }));
     try {
       await this.#simulate();
     } catch (error) {
@@ -122,12 +119,7 @@ export class ScenarioRun {
     const hostname = (): string => currentProcess.getStore()?.name ?? 'member';
     scheduler.globals = virtualizeGlobals;
     scheduler.whileRunning(() => replaceSystem({ ...system, hostname }));
-    scheduler.whileRunning(() =>
-      detectEscapes(({ owner }) => owner === this.#processes, {
-        onEscape: (error) => scheduler.fail(error),
-        onSuspect: (error) => this.#suspects.push(error),
-      }),
-    );
+    scheduler.whileRunning(() => detectEscapes(scheduler, this.#processes, this.#suspects));
     scheduler.whileRunning(() => this.#livelocks.start(this.#processes));
     scheduler.whileRunning(() => this.#promises.track());
     scheduler.whileRunning(() => this.#promises.trackPauses(scheduler));

@@ -98,11 +98,8 @@ export class SharedPromises {
     const construct = (executor: Executor, target: object): unknown => {
       const creator = currentProcess.getStore();
       if (creator?.app === undefined || typeof executor !== 'function' || target !== GuardedPromise) {
-        return Reflect.construct(
-          NativePromise,
-          [executor],
-          target === GuardedPromise ? NativePromise : (target as never),
-        );
+        const newTarget = target === GuardedPromise ? NativePromise : (target as never);
+        return Reflect.construct(NativePromise, [executor], newTarget);
       }
       let promise: Promise<unknown> | undefined;
       const guarded =

@@ -3,24 +3,20 @@ import type { EventEmitter } from 'node:events';
 import nodeProcess from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { SimulatedCrash } from '@quorate/base';
+import type { Scheduler } from '../scheduler.ts';
 import { outsideProcesses } from './process-context.ts';
-
-export interface UncaughtListener {
-  onException(error: unknown): void;
-  onRejection(error: unknown): void;
-}
 
 /** Captured before the timers are replaced. */
 const nextTurn = setImmediate;
 
-/** Passes uncaught errors only to `listener`, until the returned function has resolved. */
-export function catchUncaught(listener: UncaughtListener): () => Promise<void> {
+/** Passes exceptions only to `scheduler` and rejections to `onRejection`, until the returned function has resolved. */
+export function catchUncaught(scheduler: Scheduler, onRejection: (error: unknown) => void): () => Promise<void> {
   const restores = [
     replaceListeners('unhandledRejection', (error) => {
-      if (!(error instanceof SimulatedCrash)) listener.onRejection(error);
+      if (!(error instanceof SimulatedCrash)) onRejection(error);
     }),
     replaceListeners('uncaughtException', (error) => {
-      if (!(error instanceof SimulatedCrash)) listener.onException(error);
+      if (!(error instanceof SimulatedCrash)) scheduler.fail(error);
       // The remaining ticks, including the scheduler's, need another turn of the event loop.
       outsideProcesses(() => void nextTurn());
     }),

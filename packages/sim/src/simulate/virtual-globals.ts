@@ -40,17 +40,6 @@ export function virtualizeGlobals(): () => void {
     return new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: () => run(...args) });
   };
   const clear = (_: CurrentProcess, timer: unknown): void => active.get(Number(timer))?.close();
-  for (const owner of [globalThis, timers]) {
-    patches.replace(owner, {
-      setTimeout: (current, run: Callback, ms: number, ...args: unknown[]) => start(current, 'timeout', run, ms, args),
-      setInterval: (current, run: Callback, ms: number, ...args: unknown[]) =>
-        start(current, 'interval', run, ms, args),
-      setImmediate: (current, run: Callback, ...args: unknown[]) => start(current, 'immediate', run, 0, args),
-      clearTimeout: clear,
-      clearInterval: clear,
-      clearImmediate: clear,
-    });
-  }
   patches.replace(timerPromises.scheduler, {
     wait: ({ clock }, ms: number, options: TimerOptions) => wait(clock, ms, undefined, options),
     yield: ({ clock }) => wait(clock, 0, undefined, undefined),
@@ -63,6 +52,15 @@ export function virtualizeGlobals(): () => void {
     },
   });
   for (const owner of [globalThis, timers]) {
+    patches.replace(owner, {
+      setTimeout: (current, run: Callback, ms: number, ...args: unknown[]) => start(current, 'timeout', run, ms, args),
+      setInterval: (current, run: Callback, ms: number, ...args: unknown[]) =>
+        start(current, 'interval', run, ms, args),
+      setImmediate: (current, run: Callback, ...args: unknown[]) => start(current, 'immediate', run, 0, args),
+      clearTimeout: clear,
+      clearInterval: clear,
+      clearImmediate: clear,
+    });
     for (const name of ['setTimeout', 'setImmediate'] as const)
       Object.assign(owner[name], { [promisify.custom]: timerPromises[name] });
   }

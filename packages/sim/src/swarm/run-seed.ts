@@ -135,19 +135,8 @@ class SeedRun {
     const { scheduler, trace } = cluster;
     const { kind, workloads, load, faultsMs, plan } = this.#settings;
     const random = cluster.fork('phases');
-    const tally = (name: string, count = 1): void => this.#tally(name, count);
-    this.#workloads = workloads.map((type) =>
-      type.start({
-        cluster,
-        scheduler,
-        trace,
-        injector: this.#injector,
-        load,
-        faultsMs,
-        tally,
-        random: cluster.fork(`workload ${type.name}`),
-      }),
-    );
+    const context = { cluster, scheduler, trace, injector: this.#injector, load, faultsMs, tally: this.#tally };
+    this.#workloads = workloads.map((one) => one.start({ ...context, random: cluster.fork(`workload ${one.name}`) }));
     cluster.start();
     this.#injector.schedule(plan);
     await scheduler.sleep(faultsMs);
@@ -218,17 +207,15 @@ class SeedRun {
         cluster.retry('a defragmentation', () => cluster.requests.send(member, defragment, {})),
       ),
     );
-    const target = pick(
-      random,
-      cluster.members.filter(({ running }) => running?.isLearner === false),
-    );
+    const voters = cluster.members.filter(({ running }) => running?.isLearner === false);
+    const target = pick(random, voters);
     cluster.trace.addFault(`leadership is transferred to ${target.name}`);
     await cluster.retry('a leadership transfer', () =>
       cluster.requests.moveLeader(cluster.leader() ?? target, target.id!),
     );
   }
 
-  #tally(name: string, count: number): void {
+  readonly #tally = (name: string, count = 1): void => {
     this.#tallies.set(name, (this.#tallies.get(name) ?? 0) + count);
-  }
+  };
 }

@@ -100,18 +100,8 @@ export function drawSettings(seed: number, required?: string, forced: ForcedSett
     (chance(budgetRandom, 37) || forced.tinyBudget === true) &&
     !workloads.some((type) => type.needsFullBudget === true);
   const tinyBudget = isTiny ? drawTinyBudget(budgetRandom) : undefined;
-  return {
-    kind,
-    size,
-    config,
-    isLowLatency,
-    variesDisks,
-    tinyBudget,
-    workloads,
-    load,
-    faultsMs: activeMs + idleMs,
-    plan,
-  };
+  const faultsMs = activeMs + idleMs;
+  return { kind, size, config, isLowLatency, variesDisks, tinyBudget, workloads, load, faultsMs, plan };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */

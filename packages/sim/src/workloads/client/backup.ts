@@ -37,15 +37,7 @@ class Backups extends ClientWorkload {
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
     this.compactOften(15);
-    this.spawn(
-      'source',
-      1,
-      (actor) => {
-        this.repeat(actor, 'a write', () => this.#write(actor), 1_000);
-        this.background(() => this.#monitor(actor));
-      },
-      true,
-    );
+    this.spawn('source', 1, (actor) => this.#supply(actor), true);
     this.spawn('recorder', 1, (actor) => this.#record(actor));
   }
 
@@ -76,12 +68,16 @@ class Backups extends ClientWorkload {
     return violations;
   }
 
-  async #write(actor: Actor): Promise<boolean> {
+  #supply(actor: Actor): void {
+    this.repeat(actor, 'a write', () => this.#write(actor), 1_000);
+    this.background(() => this.#monitor(actor));
+  }
+
+  async #write(actor: Actor): Promise<void> {
     const success = ['a', 'b', 'c', 'd']
       .filter(() => chance(this.random, 40))
       .map((key) => (chance(this.random, 25) ? op.delete(key) : op.put(key, this.newId(actor))));
     await actor.space.kv.txn({ success: [...success, op.put('last', '')] }, { timeoutMs: 1_000 });
-    return true;
   }
 
   /** Runs the recorder, and restarts it like a service manager. */
@@ -114,10 +110,8 @@ class Backups extends ClientWorkload {
       clock.after(logUniform(random, 500, 30_000), () => this.phase === 'faults' && stop.abort(new Aborted()));
       try {
         const revision = await record({ ...options, isOnce, signal: stop.signal });
-        this.expect(
-          !isOnce || revision >= floor,
-          () => `a single run stopped at ${revision}, before revision ${floor}`,
-        );
+        const isComplete = !isOnce || revision >= floor;
+        this.expect(isComplete, () => `a single run stopped at ${revision}, before revision ${floor}`);
         if (isFinal) this.#finalRevision = revision;
       } catch (error) {
         this.log(actor, `exits: ${error}`);
@@ -165,9 +159,8 @@ class Backups extends ClientWorkload {
   #excuseOf({ changes }: Series): string | undefined {
     const name = changes.at(-1)?.name;
     if (name === undefined || !this.#holed.has(name)) return undefined;
-    return this.#disk.contents().get(name)?.length === this.#holed.get(name)
-      ? `${name} is corrupt at byte `
-      : undefined;
+    const isUnchanged = this.#disk.contents().get(name)?.length === this.#holed.get(name);
+    return isUnchanged ? `${name} is corrupt at byte ` : undefined;
   }
 
   async #compare(series: number, revision: number): Promise<string[]> {
@@ -225,4 +218,4 @@ export function trueKeys(truth: ReferenceHistory, revision: number): string {
     .join();
 }
 
-export const backupWorkload: WorkloadType = { ...clientWorkload('client-backup', 10, Backups), ...remoteOnly };
+export const backupWorkload: WorkloadType = clientWorkload('client-backup', 10, Backups, remoteOnly);

@@ -68,21 +68,19 @@ class Caches extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const { key, value: text, revision } of changes) {
-        if (!key.startsWith(valuePrefix) || text === undefined) continue;
-        const { value } = JSON.parse(text) as { value: Cached };
-        const { invalidations } = this.#entries[Number(key.slice(valuePrefix.length))]!;
-        this.#stored.set(value.id, revision);
-        this.expect(!this.#isStale(value, invalidations), () => `${value.id} was stored after its invalidation`);
-      }
+    this.history.onChange(({ key, value: text, revision }) => {
+      if (!key.startsWith(valuePrefix) || text === undefined) return;
+      const { value } = JSON.parse(text) as { value: Cached };
+      const { invalidations } = this.#entries[Number(key.slice(valuePrefix.length))]!;
+      this.#stored.set(value.id, revision);
+      this.expect(!this.#isStale(value, invalidations), () => `${value.id} was stored after its invalidation`);
     });
     this.spawn('reader', 2, (actor) => {
       const cache = new Cache<Cached>(actor.space, 'c', { ttl: this.#ttl, onStoreError: () => {} });
       const limiter = new RateLimiter(actor.space, 'l', bucket);
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a cached read', () => this.#get(actor, cache));
       this.repeat(actor, 'an invalidation', () => this.#invalidate(actor, cache), 3_000);
-      const consume = (): Promise<boolean> => this.#consume(actor, limiter);
+      const consume = (): Promise<void> => this.#consume(actor, limiter);
       this.repeat(actor, 'consuming points', () => this.concurrently(1 + this.random.below(3), consume), 3_000);
       return this.#checkFinalValues(actor, cache);
     });
@@ -132,7 +130,7 @@ class Caches extends ClientWorkload {
     return value;
   }
 
-  async #invalidate(actor: Actor, cache: Cache<Cached>): Promise<boolean> {
+  async #invalidate(actor: Actor, cache: Cache<Cached>): Promise<void> {
     const { random } = this;
     if (chance(random, 50)) await this.restForCalls(actor, 1, 500);
     const entry = this.#entries.at(-1)!;
@@ -148,7 +146,6 @@ class Caches extends ClientWorkload {
     } else if (chance(random, 40)) await cache.set(entry.key, { id }, this.limits(actor));
     else await cache.delete(entry.key, this.limits(actor));
     entry.invalidations.push({ ...invalidation, acknowledgedMs: this.nowMs });
-    return true;
   }
 
   async #checkFinalValues(actor: Actor, cache: Cache<Cached>): Promise<void> {
@@ -174,7 +171,7 @@ class Caches extends ClientWorkload {
     return invalidations.some((one) => version < one.version || revision <= one.revision);
   }
 
-  async #consume(actor: Actor, limiter: RateLimiter): Promise<boolean> {
+  async #consume(actor: Actor, limiter: RateLimiter): Promise<void> {
     const startedMs = this.nowMs;
     const points = pick(this.random, [1, 1, 1, 2]);
     let isAllowed = true;
@@ -190,7 +187,7 @@ class Caches extends ClientWorkload {
       const refilledMs = this.#consumedMs + (1_000 * bucket.duration * points) / bucket.points + promptMs;
       const isWrong = this.#consumerCount === 0 && startedMs > refilledMs && this.isCalm;
       this.expect(!isWrong, () => `the limiter rejected a call of ${actor.id}, although its bucket had refilled`);
-      return true;
+      return;
     }
     for (let i = 0; i < points; i++) this.#allowedMs.push(startedMs);
     for (const [i, sinceMs] of this.#allowedMs.sort((a, b) => b - a).entries()) {
@@ -198,7 +195,6 @@ class Caches extends ClientWorkload {
       const allowedMax = bucket.points * (1 + windowMs / (1_000 * bucket.duration));
       this.expect(i + 1 <= allowedMax, () => `the limiter allowed ${i + 1} points in ${Math.round(windowMs)} ms`);
     }
-    return true;
   }
 }
 

@@ -34,9 +34,7 @@ class Calls extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const change of changes) this.#applied(change);
-    });
+    this.history.onChange((change) => this.#applied(change));
     const longTtl = chance(this.random, 30) ? 20 : undefined;
     this.spawn('caller', 2, (actor) => {
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a write', () => this.#write(actor));
@@ -45,7 +43,7 @@ class Calls extends ClientWorkload {
     });
   }
 
-  #write(actor: Actor): Promise<boolean> {
+  #write(actor: Actor): Promise<void> {
     const { kv, text } = actor.space;
     const key = `key/${this.random.below(3)}`;
     return this.#track(actor, undefined, async (value, call) => {
@@ -67,7 +65,7 @@ class Calls extends ClientWorkload {
       : { compare: [compare.version(key, '<', 0)], success: skipped, failure: taken };
   }
 
-  #writeWithTtl(actor: Actor, ttl: number): Promise<boolean> {
+  #writeWithTtl(actor: Actor, ttl: number): Promise<void> {
     const { text, lease } = actor.space;
     const startedMs = this.nowMs;
     return this.#track(actor, ttl, async (value, call) => {
@@ -78,14 +76,11 @@ class Calls extends ClientWorkload {
       this.expect(id !== 0n, () => `${key} has no lease`);
       // A long TTL outlasts the simulation, so check when its lease is due.
       if (ttl > 2) {
-        lease.timeToLive(id).then(
-          ({ grantedTTL: grantedTtl }) => {
-            const isEarly =
-              grantedTtl > 0 && this.#leasesSeenMs.get(id)! + grantedTtl * 1_000 < startedMs + ttl * 1_000;
-            this.expect(!isEarly, () => `the lease of ${key} ends before its TTL`);
-          },
-          () => {},
-        );
+        const check = ({ grantedTTL: grantedTtl }: { readonly grantedTTL: number }): void => {
+          const isEarly = grantedTtl > 0 && this.#leasesSeenMs.get(id)! + grantedTtl * 1_000 < startedMs + ttl * 1_000;
+          this.expect(!isEarly, () => `the lease of ${key} ends before its TTL`);
+        };
+        lease.timeToLive(id).then(check, () => {});
       }
       return revision;
     });
@@ -96,7 +91,7 @@ class Calls extends ClientWorkload {
     actor: Actor,
     ttl: number | undefined,
     send: (value: string, call: CallOptions) => Promise<number | undefined>,
-  ): Promise<boolean> {
+  ): Promise<void> {
     const value = this.newId(actor);
     const options = this.#callOptions(actor);
     const write: Write = { options, startedMs: this.nowMs, ttl, revisions: [] };
@@ -104,10 +99,9 @@ class Calls extends ClientWorkload {
     try {
       const revision = await this.promptly(promptMs, 'a write', send(value, options));
       if (revision === undefined && options.retry !== 'always') write.denial = 'a failed condition';
-      if (revision === undefined) return true;
+      if (revision === undefined) return;
       this.expect(write.revisions.includes(revision), () => `${value} was not written at revision ${revision}`);
       this.#acknowledged = Math.max(this.#acknowledged, revision);
-      return true;
     } catch (error) {
       this.log(actor, `fails to write ${value} (retry: ${options.retry}): ${error}`);
       // After a retry, a rejection describes only the last attempt.
@@ -122,7 +116,7 @@ class Calls extends ClientWorkload {
     }
   }
 
-  async #read(actor: Actor): Promise<boolean> {
+  async #read(actor: Actor): Promise<void> {
     const key = `key/${this.random.below(3)}`;
     const options = this.#callOptions(actor);
     const [startedMs, floor] = [this.nowMs, this.#acknowledged];
@@ -130,7 +124,6 @@ class Calls extends ClientWorkload {
       const value = await this.promptly(promptMs, 'a read', actor.space.text.get(key, options));
       const isCurrent = this.history.valuesSince(key, floor).includes(value);
       this.expect(isCurrent, () => `${actor.id} read ${value} from ${key} after revision ${floor} was acknowledged`);
-      return true;
     } catch (error) {
       if (options.retry !== 'never') this.#checkRetried(error, options, startedMs);
       throw error;
@@ -168,10 +161,8 @@ class Calls extends ClientWorkload {
   /** A call is retried until its timeout, or else for as long as it waits for an endpoint. */
   #checkRetried(error: unknown, { timeoutMs = reachMaxMs }: CallOptions, startedMs: number): void {
     const isRetryable = error instanceof RpcError && error.status === StatusCode.UNAVAILABLE;
-    this.expect(
-      !isRetryable || this.nowMs - startedMs > 0.5 * timeoutMs,
-      () => `a call was not retried after ${error}`,
-    );
+    const hasPersisted = this.nowMs - startedMs > 0.5 * timeoutMs;
+    this.expect(!isRetryable || hasPersisted, () => `a call was not retried after ${error}`);
   }
 
   #checkDeadline(actor: Actor, { timeoutMs }: CallOptions, startedMs: number): void {

@@ -55,13 +55,17 @@ const shortTtl = 5;
 /** Errors that no fault explains, because every application has the permissions that it needs. */
 const unexpectedCodes: readonly KvErrorCode[] = ['permissionDenied', 'userEmpty', 'authFailed', 'learner'];
 
-/** For a workload that brings its own cluster or needs a remote client. */
-export const remoteOnly: Pick<WorkloadType, 'excludes'> = { excludes: ['embedded', 'shared-directory', 'fleet'] };
+/** For a workload that needs a remote client. */
+export const remoteOnly: Partial<WorkloadType> = { excludes: ['embedded', 'shared-directory', 'fleet'] };
+
+/** For a workload that brings its own cluster and faults. */
+export const ownCluster: Partial<WorkloadType> = { ...remoteOnly, faults: [] };
 
 export function clientWorkload(
   name: string,
   percent: number,
   Type: new (context: WorkloadContext, name: string) => Workload,
+  overrides: Partial<WorkloadType> = {},
 ): WorkloadType {
   return {
     name,
@@ -69,6 +73,7 @@ export function clientWorkload(
     testsClient: true,
     faults: [...appFaults, ...operatorActions.filter((type) => type.name === 'compact')],
     start: (context) => new Type(context, name),
+    ...overrides,
   };
 }
 
@@ -86,6 +91,8 @@ export abstract class ClientWorkload implements Workload {
   protected readonly callFaults: CallFaults;
   /** False for a workload that checks the client's own retries, which call faults bypass. */
   protected readonly hasCallFaults: boolean = true;
+  /** False for a workload whose workers never close, so that their leases are not leaked. */
+  protected readonly endsLeases: boolean = true;
   /** Number of steps after which a dense load slows down, which bounds the cost of a seed. */
   protected denseStepsLeft = 40;
   readonly #name: string;
@@ -141,6 +148,7 @@ export abstract class ClientWorkload implements Workload {
 
   /** Requires that nothing keeps renewing a lease. Those with other workloads' keys are theirs. */
   async probe(): Promise<void> {
+    if (!this.endsLeases) return;
     const { cluster } = this.context;
     await cluster.waitFor(() => {
       const leases = cluster.leader()?.serving?.state.leases;
@@ -193,10 +201,10 @@ export abstract class ClientWorkload implements Workload {
   }
 
   /**
-   * Runs `step` until the workload stops. It may fail like any call, but must resolve to true at
-   * least once after the quorum was healed.
+   * Runs `step` until the workload stops. It may fail like any call, or resolve with false, but must
+   * succeed at least once after the quorum was healed.
    */
-  protected repeat(actor: Actor, what: string, step: () => Promise<boolean>, restMsMax = 1_500): void {
+  protected repeat(actor: Actor, what: string, step: () => Promise<unknown>, restMsMax = 1_500): void {
     const loop = { what, actor, hasSucceeded: false, hasEnded: false };
     this.#loops.push(loop);
     this.runIn(actor, async () => {
@@ -205,10 +213,10 @@ export abstract class ClientWorkload implements Workload {
         await this.think(actor, maxMs, () => this.phase === 'stopped');
         if (this.phase === 'stopped') break;
         const isHealed = this.phase === 'healed';
-        const isSuccess = await this.attempt(step());
+        const isSuccess = await this.#succeeds(step);
         this.denseStepsLeft--;
         if (isSuccess) this.context.tally(`${this.#name} steps`);
-        loop.hasSucceeded ||= isHealed && isSuccess === true;
+        loop.hasSucceeded ||= isHealed && isSuccess;
       }
       loop.hasEnded = true;
     });
@@ -313,8 +321,8 @@ export abstract class ClientWorkload implements Workload {
   }
 
   /** Starts `count` steps in the same turn. Resolves with whether any of them succeeded. */
-  protected async concurrently(count: number, step: () => Promise<boolean>): Promise<boolean> {
-    const steps = Array.from({ length: count }, () => this.attempt(step()));
+  protected async concurrently(count: number, step: () => Promise<unknown>): Promise<boolean> {
+    const steps = Array.from({ length: count }, () => this.#succeeds(step));
     return (await Promise.all(steps)).includes(true);
   }
 
@@ -398,6 +406,12 @@ export abstract class ClientWorkload implements Workload {
 
   protected log({ id }: Actor, text: string): void {
     this.context.trace.add(`${id} ${text}`);
+  }
+
+  /** A step succeeds unless it rejects, or resolves with false. */
+  #succeeds(step: () => Promise<unknown>): Promise<boolean> {
+    const failed = (error: unknown): boolean => this.tolerate(error) ?? false;
+    return step().then((result) => result !== false, failed);
   }
 
   #paced({ pace }: Actor, maxMs: number): number {

@@ -178,10 +178,8 @@ export abstract class Contenders extends ClientWorkload {
     if (!this.#isQueued(hold)) return;
     const latest = this.#latest.get(name);
     const isSame = latest?.token === token && keyOf(latest) === keyOf(hold);
-    this.expect(
-      isSame || token > (latest?.token ?? 0),
-      () => `token ${token} of ${name} follows token ${latest?.token}`,
-    );
+    const isInOrder = isSame || token > (latest?.token ?? 0);
+    this.expect(isInOrder, () => `token ${token} of ${name} follows token ${latest?.token}`);
     const other = [...this.#holds].find((one) => one.name === name && one.actor.process.alive && this.#isQueued(one));
     this.expect(other === undefined, () => `${actor.id} acquired ${name} while ${other?.actor.id} holds it`);
     this.#latest.set(name, hold);

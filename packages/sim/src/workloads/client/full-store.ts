@@ -9,7 +9,7 @@ import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
-import { clientWorkload, remoteOnly } from './client-workload.ts';
+import { clientWorkload, ownCluster } from './client-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
 class FullStore implements Workload {
@@ -101,8 +101,4 @@ class FullStore implements Workload {
   }
 }
 
-export const fullStoreWorkload: WorkloadType = {
-  ...clientWorkload('client-full-store', 3, FullStore),
-  ...remoteOnly,
-  faults: [],
-};
+export const fullStoreWorkload: WorkloadType = clientWorkload('client-full-store', 3, FullStore, ownCluster);

@@ -4,9 +4,9 @@
  */
 import { type JobState, Queue } from '@quorate/recipes/queue';
 import { chance, pick } from '../../cluster/random.ts';
-import type { MarkReached } from '../../cluster/sometimes.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { dataOf, isPaused, queuePrefix } from './queue-index.ts';
 
 interface JobSnapshot {
   readonly state: JobState;
@@ -18,22 +18,20 @@ interface JobSnapshot {
 /** The jobs at one revision, by ID. */
 type Jobs = ReadonlyMap<string, JobSnapshot>;
 
-const prefix = 'queue/q/';
 const ids = ['a', 'b', 'c', 'd'];
 const states: readonly JobState[] = ['ready', 'delayed', 'active', 'dead'];
 
 class Operators extends ClientWorkload {
+  protected override readonly endsLeases = false;
   /** The jobs after each revision that changed the queue. */
   readonly #snapshots: Jobs[] = [new Map()];
   /** The data of the jobs whose handler has returned. */
   readonly #handled = new Set<string>();
-  readonly #retried: MarkReached;
-  readonly #removed: MarkReached;
+  readonly #retried = this.sometimes('a dead job is retried', 5);
+  readonly #removed = this.sometimes('a job is removed', 10);
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.#retried = this.sometimes('a dead job is retried', 5);
-    this.#removed = this.sometimes('a job is removed', 10);
     this.history.onRevision(() => this.#record());
     this.spawn('operator', 2, (actor) => {
       const queue = new Queue<string>(actor.space, 'q');
@@ -44,49 +42,36 @@ class Operators extends ClientWorkload {
     });
   }
 
-  /** Its workers never close, so their leases are not leaked. */
-  override probe(): Promise<void> {
-    return Promise.resolve();
-  }
-
   protected override missing(): string | undefined {
     const [open] = [...this.#snapshots.at(-1)!].find(([, { state }]) => state !== 'dead') ?? [];
     return this.phase === 'stopped' ? open && `job ${open} to complete` : undefined;
   }
 
   async #work(actor: Actor, queue: Queue<string>): Promise<void> {
-    const ignore = (): void => {};
     const handler = async ({ data }: { data: string }): Promise<void> => {
       await this.rest(actor, 500);
       if (chance(this.random, 60)) throw new Error('the handler failed');
       this.#handled.add(data);
     };
-    queue.work(handler, { ttl: 2, onFailed: ignore, onProblem: ignore });
+    queue.work(handler, { ttl: 2, onFailed() {}, onProblem() {} });
     // A pause with an unknown outcome can take effect at any later time.
     for (; ; await this.rest(actor, 3_000)) {
-      if (this.#isPaused) await this.attempt(queue.resume());
+      if (isPaused(this.history)) await this.attempt(queue.resume());
     }
   }
 
-  async #add(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #add(actor: Actor, queue: Queue<string>): Promise<void> {
     const { random } = this;
     const added = new Map(ids.filter(() => chance(random, 40)).map((id) => [this.newId(actor), id]));
     const options = { attempts: 1 + random.below(2), backoffMs: 200, delayMs: pick(random, [0, 0, 50, 1_000]) };
     const since = this.#observe();
-    await queue.addAll(added.keys(), {
-      ...options,
-      ...this.limits(actor),
-      optionsFor: (data) => ({ id: added.get(data)! }),
-    });
-    for (const id of added.values())
-      this.expect(
-        since().some((jobs) => jobs.has(id)),
-        () => `addAll() resolved without job ${id}`,
-      );
-    return true;
+    const optionsFor = (data: string): { id: string } => ({ id: added.get(data)! });
+    await queue.addAll(added.keys(), { ...options, ...this.limits(actor), optionsFor });
+    const lost = [...added.values()].find((id) => !since().some((jobs) => jobs.has(id)));
+    this.expect(lost === undefined, () => `addAll() resolved without job ${lost}`);
   }
 
-  async #change(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #change(actor: Actor, queue: Queue<string>): Promise<void> {
     const [id, limits, since] = [pick(this.random, ids), this.limits(actor), this.#observe()];
     const versions = (of = id): (JobSnapshot | undefined)[] => since().map((jobs) => jobs.get(of));
     const hasMoved = (of: string, from: readonly JobState[], to: JobState | undefined): boolean =>
@@ -104,10 +89,8 @@ class Operators extends ClientWorkload {
       const isRight = isRemoved
         ? hasMoved(id, ['ready', 'delayed', 'dead'], undefined)
         : versions().some((job) => job === undefined || job.state === 'active');
-      this.expect(
-        isRight,
-        () => `remove() returned ${isRemoved} for job ${id}, which was ${versions().map((job) => job?.state)}`,
-      );
+      const seen = versions().map((job) => job?.state);
+      this.expect(isRight, () => `remove() returned ${isRemoved} for job ${id}, which was ${seen}`);
       this.#removed(isRemoved);
     } else if (kind === 'clear') {
       const state = pick(this.random, ['ready', 'delayed', 'dead'] as const);
@@ -117,10 +100,9 @@ class Operators extends ClientWorkload {
         (count === 0 || ids.some((one) => hasMoved(one, [state], undefined)));
       this.expect(isRight, () => `clear() returned ${count} for the ${state} jobs`);
     } else if (this.phase === 'faults') await queue.pause(limits);
-    return true;
   }
 
-  async #inspect(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #inspect(actor: Actor, queue: Queue<string>): Promise<void> {
     const [limits, since] = [this.limits(actor), this.#observe()];
     const kind = pick(this.random, ['get', 'counts', 'list'] as const);
     if (kind === 'get') {
@@ -145,17 +127,12 @@ class Operators extends ClientWorkload {
         this.expect(isRight, () => `list() returned [${[...listed]}] as the ${state} jobs, which is wrong for ${id}`);
       }
     }
-    return true;
   }
 
   /** Returns a function that lists the snapshots from now until it is called. */
   #observe(): () => Jobs[] {
     const first = this.#snapshots.length - 1;
     return () => this.#snapshots.slice(first);
-  }
-
-  get #isPaused(): boolean {
-    return this.history.live.has(`${prefix}paused`);
   }
 
   #record(): void {
@@ -166,7 +143,7 @@ class Operators extends ClientWorkload {
       const previous = before.get(id);
       if (job !== undefined) jobs.set(id, job);
       const isClaimed = job?.state === 'active' && previous?.state !== 'active';
-      this.expect(!isClaimed || !this.#isPaused, () => `job ${id} was claimed while the queue was paused`);
+      this.expect(!isClaimed || !isPaused(this.history), () => `job ${id} was claimed while the queue was paused`);
       const isLost = job === undefined && previous?.state === 'active' && !this.#handled.has(previous.data);
       this.expect(!isLost, () => `job ${id} was deleted while it was active`);
       const isReplaced = job !== undefined && previous !== undefined && job.data !== previous.data;
@@ -179,17 +156,17 @@ class Operators extends ClientWorkload {
   #read(id: string): JobSnapshot | undefined {
     const entries = states.flatMap((state) =>
       this.history
-        .under(`${prefix}${state}/`)
+        .under(`${queuePrefix}${state}/`)
         .filter(({ key }) => key.endsWith(`/${id}`) || key.endsWith(`-${id}`))
         .map((change) => ({ state, change })),
     );
-    const record = this.history.live.get(`${prefix}job/${id}`);
+    const record = this.history.live.get(`${queuePrefix}job/${id}`);
     const [entry] = entries;
     const needsRecord = entry !== undefined && entry.state !== 'dead';
     const isIntact = entries.length <= 1 && needsRecord === (record !== undefined);
     this.expect(isIntact, () => `job ${id} has the keys ${[record?.key, ...entries.map(({ change }) => change.key)]}`);
     if (entry === undefined || !isIntact) return undefined;
-    const { data } = JSON.parse((record ?? entry.change).value!) as { data: string };
+    const data = dataOf(record ?? entry.change);
     return { state: entry.state, data, revision: Math.max(entry.change.revision, record?.revision ?? 0) };
   }
 }

@@ -40,6 +40,13 @@ export class KeyHistory {
     this.#listeners.push(listener);
   }
 
+  /** Like {@link onRevision}, but calls `listener` once per change. */
+  onChange(listener: (change: KeyChange, together: readonly KeyChange[]) => void): void {
+    this.onRevision((changes) => {
+      for (const change of changes) listener(change, changes);
+    });
+  }
+
   /** Returns the existing keys under `prefix`, oldest first. */
   under(prefix: string): KeyChange[] {
     return [...this.live.values()].filter(({ key }) => key.startsWith(prefix));

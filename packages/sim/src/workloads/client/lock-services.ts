@@ -149,10 +149,8 @@ class LockServices extends ClientWorkload {
     const { actor, key } = caller;
     this.log(actor, `holds ${key}`);
     const other = [...this.#holders].find((holder) => holder.hasLease());
-    this.expect(
-      other === undefined || !caller.hasLease(),
-      () => `two holders: ${actor.id} acquired ${key} while ${other?.actor.id} holds ${other?.key}`,
-    );
+    const isAlone = other === undefined || !caller.hasLease();
+    this.expect(isAlone, () => `two holders: ${actor.id} acquired ${key} while ${other?.actor.id} holds ${other?.key}`);
     this.#holders.add(caller);
     try {
       await this.stayInSection(actor, 400);
@@ -168,7 +166,4 @@ class LockServices extends ClientWorkload {
   }
 }
 
-export const lockServiceWorkload: WorkloadType = {
-  ...clientWorkload('lock-services', 22, LockServices),
-  sizes: [3],
-};
+export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', 22, LockServices, { sizes: [3] });

@@ -8,12 +8,11 @@ import { Contenders, type Hold } from './contenders.ts';
 
 class Locks extends Contenders {
   protected override denseStepsLeft = 400;
-  readonly #names: readonly string[];
+  /** One name is a prefix of the other. */
+  readonly #names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    // One name is a prefix of the other.
-    this.#names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
     this.spawn('locker', 2 + this.random.below(2), (actor) => {
       for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLocks(actor));
       if (chance(this.random, 70))
@@ -100,4 +99,4 @@ class Locks extends Contenders {
   }
 }
 
-export const lockWorkload: WorkloadType = { ...clientWorkload('client-locks', 26, Locks), remoteScale: 2 };
+export const lockWorkload: WorkloadType = clientWorkload('client-locks', 26, Locks, { remoteScale: 2 });

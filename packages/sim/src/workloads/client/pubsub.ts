@@ -60,7 +60,7 @@ class PubSub extends ClientWorkload {
     return lagging && `${lagging.actor.id} to receive m${this.#firstOwed(lagging)}`;
   }
 
-  async #publish(actor: Actor): Promise<boolean> {
+  async #publish(actor: Actor): Promise<void> {
     const channel = pick(this.random, channels);
     const number = this.#channels.push(channel) - 1;
     await publish(actor.space, channel, `m${number}`, this.limits(actor));
@@ -70,11 +70,10 @@ class PubSub extends ClientWorkload {
     const isInOrder = index > previous && number > (this.#stored[previous] ?? -1);
     this.expect(isInOrder, () => `m${number} of ${actor.id} was stored out of order`);
     this.#acknowledged.set(actor, index);
-    return true;
   }
 
-  async #subscribe(actor: Actor): Promise<boolean> {
-    if (this.#readers.has(actor) && chance(this.random, 85)) return true;
+  async #subscribe(actor: Actor): Promise<void> {
+    if (this.#readers.has(actor) && chance(this.random, 85)) return;
     this.#readers.get(actor)?.subscription?.close();
     this.#readers.delete(actor);
     const prefix = chance(this.random, 60);
@@ -89,7 +88,6 @@ class PubSub extends ClientWorkload {
     reader.subscription = await subscribe(actor.space, channel, handler, { prefix, onGap, onProblem: () => {} });
     reader.owedFrom = this.#stored.length;
     this.#readers.set(actor, reader);
-    return true;
   }
 
   #receive(reader: Reader, message: string, channel: string): Promise<void> | undefined {

@@ -9,7 +9,7 @@ import { chance, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
-import { QueueIndex, queuePrefix } from './queue-index.ts';
+import { dataOf, QueueIndex, queuePrefix } from './queue-index.ts';
 
 /** The data and the progress of a job: how many updates it has had, and by which claim the last. */
 interface Step {
@@ -48,6 +48,7 @@ const bulkJobsMax = 250;
 const smallBacklog = 10;
 
 class Dispatch extends ClientWorkload {
+  protected override readonly endsLeases = false;
   readonly #index = new QueueIndex(this.history);
   readonly #jobs = new Map<string, Tracked>();
   readonly #workers = new Set<OpenWorker>();
@@ -83,11 +84,6 @@ class Dispatch extends ClientWorkload {
     for (const [i, slots] of this.#slots.entries()) this.spawn(`worker${i}-`, 1, (actor) => this.#work(actor, slots));
   }
 
-  /** Its workers never close, so their leases are not leaked. */
-  override probe(): Promise<void> {
-    return Promise.resolve();
-  }
-
   protected override missing(): string | undefined {
     const [open] = this.phase === 'stopped' ? this.history.under(`${queuePrefix}job/`) : [];
     return open && `${open.key} to complete`;
@@ -117,10 +113,10 @@ class Dispatch extends ClientWorkload {
     return true;
   }
 
-  async #cancel(actor: Actor, queue: Queue<Step>): Promise<boolean> {
+  async #cancel(actor: Actor, queue: Queue<Step>): Promise<void> {
     const active = [...this.#jobs].filter(([, { claim }]) => claim !== undefined);
     const [id, job] = (chance(this.random, 70) ? active[0] : undefined) ?? [...this.#jobs].at(-1) ?? [];
-    if (id === undefined || job === undefined) return true;
+    if (id === undefined || job === undefined) return;
     const { lastRevision } = this.context.cluster.truth;
     if (chance(this.random, 50)) this.runIn(actor, () => this.#followProgress(queue, id, job));
     job.isCanceling = true;
@@ -130,7 +126,6 @@ class Dispatch extends ClientWorkload {
       ? records.at(-1) === undefined && records.some((record) => record !== undefined)
       : records.includes(undefined);
     this.expect(isRight, () => `cancel() returned ${isCanceled} for job ${id}`);
-    return true;
   }
 
   async #followProgress(queue: Queue<Step>, id: string, job: Tracked): Promise<void> {
@@ -301,7 +296,7 @@ class Dispatch extends ClientWorkload {
       return;
     }
     job.claim = change;
-    job.claimedSteps.set(change.createRevision, dataOf(live.get(`${queuePrefix}job/${id}`)!).step);
+    job.claimedSteps.set(change.createRevision, dataOf<Step>(live.get(`${queuePrefix}job/${id}`)!).step);
   }
 
   #recordChanged(change: KeyChange, id: string, together: readonly KeyChange[]): void {
@@ -318,7 +313,8 @@ class Dispatch extends ClientWorkload {
       if (claim !== undefined && dead === undefined) this.context.tally('dispatched jobs');
       this.expect(isExplained, () => `job ${id} was deleted while it was running`);
     }
-    const [before, after] = [dataOf(previous), value === undefined && !dead ? undefined : dataOf(dead ?? change)];
+    if (value === undefined && dead === undefined) return;
+    const [before, after] = [dataOf<Step>(previous), dataOf<Step | undefined>(dead ?? change)];
     if (after !== undefined && JSON.stringify(after) !== JSON.stringify(before)) this.#checkUpdate(id, after, before);
   }
 
@@ -341,8 +337,4 @@ class Dispatch extends ClientWorkload {
   }
 }
 
-function dataOf({ value }: KeyChange): Step {
-  return (JSON.parse(value!) as { data: Step }).data;
-}
-
-export const dispatchWorkload: WorkloadType = { ...clientWorkload('client-dispatch', 8, Dispatch), remoteScale: 2 };
+export const dispatchWorkload: WorkloadType = clientWorkload('client-dispatch', 8, Dispatch, { remoteScale: 2 });

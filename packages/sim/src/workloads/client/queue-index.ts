@@ -20,17 +20,14 @@ export class QueueIndex {
     this.#history = history;
   }
 
-  get isPaused(): boolean {
-    return this.#history.live.has(`${queuePrefix}paused`);
-  }
-
   /** Takes the changes of one revision. Returns the invariant that they violate, if any. */
   apply(changes: readonly KeyChange[]): string | undefined {
     const changed = new Set<string>();
     for (const { key, value, previous } of changes) {
       const [, record, index, claim, id] = jobKey.exec(key) ?? [];
       if (id === undefined || (value !== undefined && previous !== undefined)) continue;
-      if (claim !== undefined && value !== undefined && this.isPaused) return `job ${id} was claimed in a paused queue`;
+      if (claim !== undefined && value !== undefined && isPaused(this.#history))
+        return `job ${id} was claimed in a paused queue`;
       const kind = (record ?? index ?? claim)!;
       const kinds = this.#kinds.get(id) ?? [];
       this.#kinds.set(id, value === undefined ? kinds.toSpliced(kinds.indexOf(kind), 1) : [...kinds, kind].sort());
@@ -44,6 +41,15 @@ export class QueueIndex {
     const broken = [...changed].find((id) => !valid.includes(this.#kinds.get(id)!.join()));
     return broken && `job ${broken} has the keys ${this.#kinds.get(broken)}`;
   }
+}
+
+export function isPaused({ live }: KeyHistory): boolean {
+  return live.has(`${queuePrefix}paused`);
+}
+
+/** Returns the data in the record or the dead letter of a job. */
+export function dataOf<Data = string>({ value }: KeyChange): Data {
+  return (JSON.parse(value!) as { data: Data }).data;
 }
 
 export function describeCounts(waiting: number, active: number, dead: number): string {

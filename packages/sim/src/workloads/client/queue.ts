@@ -20,7 +20,7 @@ import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { steadyLoad } from './load-shape.ts';
-import { describeCounts, QueueIndex, queuePrefix } from './queue-index.ts';
+import { dataOf, describeCounts, isPaused, QueueIndex, queuePrefix } from './queue-index.ts';
 import { wrongQueueStep } from './queue-steps.ts';
 import { startStubWorker } from './stub-worker.ts';
 
@@ -115,17 +115,7 @@ class Jobs extends ClientWorkload {
     });
     this.spawn('producer', 1 + this.random.below(2), (actor) => {
       const queue = new Queue<string>(actor.space, 'q');
-      this.repeat(
-        actor,
-        'adding jobs',
-        async () => {
-          if (this.#isBacklogFull) return false;
-          const add = (): Promise<boolean> => this.#add(actor, queue);
-          if (this.#isDeep && this.phase === 'faults') return this.concurrently(logUniform(this.random, 2, 25), add);
-          return this.concurrently(pick(this.random, [1, 1, 3]), () => this.rest(actor, 10).then(add));
-        },
-        2_500,
-      );
+      this.repeat(actor, 'adding jobs', () => this.#addSome(actor, queue), 2_500);
     });
     // A single worker has no other one to make up for its mistakes.
     this.spawn('worker', pick(this.random, [1, 2, 2]), (actor) => this.#work(actor));
@@ -154,7 +144,7 @@ class Jobs extends ClientWorkload {
     const open = this.history
       .under(recordPrefix)
       .find(({ createRevision }) => this.phase === 'stopped' || createRevision <= this.healedRevision);
-    return open && `job ${nameOf(open)} to complete`;
+    return open && `job ${dataOf(open)} to complete`;
   }
 
   /** Slow workers must be able to drain the backlog within the recovery limit. */
@@ -162,7 +152,14 @@ class Jobs extends ClientWorkload {
     return this.#index.waitingCount >= (this.phase === 'faults' ? this.context.load : steadyLoad).backlogMax;
   }
 
-  async #add(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #addSome(actor: Actor, queue: Queue<string>): Promise<boolean> {
+    if (this.#isBacklogFull) return false;
+    const add = (): Promise<void> => this.#add(actor, queue);
+    if (this.#isDeep && this.phase === 'faults') return this.concurrently(logUniform(this.random, 2, 25), add);
+    return this.concurrently(pick(this.random, [1, 1, 3]), () => this.rest(actor, 10).then(add));
+  }
+
+  async #add(actor: Actor, queue: Queue<string>): Promise<void> {
     const { random } = this;
     const name = this.newId(actor);
     const delayMs = chance(random, 25) ? random.below(1_500) : 0;
@@ -191,7 +188,7 @@ class Jobs extends ClientWorkload {
         if (!(error instanceof DuplicateJobError)) throw error;
         job.isDuplicate = true;
         this.expect(job.id === undefined, () => `job ${name} was added, but rejected as a duplicate`);
-        return true;
+        return;
       }
     } else if (chance(random, 10)) await queue.addAll([name], { ...this.limits(actor), optionsFor: () => options });
     else if (chance(random, 20))
@@ -200,7 +197,6 @@ class Jobs extends ClientWorkload {
     this.log(actor, `adds job ${name}`);
     this.expect(job.id !== undefined, () => `job ${name} was acknowledged, but not stored`);
     if (keepsResult && keepResultMs === longKeepMs) this.runIn(actor, () => this.#checkResult(queue, job));
-    return true;
   }
 
   async #checkResult(queue: Queue<string>, job: Tracked): Promise<void> {
@@ -246,20 +242,19 @@ class Jobs extends ClientWorkload {
   async #operate(actor: Actor): Promise<void> {
     const queue = new Queue<string>(actor.space, 'q');
     const steps = [this.#retryDead, this.#retryDead, this.#remove, this.#count, this.#pause];
-    this.repeat(actor, 'managing jobs', () => pick(this.random, steps).call(this, actor, queue), 2_000);
+    this.repeat(actor, 'managing jobs', () => pick(this.random, steps).bind(this)(actor, queue), 2_000);
     // A pause can take effect long after its call has failed.
     while (!this.#isOver) {
       await this.rest(actor, 1_000);
-      if (this.#index.isPaused) await this.attempt(queue.resume());
+      if (isPaused(this.history)) await this.attempt(queue.resume());
     }
   }
 
-  async #retryDead(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #retryDead(actor: Actor, queue: Queue<string>): Promise<void> {
     for await (const { id, data } of queue.dead({ ...this.limits(actor), limit: 2 })) {
       this.expect(this.#jobs.get(data)!.wasDead === true, () => `job ${data} is listed as dead, but never was`);
       await queue.retry(id, this.limits(actor));
     }
-    return true;
   }
 
   async #remove(actor: Actor, queue: Queue<string>): Promise<boolean> {
@@ -276,18 +271,16 @@ class Jobs extends ClientWorkload {
     return true;
   }
 
-  async #count(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #count(actor: Actor, queue: Queue<string>): Promise<void> {
     const { counts } = this.#index;
     const first = counts.length - 1;
     const { ready, delayed, active, dead } = await queue.counts(this.limits(actor));
     const found = describeCounts(ready + delayed, active, dead);
     this.expect(counts.includes(found, first), () => `the queue never had ${found} during the call`);
-    return true;
   }
 
-  async #pause(actor: Actor, queue: Queue<string>): Promise<boolean> {
+  async #pause(actor: Actor, queue: Queue<string>): Promise<void> {
     if (this.phase === 'faults') await queue.pause(this.limits(actor));
-    return true;
   }
 
   /** Runs one worker after another, and closes some of them with a deadline. */
@@ -301,13 +294,10 @@ class Jobs extends ClientWorkload {
       let isClosed = false;
       const handler = async (job: Job<string>): Promise<string> => {
         running.add(job);
-        const active = running.size;
-        this.expect(
-          active <= concurrency,
-          () => `${actor.id} runs ${active} jobs with a concurrency of ${concurrency}`,
-        );
+        const { size } = running;
+        this.expect(size <= concurrency, () => `${actor.id} runs ${size} jobs with a concurrency of ${concurrency}`);
         this.expect(!isClosed, () => `${actor.id} runs job ${job.data} after its worker was closed`);
-        if (active === concurrency) open.freeSinceMs = Number.POSITIVE_INFINITY;
+        if (size === concurrency) open.freeSinceMs = Number.POSITIVE_INFINITY;
         return this.#handle(actor, job).finally(() => {
           running.delete(job);
           open.freeSinceMs = this.nowMs;
@@ -372,10 +362,8 @@ class Jobs extends ClientWorkload {
     this.#recovered(tracked.runs.some((earlier) => !earlier.actor.process.alive && earlier.state === 'running'));
     const timeoutAtMs = this.nowMs + (tracked.attemptTimeoutMs ?? Number.POSITIVE_INFINITY) + timerSlackMs;
     const startedMs = this.nowMs;
-    await this.stayInSection(
-      actor,
-      this.phase === 'faults' && chance(this.random, this.#isDeep ? 5 : 20) ? 5_000 : 100,
-    );
+    const isLong = this.phase === 'faults' && chance(this.random, this.#isDeep ? 5 : 20);
+    await this.stayInSection(actor, isLong ? 5_000 : 100);
     while (this.#isFilling) await sleep(actor.clock, 50);
     const isOverdue = this.nowMs > timeoutAtMs && this.hasAccurateClocks && this.hasRunSince(actor, startedMs);
     this.expect(!isOverdue || job.signal.aborted, () => `job ${job.data} has outlasted its timeout`);
@@ -428,7 +416,7 @@ class Jobs extends ClientWorkload {
     const dueMs = this.nowMs + Math.max(0, atMicros / 1_000 - this.wallMs);
     const isStarved = (): boolean =>
       this.history.live.get(entry.key) === entry &&
-      !this.#index.isPaused &&
+      !isPaused(this.history) &&
       this.#busyMs < dueMs &&
       this.#liveWorkers().some(({ readyMs, freeSinceMs }) => Math.max(readyMs, freeSinceMs) <= dueMs);
     this.expectWithin(dueMs - this.nowMs + 1.5 * promptMs, () => !isStarved(), `starting job ${entry.key}`);
@@ -469,7 +457,7 @@ class Jobs extends ClientWorkload {
     const [, atMicros] = waitingKey.exec(key) ?? [];
     if (atMicros !== undefined && value !== undefined) this.#expectClaim(change, Number(atMicros));
     if (!key.startsWith(recordPrefix) || (value !== undefined && previous !== undefined)) return;
-    const job = this.#jobs.get(nameOf(previous ?? change))!;
+    const job = this.#jobs.get(dataOf(previous ?? change))!;
     if (value !== undefined) {
       const isRetry = job.end === 'dead' && together.some((other) => other.key === `${queuePrefix}dead/${job.id}`);
       this.#retried(isRetry);
@@ -493,20 +481,14 @@ class Jobs extends ClientWorkload {
       job.wasDead = true;
       const { failed } = JSON.parse(dead.value!) as { failed: number };
       const isFinal = job.runs.some((run) => run.isUnrecoverable === true && run.job.attempt === failed);
-      this.expect(
-        isFinal || failed === job.attempts,
-        () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`,
-      );
+      const isExhausted = failed === job.attempts;
+      this.expect(isFinal || isExhausted, () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`);
       return;
     }
     const latest = job.runs.toSorted((a, b) => a.job.token - b.job.token).at(-1);
     const isHandled = latest?.state === 'finishing' && (!job.isAtomic || job.hasEffect === true);
     this.expect(isHandled, () => `job ${job.name} was deleted, but its latest attempt did not complete it`);
   }
-}
-
-function nameOf({ value }: KeyChange): string {
-  return (JSON.parse(value!) as { data: string }).data;
 }
 
 export const queueWorkload: WorkloadType = clientWorkload('client-queue', 24, Jobs);

@@ -11,7 +11,7 @@ import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
-import { clientWorkload, remoteOnly } from './client-workload.ts';
+import { clientWorkload, ownCluster } from './client-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
 class Restores implements Workload {
@@ -156,8 +156,4 @@ class Restores implements Workload {
   }
 }
 
-export const restoreWorkload: WorkloadType = {
-  ...clientWorkload('client-restores', 6, Restores),
-  ...remoteOnly,
-  faults: [],
-};
+export const restoreWorkload: WorkloadType = clientWorkload('client-restores', 6, Restores, ownCluster);

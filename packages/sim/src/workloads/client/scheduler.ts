@@ -6,14 +6,7 @@
  */
 import { sleep } from '@quorate/base';
 import { op } from '@quorate/client';
-import {
-  type Missed,
-  type Run,
-  type RunOutcome,
-  removeSchedule,
-  type Schedule,
-  schedule,
-} from '@quorate/recipes/scheduler';
+import { type Run, type RunOutcome, removeSchedule, type Schedule, schedule } from '@quorate/recipes/scheduler';
 import { chance, pick } from '../../cluster/random.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
@@ -32,13 +25,11 @@ const outcomeKey = `${prefix}last-outcome`;
 const recordKey = `${prefix}last-run`;
 /** Enough idle schedules that the one under test uses the shared watch. */
 const idleNames = ['a', 'b', 'c'];
+const periodChoicesMs = [[1_000], [1_000], [2_000], [3_000], [1_000, 2_000], [2_000, 1_000], [3_000, 1_000]];
 const manyAttempts = 100;
 const longRunMsMax = 2_500;
 
 class Schedules extends ClientWorkload {
-  readonly #missed: Missed;
-  /** The period of the first expression, and of the one that a deployment introduces, if any. */
-  readonly #periodsMs: readonly number[];
   readonly #deployMs = this.random.below(Math.ceil(this.context.faultsMs / 2));
   /** When the first process with each expression started, on the wall clock. */
   readonly #startedMs = new Map<string, number>();
@@ -55,6 +46,9 @@ class Schedules extends ClientWorkload {
   readonly #removed = this.sometimes('the schedule is removed and declared again', 2);
   readonly #controlPercent = pick(this.random, [0, 30, 70]);
   readonly #hasIdleSchedules = chance(this.random, 40);
+  readonly #missed = pick(this.random, ['once', 'all', 'skip'] as const);
+  /** The period of the first expression, and of the one that a deployment introduces, if any. */
+  readonly #periodsMs = pick(this.random, periodChoicesMs);
   /** The revision of each enqueue, and the time of its request unless it was scheduled. */
   readonly #enqueues: { readonly revision: number; readonly requestedMs: number | undefined }[] = [];
   /** The number of calls of `runNow` that may have added a run, and that have. */
@@ -69,16 +63,6 @@ class Schedules extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.#missed = pick(this.random, ['once', 'all', 'skip'] as const);
-    this.#periodsMs = pick(this.random, [
-      [1_000],
-      [1_000],
-      [2_000],
-      [3_000],
-      [1_000, 2_000],
-      [2_000, 1_000],
-      [3_000, 1_000],
-    ]);
     this.history.onRevision((changes) => {
       this.#checkRemoval(changes);
       for (const { key, value, previous } of changes) {
@@ -106,19 +90,12 @@ class Schedules extends ClientWorkload {
   }
 
   async #participate(actor: Actor): Promise<void> {
-    const ignore = (): void => {};
-    const options = {
-      missed: this.#missed,
-      ttl: 2,
-      attempts: this.#attempts,
-      backoffMs: 5,
-      onProblem: ignore,
-      onFailed: ignore,
-    };
+    const listeners = { onProblem() {}, onFailed() {} };
+    const options = { missed: this.#missed, ttl: 2, attempts: this.#attempts, backoffMs: 5, ...listeners };
     const isStopped = (): boolean => this.phase === 'stopped';
     this.#open.add(actor);
     const idle = (this.#hasIdleSchedules ? idleNames : []).map((name) =>
-      schedule(actor.space, name, { ...options, cron: '0 12 15 6 *' }, ignore),
+      schedule(actor.space, name, { ...options, cron: '0 12 15 6 *' }, () => {}),
     );
     while (!isStopped()) {
       const cron = cronOf(this.nowMs < this.#deployMs ? this.#periodsMs[0]! : pick(this.random, this.#periodsMs));
@@ -210,10 +187,8 @@ class Schedules extends ClientWorkload {
   #checkRequests(): void {
     const { possible, confirmed } = this.#requests;
     const count = this.#enqueues.filter(({ requestedMs }) => requestedMs !== undefined).length;
-    this.expect(
-      confirmed <= count && count <= possible,
-      () => `${confirmed} to ${possible} requests added ${count} runs`,
-    );
+    const isRight = confirmed <= count && count <= possible;
+    this.expect(isRight, () => `${confirmed} to ${possible} requests added ${count} runs`);
   }
 
   #checkRecord({ dueMs, cron, job, requestedMs }: LastRun, previous: LastRun | undefined): void {
@@ -263,4 +238,4 @@ function cronOf(periodMs: number): string {
   return `*/${periodMs / 1_000} * * * * *`;
 }
 
-export const schedulerWorkload: WorkloadType = { ...clientWorkload('client-scheduler', 18, Schedules), remoteScale: 3 };
+export const schedulerWorkload: WorkloadType = clientWorkload('client-scheduler', 18, Schedules, { remoteScale: 3 });

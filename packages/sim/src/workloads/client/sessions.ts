@@ -21,8 +21,8 @@ class Sessions extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const { key, value } of changes) if (value === undefined) this.#checkEnded(key);
+    this.history.onChange(({ key, value }) => {
+      if (value === undefined) this.#checkEnded(key);
     });
     this.spawn('tenant', 2, (actor) => {
       // An embedded handle sends only some of its requests over a connection.
@@ -69,10 +69,8 @@ class Sessions extends ClientWorkload {
         await session.close();
         // Delayed requests can recreate the lease and the key after the revocation. Those expire.
         const kept = this.history.live.get(key);
-        this.expect(
-          kept === undefined || kept.createRevision > lastRevision,
-          () => `${key} outlived its closed session`,
-        );
+        const isGone = kept === undefined || kept.createRevision > lastRevision;
+        this.expect(isGone, () => `${key} outlived its closed session`);
       }
     }
   }

@@ -24,11 +24,9 @@ class Updates extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const change of changes) {
-        if (change.key.startsWith('list/')) this.#checkAppend(change);
-        if (change.key === 'commit') this.#checkCommit(change, changes);
-      }
+    this.history.onChange((change, together) => {
+      if (change.key.startsWith('list/')) this.#checkAppend(change);
+      if (change.key === 'commit') this.#checkCommit(change, together);
     });
     this.spawn('updater', 2, (actor) => {
       this.repeat(actor, 'updates', () => this.#updateConcurrently(actor));
@@ -42,7 +40,7 @@ class Updates extends ClientWorkload {
     return this.concurrently(1 + this.random.below(4), () => this.rest(actor, 30).then(() => this.#update(actor, key)));
   }
 
-  async #update(actor: Actor, key: string): Promise<boolean> {
+  async #update(actor: Actor, key: string): Promise<void> {
     const id = this.newId(actor);
     const floor = this.#lengths.get(key) ?? 0;
     const rejection = chance(this.random, 30) ? new Aborted() : undefined;
@@ -55,16 +53,12 @@ class Updates extends ClientWorkload {
       return [...list, id];
     };
     try {
-      const list = await this.promptly(
-        3 * promptMs,
-        'an update',
-        actor.space.json.update<string[]>(key, append, this.limits(actor)),
-      );
+      const update = actor.space.json.update<string[]>(key, append, this.limits(actor));
+      const list = await this.promptly(3 * promptMs, 'an update', update);
       const stored = listOf(this.history.live.get(key));
       const isStored = list.at(-1) === id && list.every((item, i) => item === stored[i]);
       this.expect(isStored, () => `the result of update ${id} was never stored`);
       this.#lengths.set(key, Math.max(list.length, this.#lengths.get(key) ?? 0));
-      return true;
     } catch (error) {
       this.expect(error !== rejection || seen >= floor, () => `update ${id} threw because of a stale value`);
       this.#failed(actor, id, error);
@@ -72,7 +66,7 @@ class Updates extends ClientWorkload {
     }
   }
 
-  async #transact(actor: Actor): Promise<boolean> {
+  async #transact(actor: Actor): Promise<void> {
     const id = this.newId(actor);
     const isolation = pick(this.random, ['serializableSnapshot', 'serializable', 'repeatableReads'] as const);
     const keys = shuffled(this.random, cells).slice(this.random.below(2));
@@ -97,7 +91,6 @@ class Updates extends ClientWorkload {
       const commit = await atomically(actor.space, body, { ...this.limits(actor), isolation, prefetch });
       const isStored = this.history.changes.some(({ value }) => value === commit);
       this.expect(isStored, () => `transaction ${id} returned the result of an attempt that did not commit`);
-      return true;
     } catch (error) {
       this.#failed(actor, id, error);
       throw error;

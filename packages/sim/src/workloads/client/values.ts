@@ -25,9 +25,7 @@ class Values extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const change of changes) this.#applied(change);
-    });
+    this.history.onChange((change) => this.#applied(change));
     const restMsMax = pick(this.random, [1_000, 6_000]);
     this.spawn('editor', 2, async (actor) => {
       const steps = [this.#create, this.#replace, this.#delete, this.#touch, this.#putAll, this.#stream];

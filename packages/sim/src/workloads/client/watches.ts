@@ -67,13 +67,12 @@ class Watches extends ClientWorkload {
     return undefined;
   }
 
-  async #write(actor: Actor): Promise<boolean> {
+  async #write(actor: Actor): Promise<void> {
     const success = shuffled(this.random, keys)
       .slice(0, pick(this.random, [1, 1, 2, 4]))
       .map((key) => (chance(this.random, 25) ? op.delete(key) : op.put(key, this.newId(actor))));
     const { header } = await actor.space.kv.txn({ success }, { timeoutMs: 1_000 });
     this.#acknowledged = Math.max(this.#acknowledged, header.revision);
-    return true;
   }
 
   async #keepWatching(actor: Actor): Promise<void> {
@@ -166,10 +165,8 @@ class Watches extends ClientWorkload {
       timeoutMs: Number.POSITIVE_INFINITY,
       onProblem: () => {},
       onChange: ({ key, value, previous }) => {
-        this.expect(
-          notified === undefined || notified.get(key) === previous,
-          () => `${actor.id} missed a change of ${key}`,
-        );
+        const isNext = notified === undefined || notified.get(key) === previous;
+        this.expect(isNext, () => `${actor.id} missed a change of ${key}`);
         if (value === undefined) return void notified?.delete(key);
         notified?.set(key, value);
         const revision = this.history.changes.findLast((change) => change.value === value)!.revision;
@@ -180,23 +177,20 @@ class Watches extends ClientWorkload {
     notified = new Map(map);
     this.#maps.set(map, actor);
     this.#checkMap(actor, map, floor);
-    this.repeat(
-      actor,
-      'syncing a map',
-      async () => {
-        const acknowledged = this.#acknowledged;
-        if (actor.isClosing()) return false;
-        await this.promptly(2 * promptMs, 'syncing a map', map.sync(this.limits(actor))).catch((error: unknown) => {
-          throw actor.isClosing() && error === map.done.reason ? new Aborted() : error;
-        });
-        this.#checkMap(actor, map, acknowledged);
-        return true;
-      },
-      pick(this.random, [1_000, 10_000]),
-    );
+    this.repeat(actor, 'syncing a map', () => this.#sync(actor, map), pick(this.random, [1_000, 10_000]));
   }
 
-  async #scan(actor: Actor): Promise<boolean> {
+  async #sync(actor: Actor, map: LiveMap<string>): Promise<boolean> {
+    const acknowledged = this.#acknowledged;
+    if (actor.isClosing()) return false;
+    await this.promptly(2 * promptMs, 'syncing a map', map.sync(this.limits(actor))).catch((error: unknown) => {
+      throw actor.isClosing() && error === map.done.reason ? new Aborted() : error;
+    });
+    this.#checkMap(actor, map, acknowledged);
+    return true;
+  }
+
+  async #scan(actor: Actor): Promise<void> {
     const floor = this.#acknowledged;
     const found = await actor.space.text.map('k/', { ...this.limits(actor), pageKeys: 1 + this.random.below(3) });
     const later = this.history.changes.map(({ revision }) => revision).filter((revision) => revision > floor);
@@ -204,7 +198,6 @@ class Watches extends ClientWorkload {
       keys.every((key) => this.history.valuesSince(key, revision)[0] === found.get(key)),
     );
     this.expect(isSnapshot, () => `a scan of ${actor.id} returned no state at or after revision ${floor}`);
-    return true;
   }
 
   #checkMap(actor: Actor, map: LiveMap<string>, revision: number): void {

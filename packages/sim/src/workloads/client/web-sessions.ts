@@ -28,12 +28,10 @@ class WebSessions extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.history.onRevision((changes) => {
-      for (const { key, value } of changes) {
-        const login = this.#logins.find(({ id }) => key === `session/${id}`);
-        const isRestored = login?.state === 'ended' && value !== undefined && value !== 'null';
-        this.expect(!isRestored, () => `session ${login?.id} was restored after its logout`);
-      }
+    this.history.onChange(({ key, value }) => {
+      const login = this.#logins.find(({ id }) => key === `session/${id}`);
+      const isRestored = login?.state === 'ended' && value !== undefined && value !== 'null';
+      this.expect(!isRestored, () => `session ${login?.id} was restored after its logout`);
     });
     this.spawn('web', 2, (actor) => {
       const store = new SessionStore(actor.space, { userOf: ({ user }) => user });
@@ -42,14 +40,14 @@ class WebSessions extends ClientWorkload {
     });
   }
 
-  async #request(actor: Actor, store: SessionStore): Promise<boolean> {
+  async #request(actor: Actor, store: SessionStore): Promise<void> {
     const save = ({ id, user }: Login): Promise<void> =>
       promisify(store.set.bind(store))(id, { cookie: {}, user } as { cookie: object });
     if (this.#logins.length === 0 || chance(this.random, 25)) {
       const login: Login = { id: this.newId(actor), user: pick(this.random, users), state: 'active' };
       await save(login);
       this.#logins.push(login);
-      return true;
+      return;
     }
     const login = pick(this.random, this.#logins.slice(-3));
     const hadEnded = login.state === 'ended';
@@ -59,7 +57,6 @@ class WebSessions extends ClientWorkload {
     await this.rest(actor, 500);
     this.#lateWrite(login.state === 'ended');
     await save(login);
-    return true;
   }
 
   async #logOut(actor: Actor, store: SessionStore): Promise<boolean> {
