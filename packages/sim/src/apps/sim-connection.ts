@@ -150,7 +150,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
           served!.consumed(bytes.length);
           return;
         }
-        if (method.kind === 'unary') this.#publish(writePaths.has(path) ? 'commit' : 'read', path, 'is done', bytes);
+        if (writePaths.has(path)) this.#publish('commit', path, 'is done', bytes);
         this.#publish('response', path, 'is sent', bytes);
         respond(arrived, () => {
           this.#publish('response', path, 'arrives', bytes);

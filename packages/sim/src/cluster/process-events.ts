@@ -7,7 +7,8 @@ import { getOrInsert } from './maps.ts';
 
 /**
  * `write` is the first application of a revision, on any member. At a `proposal`, a client has just
- * sent a write. At a `commit` or a `read`, the call is done, but its response is still in flight.
+ * sent a write. At a `commit`, the write is done, but its response is still in flight. At a `read`,
+ * the client has the response, but the code that `simulate` tests has not acted on it yet.
  */
 export type EventSource = 'request' | 'response' | 'timer' | 'write' | 'proposal' | 'commit' | 'read';
 

@@ -60,8 +60,8 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     // turn in which it commits, so its faults must start earlier.
     after([embedded ? 'request' : 'commit'], [...named('app-crash'), lostResponse(resets)]),
     // A delay lets the result of a read become stale.
-    embedded ? after(['request'], storageCrashes) : after(['read'], [...named('app-pause'), ...named('app-partition')]),
-    embedded ? [] : after(['proposal'], [lateWrite]),
+    embedded ? after(['request'], storageCrashes) : after(['read'], named('app-pause')),
+    embedded ? [] : after(['read', 'proposal'], [lateWrite]),
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
     planTimed(forkRandom(seed, 'plan'), own, allowed(memberFaults), runMs),
   ].filter((group) => group.length > 0);
@@ -85,18 +85,19 @@ function typeNamesOf({ faults, embedded, members }: Settings): string[] {
 }
 
 /**
- * Plans faults that wait for events. They start to wait either at random times, or shortly before an
- * event of the baseline, because some kinds occur only at startup.
+ * Plans faults that wait for events. They start to wait either shortly before an event of the
+ * baseline, or at any time before the last of its kind, because some kinds occur only at startup.
  */
 function planTriggered(random: Random, sources: EventSource[], types: FaultType[], baseline: Baseline): PlannedFault[] {
-  const { eventTimes, startMs, runMs } = baseline;
+  const { eventTimes, startMs } = baseline;
   const isSpread = chance(random, 50);
   const seen = sources.filter((source) => eventTimes.has(source));
   return Array.from({ length: types.length * seen.length === 0 ? 0 : logUniform(random, 2, 10) }, (_, id) => {
     const clientTrigger = pick(random, seen);
-    const eventMs = pick(random, pick(random, [...eventTimes.get(clientTrigger)!.values()])) - startMs;
+    const timesMs = pick(random, [...eventTimes.get(clientTrigger)!.values()]);
+    const eventMs = (isSpread ? timesMs.at(-1)! : pick(random, timesMs)) - startMs;
     // Each seed has its own latencies.
-    const atMs = isSpread ? random.below(spanOf(runMs)) : Math.max(0, eventMs - logUniform(random, 10, 200));
+    const atMs = Math.max(0, (isSpread ? random.below(spanOf(eventMs)) : eventMs) - logUniform(random, 10, 200));
     return { id, atMs, type: pickByWeight(random, types), seed: random.below(2 ** 32), clientTrigger };
   });
 }

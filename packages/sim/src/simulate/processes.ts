@@ -6,6 +6,7 @@ import { type AnyMethod, services } from '@quorate/proto';
 import { type AppOptions, nodeLikeClock, type SimApp } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimProcess } from '../cluster/process.ts';
+import { processEventsOf } from '../cluster/process-events.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { type EmbeddedMembers, MemberApp } from './embedded-members.ts';
 import type { LivelockDetector } from './livelocks.ts';
@@ -160,17 +161,24 @@ export class Processes {
    */
   #observe(caller: Caller, current: CurrentProcess): void {
     const { name, process: simProcess, app } = current;
+    const { cluster, authors, embedded } = this.#options;
     const unary = caller.unary.bind(caller);
     const bidiStream = caller.bidiStream.bind(caller);
     caller.unary = (method, request, options) =>
       new Promise((resolve, reject) => {
         if (!simProcess.alive) return;
         const call: WriteCall = { name, method: method as AnyMethod, request: method.request.create(request) };
-        if (!isRead(call.method, call.request)) this.#options.authors.add(call);
+        const isWrite = !isRead(call.method, call.request);
+        if (isWrite) authors.add(call);
         unary(method, request, options).then(
           (response) => {
             call.response = response as NonNullable<WriteCall['response']>;
-            simProcess.guard(() => resolve(response))();
+            const settle = simProcess.guard(() => resolve(response));
+            if (isWrite || app === undefined || embedded !== undefined) return settle();
+            const text = `a ${method.path.split('/').at(-1)} response of ${name}`;
+            processEventsOf(cluster.scheduler).listener?.({ source: 'read', kind: text, text, process: simProcess });
+            // A fault that this triggers comes first.
+            cluster.scheduler.after(0, settle);
           },
           (error: unknown) => simProcess.guard(() => reject(error))(),
         );

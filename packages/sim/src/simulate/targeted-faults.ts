@@ -20,7 +20,7 @@ export const compactionLeadMs = 200;
 /** The processes that have opened a watch. */
 export const watchers: WeakSet<SimProcess> = new WeakSet();
 
-/** Holds a write that was just sent, so that the state on which it was decided becomes stale. */
+/** Partitions a process after a read or a sent write, so that the state on which it acts becomes stale. */
 export const lateWrite: FaultType = appFault('late-write', 1, (app, context) =>
   disturbProcess(context, 'partition', app),
 );
