@@ -20,6 +20,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 
 interface Waiter {
   readonly source: EventSource;
+  readonly ordinal: number | undefined;
   readonly random: Random;
   readonly fire: (event: ProcessEvent) => void;
 }
@@ -29,11 +30,10 @@ const eagerness = 8;
 /** Upper bound on the probability that one event fires a given fault. */
 const probabilityMax = 0.5;
 
-/** The times of events, by source and kind. */
-export type EventTimes = Map<EventSource, Map<string, number[]>>;
-
 export class ClientTriggers {
-  readonly times: EventTimes = new Map();
+  /** The number of events of each source so far. */
+  readonly totals: Map<EventSource, number> = new Map();
+  readonly #counts = new Map<EventSource, Map<string, number>>();
   readonly #cluster: SimCluster;
   readonly #events: ProcessEvents;
   /** The processes that have made a call, with the connection that they used last. */
@@ -48,9 +48,9 @@ export class ClientTriggers {
     cluster.scheduler.whileRunning(() => this.#traceEmbeddedCalls());
   }
 
-  /** Calls `fire` during a later event of `source`, which `seed` selects. */
-  wait(source: EventSource, seed: number, fire: Waiter['fire']): void {
-    this.#waiters.push({ source, random: forkRandom(seed, 'trigger'), fire });
+  /** Calls `fire` during a later event of `source`, which `ordinal` or else `seed` selects. */
+  wait(source: EventSource, seed: number, fire: Waiter['fire'], ordinal?: number): void {
+    this.#waiters.push({ source, ordinal, random: forkRandom(seed, 'trigger'), fire });
   }
 
   stop(): void {
@@ -62,13 +62,16 @@ export class ClientTriggers {
     if (source !== 'timer' && source !== 'write')
       this.#callers.set(process, event.connection ?? this.#callers.get(process));
     else if (source === 'timer' && !this.#callers.has(process) && this.#isMember(process)) return;
-    const kinds = this.times.get(source) ?? new Map<string, number[]>();
-    const timesMs = kinds.get(kind) ?? [];
-    const count = timesMs.push(this.#cluster.scheduler.nowMs);
-    this.times.set(source, kinds.set(kind, timesMs));
+    const kinds = this.#counts.get(source) ?? new Map<string, number>();
+    const count = (kinds.get(kind) ?? 0) + 1;
+    const total = (this.totals.get(source) ?? 0) + 1;
+    this.#counts.set(source, kinds.set(kind, count));
+    this.totals.set(source, total);
     // A kind that is n times as frequent has n times the count, which cancels its frequency.
     const probability = Math.min(probabilityMax, eagerness / (kinds.size * count));
-    const at = this.#waiters.findIndex((one) => one.source === source && one.random.below(1e6) < 1e6 * probability);
+    const isDue = ({ ordinal, random }: Waiter): boolean =>
+      ordinal === undefined ? random.below(1e6) < 1e6 * probability : ordinal <= total;
+    const at = this.#waiters.findIndex((one) => one.source === source && isDue(one));
     if (at >= 0) this.#waiters.splice(at, 1)[0]!.fire({ ...event, connection: this.#callers.get(process) });
   }
 

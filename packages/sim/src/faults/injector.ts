@@ -51,6 +51,8 @@ export interface PlannedFault {
   readonly trigger?: Trigger | undefined;
   /** Delays the fault until such an event of a client, and aims it at the processes involved. */
   readonly clientTrigger?: EventSource | undefined;
+  /** The position of that event among those of its source, from 1. Default: `seed` favors rare kinds. */
+  readonly ordinal?: number | undefined;
 }
 
 /** A lasting effect of a fault. */
@@ -95,11 +97,11 @@ export class FaultInjector {
 
   schedule(plan: readonly PlannedFault[]): void {
     for (const fault of plan) {
-      const { clientTrigger, seed } = fault;
+      const { clientTrigger, ordinal, seed } = fault;
       if (clientTrigger !== undefined) this.#clientTriggers ??= new ClientTriggers(this.#cluster);
       this.#cluster.scheduler.after(fault.atMs, () => {
         if (clientTrigger !== undefined)
-          this.#clientTriggers!.wait(clientTrigger, seed, (event) => this.#react(fault, event));
+          this.#clientTriggers!.wait(clientTrigger, seed, (event) => this.#react(fault, event), ordinal);
         else if (fault.trigger === undefined) this.inject(fault);
         else this.#waiting.push(fault);
       });

@@ -4,7 +4,6 @@ import { appFaults } from '../apps/app-faults.ts';
 import { connectionFaults } from '../apps/connection-faults.ts';
 import type { EventSource } from '../cluster/process-events.ts';
 import { chance, forkRandom, logUniform, pick, pickByWeight, shuffled } from '../cluster/random.ts';
-import type { EventTimes } from '../faults/client-triggers.ts';
 import { diskFaults } from '../faults/disk-faults.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
 import { networkFaults } from '../faults/network-faults.ts';
@@ -18,9 +17,7 @@ import { clockSkew, lateWrite, lostResponse, missedHistory } from './targeted-fa
 export interface Baseline {
   /** Virtual duration of the user's `run` function. */
   readonly runMs: number;
-  /** The virtual time at which it started. */
-  readonly startMs: number;
-  readonly eventTimes: EventTimes;
+  readonly eventTotals: ReadonlyMap<EventSource, number>;
   readonly hasWatchers: boolean;
 }
 
@@ -55,20 +52,23 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     planTriggered(random, sources, allowed(types), baseline);
   const canMissHistory = hasWatchers && names.includes('app-partition') && names.includes('compact');
   const groups = [
-    after(['request', 'response', 'timer'], [...own, ...connectionFaults]),
     // A crash separates a write from the step that completes it. An embedded member responds in the
     // turn in which it commits, so its faults must start earlier.
-    after([embedded ? 'request' : 'commit'], [...named('app-crash'), lostResponse(resets)]),
+    after([embedded ? 'request' : 'commit'], named('app-crash')),
+    after([embedded ? 'request' : 'commit'], [lostResponse(resets)]),
     // A delay lets the result of a read become stale.
-    embedded ? after(['request'], storageCrashes) : after(['read'], named('app-pause')),
+    embedded ? after(['request'], storageCrashes) : after(['read'], [...named('app-pause'), lateWrite]),
     embedded ? [] : after(['read', 'proposal'], [lateWrite]),
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
-    planTimed(forkRandom(seed, 'plan'), own, allowed(memberFaults), runMs),
+    [
+      ...(chance(random, 50) ? after(['request', 'response', 'timer'], [...own, ...connectionFaults]) : []),
+      ...planTimed(forkRandom(seed, 'plan'), own, allowed(memberFaults), runMs),
+    ],
   ].filter((group) => group.length > 0);
   // One fault can hide the damage of another: a crash, for example, reloads a stale cache. So the
   // groups take turns, and half of the seeds have no other.
   const isMixed = chance(random, 50);
-  const chosen = groups.filter((_, i) => i === seed % groups.length || (isMixed && chance(random, 70)));
+  const chosen = groups.filter((_, i) => i === seed % groups.length || (isMixed && chance(random, 50)));
   const skews = planSpread(random, clockSkew(clockSkewMs), clockSkewMs > 0 ? 2 + random.below(4) : 0, runMs);
   // Some clocks are wrong from the start.
   return [...skews.map((skew, i) => (i < 2 ? { ...skew, atMs: 0 } : skew)), ...chosen.flat()];
@@ -85,20 +85,18 @@ function typeNamesOf({ faults, embedded, members }: Settings): string[] {
 }
 
 /**
- * Plans faults that wait for events. They start to wait either shortly before an event of the
- * baseline, or at any time before the last of its kind, because some kinds occur only at startup.
+ * Plans faults that wait for events. Most name their event by its position, because earlier faults
+ * delay it: by time, all would be due at the first restart. The others favor rare kinds of events.
  */
 function planTriggered(random: Random, sources: EventSource[], types: FaultType[], baseline: Baseline): PlannedFault[] {
-  const { eventTimes, startMs } = baseline;
-  const isSpread = chance(random, 50);
-  const seen = sources.filter((source) => eventTimes.has(source));
+  const { eventTotals, runMs } = baseline;
+  const seen = sources.filter((source) => eventTotals.has(source));
   return Array.from({ length: types.length * seen.length === 0 ? 0 : logUniform(random, 2, 10) }, (_, id) => {
     const clientTrigger = pick(random, seen);
-    const timesMs = pick(random, [...eventTimes.get(clientTrigger)!.values()]);
-    const eventMs = (isSpread ? timesMs.at(-1)! : pick(random, timesMs)) - startMs;
-    // Each seed has its own latencies.
-    const atMs = Math.max(0, (isSpread ? random.below(spanOf(eventMs)) : eventMs) - logUniform(random, 10, 200));
-    return { id, atMs, type: pickByWeight(random, types), seed: random.below(2 ** 32), clientTrigger };
+    const fault = { id, type: pickByWeight(random, types), seed: random.below(2 ** 32), clientTrigger };
+    // Some kinds occur only at startup.
+    if (chance(random, 30)) return { ...fault, atMs: pick(random, [0, random.below(spanOf(runMs))]) };
+    return { ...fault, atMs: 0, ordinal: 1 + random.below(eventTotals.get(clientTrigger)!) };
   });
 }
 

@@ -63,7 +63,7 @@ export class ScenarioRun {
   #isStuck = false;
   #hasLeftAllRunning = false;
   #stage = 'setup';
-  #observed: Omit<Baseline, 'hasWatchers'> = { startMs: 0, runMs: 0, eventTimes: new Map() };
+  #observed: Omit<Baseline, 'hasWatchers'> = { runMs: 0, eventTotals: new Map() };
 
   constructor(settings: Settings, options: RunOptions) {
     const { seed, limit = livelockLimit, survives } = options;
@@ -171,7 +171,7 @@ export class ScenarioRun {
     this.#injector.schedule(this.#options.plan);
     const result = await run(context);
     baseline?.stop();
-    this.#observed = { startMs, runMs: cluster.scheduler.nowMs - startMs, eventTimes: baseline?.times ?? new Map() };
+    this.#observed = { runMs: cluster.scheduler.nowMs - startMs, eventTotals: baseline?.totals ?? new Map() };
     const { spawnCount, runningNames } = this.#processes;
     this.#hasLeftAllRunning = spawnCount > 0 && runningNames.length === spawnCount;
     this.#scripted.endStage('run');
