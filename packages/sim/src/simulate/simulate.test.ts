@@ -134,8 +134,9 @@ describe('failures', () => {
     ).failure?.error;
   }
 
-  function recurse(enqueue: (callback: () => void) => void): void {
-    enqueue(() => recurse(enqueue));
+  /** Ends eventually, so that an undetected livelock fails its test instead of blocking the worker. */
+  function recurse(enqueue: (callback: () => void) => void, left = 2_000_000): void {
+    if (left > 0) enqueue(() => recurse(enqueue, left - 1));
   }
 
   test('are shrunk, and replay with the same timeline', async () => {
@@ -207,6 +208,13 @@ describe('failures', () => {
     ['recurses through queueMicrotask', () => recurse(queueMicrotask)],
   ])('name a process that %s', async (_, main) => {
     expect(String(await livelockOf(main, { steps: 10_000, cpuMs: 10 }))).toContain('livelock: spinner keeps running');
+  });
+
+  test('name such a process although the test runner is about to reset nextTick', async () => {
+    const { nextTick } = process;
+    nextTick(() => Object.assign(process, { nextTick }));
+    const error = await livelockOf(() => recurse(process.nextTick), { steps: 10_000, cpuMs: 10 });
+    expect(String(error)).toContain('livelock: spinner keeps running');
   });
 
   test('do not include a finite loop of many steps', async () => {
