@@ -158,11 +158,7 @@ const workloadCases: Record<string, Case[]> = {
   deployer: [
     [/waiting for \w+ to become ready/, stallStartups, 3],
     [/waiting for the script to open/, duringOperation('a host that once ran alone', stallStartups), 3],
-    [
-      /waiting for \w+ to reject its directory/,
-      duringOperation('a host that once ran alone', ({ site }) => hideStartErrors(site.cluster)),
-      3,
-    ],
+    [/waiting for \w+ to reject its directory/, duringOperation('a host that once ran alone', hideStartErrors), 3],
     [/waiting for 3 voters/, insteadOfOperations(({ site }) => override(site.checks, 'votersAmong', () => [])), 3],
     [/waiting for the member list to have the address/, insteadOfOperations(forgetAddresses), 3],
     [
@@ -432,8 +428,10 @@ function everyHost(change: (host: SimMember) => void): Tamper {
   };
 }
 
-function hideStartErrors(cluster: SimCluster): void {
-  everyHost((host) => override(host, 'startError', undefined))(cluster);
+function hideStartErrors({ site }: OperationContext): void {
+  const create = site.create.bind(site);
+  const hidden = { get: () => undefined, set: () => {} };
+  site.create = (...args) => Object.defineProperty(create(...args), 'startError', hidden);
 }
 
 /** Makes the startup of every host hang that is no longer a member. */
