@@ -5,12 +5,13 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { needs } from '@quorate/base/testing';
 import { Client, CompactedError, LeaseLostError, op, type Watcher, type WatchOptions } from '@quorate/client';
 import { KvError } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { runModule } from '../../support/cli/kvctl.ts';
 import { root } from '../../support/root.ts';
-import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';
+import { EtcdProcess, installedEtcds } from '../../support/servers/etcd-process.ts';
 import { KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 
 const oracle = installedEtcds().at(-1);
@@ -145,7 +146,8 @@ describe('three members, one of them killed under load', () => {
   });
 });
 
-describe('kvd and etcd', needsEtcd, () => {
+// etcd 3.4 accepts a negative start revision.
+describe('kvd and etcd', needs('etcd 3.5', oracle !== undefined && oracle.minor !== '3.4'), () => {
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
   beforeAll(async () => {
