@@ -73,7 +73,7 @@ export abstract class ChannelCall extends ServedCall {
     this.signal = signal;
     this.forwarded = memory;
     // Node.js would wrap a listener object in a closure that V8 allocates in the old generation.
-    this.onAbort = signal && this.handleEvent.bind(this);
+    this.onAbort = signal && this.handleAbort.bind(this);
     signal?.addEventListener('abort', this.onAbort!);
   }
 
@@ -109,7 +109,7 @@ export abstract class ChannelCall extends ServedCall {
   }
 
   /** Handles the abort event of the caller's signal. */
-  handleEvent(): void {
+  handleAbort(): void {
     this.drop(this.signal?.reason);
   }
 

@@ -115,7 +115,7 @@ export class MemberChannel implements Channel, InProcessChannel {
 
   /** Fails a call that must not start, and returns false. */
   #mayStart(call: ChannelCall): boolean {
-    if (call.signal?.aborted === true) call.handleEvent();
+    if (call.signal?.aborted === true) call.handleAbort();
     else if (this.#isStopped) call.stop();
     return !call.isOver;
   }
