@@ -44,7 +44,7 @@ export class EmbeddedMembers {
     const host = this.#hosts.find(({ apps }) => apps.length === 1);
     if (host === undefined) {
       throw new TypeError(
-        `cannot spawn ${options.name}, because with embedded, each process needs a member of its own, and ` +
+        `cannot spawn ${options.name}, because with embedded, each process needs its own member, and ` +
           `members is ${this.#hosts.length}. Raise members, or use service() for code without a member.`,
       );
     }
