@@ -25,19 +25,27 @@ export class OutcomeStore {
     return decodeOutcome(await this.#db.text.get(this.#key, limits));
   }
 
-  /** Idempotent, so it can be retried after an unknown outcome. Stores nothing after a removal. */
+  /**
+   * Idempotent, so it can be retried after an unknown outcome. Stores nothing for an attempt from
+   * before a removal, even if the schedule has been declared again.
+   */
   async record(end: AttemptEnd): Promise<void> {
+    const isSameSchedule = [
+      compare.version(this.#lastRunKey, '>', 0),
+      compare.createRevision(this.#lastRunKey, '<', end.token),
+    ];
     for (let i = 0; i <= conflictRetriesMax; i++) {
       const { value, revision } = await this.#db.text.entry(this.#key);
       const previous = decodeOutcome(value);
       // A token above the record's own revision was copied from another cluster.
       if (previous !== undefined && supersedes(previous, end) && previous.token <= revision) return;
+      const isUnchanged = compare.modRevision(this.#key, '=', revision);
+      const record = JSON.stringify(merge(previous, end));
       const { succeeded, responses } = await this.#db.kv.txn({
-        compare: [compare.modRevision(this.#key, '=', revision), compare.version(this.#lastRunKey, '>', 0)],
-        success: [op.put(this.#key, JSON.stringify(merge(previous, end)))],
-        failure: [op.get(this.#lastRunKey, { countOnly: true })],
+        compare: isSameSchedule,
+        success: [op.txn({ compare: [isUnchanged], success: [op.put(this.#key, record)] })],
       });
-      if (succeeded || responses[0]!.responseRange!.count === 0) return;
+      if (!succeeded || responses[0]!.responseTxn!.succeeded) return;
     }
   }
 }
