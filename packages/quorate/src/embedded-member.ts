@@ -117,7 +117,10 @@ export class EmbeddedMember implements Replica {
     this.#calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
     // A standalone member cannot lose the response to a write.
     const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
-    this.channel = new MemberChannel(this.#calls.methods, { clock, logger, usesRequestIds, load: member });
+    // A read that completes immediately would overtake the watch events on their way to the application.
+    const onStreamMessage = (): void => member.deferLocalReads();
+    const channelOptions = { clock, logger, usesRequestIds, load: member, onStreamMessage };
+    this.channel = new MemberChannel(this.#calls.methods, channelOptions);
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', this.#fail);
   }

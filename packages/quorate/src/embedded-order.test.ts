@@ -39,6 +39,22 @@ describe.each(['', 'app/'])('in the namespace "%s"', (prefix) => {
     await counting;
   });
 
+  test('a read resolves before a later write, also while a watch event is on its way', async () => {
+    const { text } = await openSpace();
+    const map = await text.follow('k');
+    await text.put('k', 'subscribed');
+    await expect.poll(() => map.get('k')).toBe('subscribed');
+    const order: string[] = [];
+    await text.put('k', 'old');
+    await Promise.all([
+      text.put('other', 'v'),
+      text.get('k').then((value) => order.push(`get ${value}`)),
+      text.put('k', 'new').then(() => order.push('put new')),
+    ]);
+    expect(order).toEqual(['get old', 'put new']);
+    map.close();
+  });
+
   test('a read rejects if it is aborted right after the call', async () => {
     const { text } = await openSpace();
     await text.put('k', 'v');

@@ -375,6 +375,11 @@ export class Member implements MemberServices {
     return this.#layers.consensus.rawNode.learner;
   }
 
+  /** Makes local reads wait for the next event loop iteration or Raft turn. */
+  deferLocalReads(): void {
+    this.#layers.consensus.localReads.exhaustBurst();
+  }
+
   /**
    * Publishes this member's name and client URLs through Raft, retrying until they are applied.
    * This is the point at which etcd opens its client port. Resolves early if the member stops.

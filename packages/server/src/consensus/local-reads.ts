@@ -75,6 +75,12 @@ export class LocalReads {
     }
   }
 
+  /** Uses up the burst of this event loop iteration, so that its further reads are deferred. */
+  exhaustBurst(): void {
+    if (this.#burstReads === 0) this.#options.clock.soon(this.#endBurst);
+    this.#burstReads = burstReadsMax;
+  }
+
   /** Makes all later reads fall back. */
   stop(): void {
     this.#isStopped = true;

@@ -1,5 +1,5 @@
 /** The calls of a channel within one process, which deliver responses and errors to their callers. */
-import { type Clock, Deferred, nextTurn } from '@quorate/base';
+import { Deferred } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import {
   type Attempt,
@@ -39,24 +39,12 @@ const requireLeaderValuesOnly = new OwnMetadata({ hasleader: 'true', [valuesOnly
 export class ChannelCalls extends CallGroup {
   /** Undefined for the embedding application. */
   readonly credentials: Credentials | undefined;
-  /** Whether a stream has sent a message that may not have reached the application's code yet. */
-  hasUndeliveredMessages = false;
-  readonly #clock: Clock;
-  #delivered: Promise<void> | undefined;
+  readonly onStreamMessage: (() => void) | undefined;
 
-  constructor(options: CallGroupOptions, credentials: Credentials | undefined) {
+  constructor(options: CallGroupOptions, credentials: Credentials | undefined, onStreamMessage?: () => void) {
     super(options);
     this.credentials = credentials;
-    this.#clock = options.clock;
-  }
-
-  /** Resolves on the next event loop iteration. Delivering a message takes only microtasks. */
-  messagesDelivered(): Promise<void> {
-    this.#delivered ??= nextTurn(this.#clock).then(() => {
-      this.hasUndeliveredMessages = false;
-      this.#delivered = undefined;
-    });
-    return this.#delivered;
+    this.onStreamMessage = onStreamMessage;
   }
 }
 
@@ -215,15 +203,7 @@ export class DecodedCall extends UnaryCall {
     this.close();
     this.listener.succeeded();
     const isImmediate = this.resolve === undefined;
-    const mustWait = isImmediate && (this.signal !== undefined || this.group.hasUndeliveredMessages);
-    this.settle(mustWait ? this.afterEarlierEvents(response) : response);
-  }
-
-  /** Keeps an immediate response from overtaking watch events, or an abort right after the call. */
-  private async afterEarlierEvents(response: unknown): Promise<unknown> {
-    await (this.group.hasUndeliveredMessages ? this.group.messagesDelivered() : undefined);
-    this.signal?.throwIfAborted();
-    return response;
+    this.settle(isImmediate && this.signal !== undefined ? unlessAbortedNext(response, this.signal) : response);
   }
 
   private pending(): Promise<unknown> {
@@ -314,7 +294,7 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
 
   sendEncoded(bytes: Buffer): boolean {
     if (!this.isOver) this.#unread.push(bytes);
-    this.group.hasUndeliveredMessages = true;
+    this.group.onStreamMessage?.();
     // From here on, the response is the application's memory.
     this.reserved?.sent(0);
     return !this.#isFull;
@@ -335,6 +315,13 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
   protected reject(error: unknown): void {
     this.responses.fail(error);
   }
+}
+
+/** Keeps an immediate response from overtaking an abort right after the call. */
+async function unlessAbortedNext(response: unknown, signal: AbortSignal): Promise<unknown> {
+  await undefined;
+  signal.throwIfAborted();
+  return response;
 }
 
 function ownMetadataOf(metadata: Attempt['metadata']): OwnMetadata {

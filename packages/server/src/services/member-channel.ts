@@ -27,6 +27,8 @@ export interface MemberChannelOptions {
   readonly usesRequestIds?: boolean;
   /** The member whose load makes calls wait. Default: only the number of writes does. */
   readonly load?: { readonly isBacklogged: boolean; readonly budget: ByteBudget | undefined };
+  /** Called when a stream has sent a message, which reaches its reader some microtasks later. */
+  readonly onStreamMessage?: () => void;
 }
 
 /** Writes keep their order. They wait first for the byte budget, and then in a {@link WriteQueue}. */
@@ -39,10 +41,11 @@ export class MemberChannel implements Channel, InProcessChannel {
   #isStopped = false;
 
   constructor(methods: readonly ServiceMethod[], options: MemberChannelOptions) {
-    const { clock, logger, credentials, load } = options;
+    const { clock, logger, credentials, load, onStreamMessage } = options;
     this.carriesAnyPath = options.usesRequestIds === true;
     this.#methods = new Map(methods.map((method) => [method.path, method]));
-    this.#calls = new ChannelCalls({ clock, logger, budget: load?.budget, isEmbedded: true }, credentials);
+    const group = { clock, logger, budget: load?.budget, isEmbedded: true };
+    this.#calls = new ChannelCalls(group, credentials, onStreamMessage);
     this.#writes = new WriteQueue(clock, load);
   }
 
