@@ -104,6 +104,16 @@ describe('without a quorum', () => {
     );
     expect(await outcomeOf(put, {})).toBe('ok');
   });
+
+  test('a write in an open session has a request ID from its first attempt', async () => {
+    const { calls, outcomeOf, received, clock } = failing('timeout', 1, true);
+    await clock.settle(calls.unary(put, { key: Buffer.from('local') }));
+    expect(await outcomeOf(put, {})).toBe('ok');
+    expect(received.slice(1).map(({ call }) => call.requestId)).toMatchObject([
+      { sequence: 2, attempt: 0 },
+      { sequence: 2, attempt: 1 },
+    ]);
+  });
 });
 
 test('retries a read that a leader change has interrupted', async () => {
