@@ -10,7 +10,7 @@ import type { Clock } from '@quorate/base';
 import type { Scheduler } from '../scheduler.ts';
 import { withCallerStack } from './escapes.ts';
 import { Patches } from './patches.ts';
-import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { currentProcess } from './process-context.ts';
 
 /**
  * One event is a livelock if it takes more than `steps` steps, and after them uses `cpuMs` of CPU
@@ -65,10 +65,15 @@ export class LivelockDetector {
       [globalThis, 'queueMicrotask'],
     ] as const) {
       const enqueue = Reflect.get(target, name) as (...args: unknown[]) => void;
-      patches.replace(target, {
-        [name]: (current: CurrentProcess, ...args: unknown[]) => {
-          if (current.owner !== owner || this.#step(current.name) === undefined) enqueue(...args);
-        },
+      const counted = (...args: unknown[]): void => {
+        const current = currentProcess.getStore();
+        if (current?.owner !== owner || this.#step(current.name) === undefined) enqueue(...args);
+      };
+      // Vitest assigns the original nextTick whenever it reports progress or output, which must not undo the patch.
+      let assigned: unknown = enqueue;
+      patches.define(target, name, {
+        get: () => (assigned === enqueue ? counted : assigned),
+        set: (value) => (assigned = value),
       });
     }
     syncBuiltinESMExports();

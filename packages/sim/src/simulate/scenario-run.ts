@@ -1,5 +1,4 @@
 /** Runs the user's functions once, on a new cluster with a given seed and fault plan. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { replaceSystem } from '@quorate/client/internal';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
@@ -130,8 +129,6 @@ export class ScenarioRun {
 
   async #simulate(): Promise<void> {
     const { scheduler } = this.#cluster;
-    // Vitest resets process.nextTick in the tick after it reports progress, which would undo the patch.
-    await nextTurn();
     scheduler.after(0, () => this.#cluster.start());
     const test = this.#processes.startTest((context) => this.#runStages(context));
     await scheduler.run(this.#settings.timeLimitMs, () => test.isDone);

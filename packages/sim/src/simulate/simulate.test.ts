@@ -1,7 +1,9 @@
 import { randomFillSync, randomUUID, scrypt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { readFile } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { Readable } from 'node:stream';
+import { mock } from 'node:test';
 import timerPromises from 'node:timers/promises';
 import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
@@ -50,8 +52,18 @@ describe('virtual time', () => {
     expect(await simulate(options)).toMatchObject({ seeds: 1 });
   });
 
+  test('runs although node:test has mocked the timer modules', async () => {
+    restores.push(() => {
+      mock.timers.reset();
+      syncBuiltinESMExports();
+    });
+    mock.timers.enable({ apis: ['setImmediate'] });
+    expect(await simulate({ ...calm, seeds: 2, faults: [], run: () => sleep(1) })).toMatchObject({ seeds: 2 });
+  });
+
   test('drives timers and clocks, and restores the globals afterward', async () => {
-    const globals = (): unknown[] => [setTimeout, Date, Date.now, Math.random, performance.now, fetch, Promise];
+    const clocks = (): unknown[] => [setTimeout, Date, Date.now, performance.now];
+    const globals = (): unknown[] => [...clocks(), Math.random, fetch, Promise, process.nextTick, queueMicrotask];
     const before = globals();
     const events: string[] = [];
     await simulate({
@@ -215,6 +227,12 @@ describe('failures', () => {
     nextTick(() => Object.assign(process, { nextTick }));
     const error = await livelockOf(() => recurse(process.nextTick), { steps: 10_000, cpuMs: 10 });
     expect(String(error)).toContain('livelock: spinner keeps running');
+  });
+
+  test('name such a process although the test runner resets nextTick during the run', async () => {
+    const { nextTick } = process;
+    const main = (): void => recurse(Object.assign(process, { nextTick }).nextTick);
+    expect(String(await livelockOf(main, { steps: 10_000, cpuMs: 10 }))).toContain('livelock: spinner keeps running');
   });
 
   test('do not include a finite loop of many steps', async () => {
