@@ -55,6 +55,26 @@ describe.each(['', 'app/'])('in the namespace "%s"', (prefix) => {
     map.close();
   });
 
+  test('a read does not return an old value after an overlapping write has resolved', async () => {
+    const { kv, text } = await openSpace();
+    let written = 0;
+    let staleReads = 0;
+    const read = async (pausePeriod: number): Promise<void> => {
+      for (let i = 0; written < 40; i++) {
+        if (Number(await text.get('k')) < written) staleReads++;
+        if (i % pausePeriod === 0) await nextIteration();
+      }
+    };
+    const write = async (): Promise<void> => {
+      while (written < 40) {
+        await kv.put('k', String(written + 1));
+        written++;
+      }
+    };
+    await Promise.all([write(), ...[1, 2, 3].map(read)]);
+    expect(staleReads).toBe(0);
+  });
+
   test('a read rejects if it is aborted right after the call', async () => {
     const { text } = await openSpace();
     await text.put('k', 'v');

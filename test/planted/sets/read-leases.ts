@@ -60,7 +60,7 @@ export const bugs: readonly PlantedBug[] = [
     id: 'read-lease-ignores-uncommitted',
     fault: 'A follower ignores the entries that it does not yet know to be committed.',
     file: 'packages/server/src/consensus/local-reads.ts',
-    from: 'rawNode.role === Role.leader ? rawNode.committedIndex : rawNode.lastIndex',
+    from: 'waitsForFollowers ? rawNode.committedIndex : rawNode.lastIndex',
     to: 'rawNode.committedIndex',
   },
   {

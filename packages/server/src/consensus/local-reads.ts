@@ -90,7 +90,9 @@ export class LocalReads {
   #isCurrent(valuesOnly: RangeRequest | TxnRequest | undefined): boolean {
     const { rawNode, state } = this.#options;
     if (rawNode.hasPendingSnapshot) return false;
-    const lastIndex = rawNode.role === Role.leader ? rawNode.committedIndex : rawNode.lastIndex;
+    // A sole voter commits without a round trip, so its write could resolve just before a read of the old value.
+    const waitsForFollowers = rawNode.role === Role.leader && !rawNode.isOwnQuorum;
+    const lastIndex = waitsForFollowers ? rawNode.committedIndex : rawNode.lastIndex;
     if (state.appliedIndex >= lastIndex) return true;
     const keys = valuesOnly && keysOf(valuesOnly);
     return keys !== undefined && !this.#pending.affect(keys, lastIndex);
