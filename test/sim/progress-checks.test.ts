@@ -66,6 +66,11 @@ const workloadCases: Record<string, Case[]> = {
     [/waiting for a local read on m1/, delayReads],
     [/stale read: m1 returned revision 0 /, streamedRanges(({ header }) => override(header!, 'revision', 0))],
     [/stale read: m1 returned local\/\d of revision none/, streamedRanges(({ kvs }) => kvs.pop())],
+    [/m1 read locally without the committed entry/, afterRanges((member) => override(member, 'appliedIndex', 1e9))],
+    [
+      /m1 read locally with outdated permissions/,
+      afterRanges(({ state }) => vi.spyOn(state.auth, 'revision', 'get').mockReturnValueOnce(0)),
+    ],
   ],
   membership: [
     [/waiting for a leader/, (cluster) => override(cluster, 'leader', () => undefined)],
@@ -326,6 +331,11 @@ function streamedRanges(change: (response: RangeResponse) => unknown): Tamper {
         return receive(result);
       });
   };
+}
+
+/** Calls `change` with the first member after each range response. */
+function afterRanges(change: (member: Member) => unknown): Tamper {
+  return (cluster) => streamedRanges(() => change(cluster.members[0]!.running!))(cluster);
 }
 
 /** Calls `change` for each watcher that a workload creates. Those of live maps stay intact. */

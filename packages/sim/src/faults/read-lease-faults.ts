@@ -1,14 +1,15 @@
 /** Faults that target read leases. */
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import { type LinkFaults, linksBetween } from '../cluster/sim-network.ts';
+import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 /** Faults that keep a holder from learning of writes while it believes that its lease is valid. */
 export const holderFaults: readonly FaultType[] = [
   { name: 'suspension', weight: 1, inject: suspend },
-  { name: 'cut-off-holder', weight: 1, inject: (context) => disturbInbound(context, { isCut: true }, 'are lost') },
+  { name: 'cut-off-holder', weight: 1, inject: cutOff },
   { name: 'delayed-holder', weight: 1, inject: delay },
-  { name: 'unnoticed-transfer', weight: 1, inject: transferUnnoticed },
+  { name: 'unnoticed-transfer', weight: 1, inject: (context) => transfer(context, 0) },
+  { name: 'cut-off-after-transfer', weight: 1, inject: (context) => transfer(context, 10 + context.random.below(40)) },
 ];
 
 /** One step of a rolling restart that turns local reads on or off. */
@@ -23,30 +24,30 @@ function suspend({ victim, forMs, injector }: FaultContext): string {
   return `the host of ${victim.name} is suspended for ${forMs} ms`;
 }
 
-function delay(context: FaultContext): string {
-  const delayMs = logUniform(context.random, 250, 800);
-  return disturbInbound(context, { delayMs }, `take ${delayMs} ms`);
+function delay({ cluster, injector, random, victim, forMs }: FaultContext): string {
+  const delayMs = logUniform(random, 250, 800);
+  const inbound = linksBetween([victim], cluster.members).filter(([, to]) => to === victim);
+  injector.disturb(inbound, { delayMs }, forMs);
+  return `messages to ${victim.name} take ${delayMs} ms for ${forMs} ms`;
 }
 
-/** Transfers leadership without the victim, which may be the leader, hearing of the new term. */
-function transferUnnoticed(context: FaultContext): string | undefined {
-  const { cluster, random, victim } = context;
+/** Transfers leadership, and cuts off the victim, which may be the leader, after `delayMs`. */
+function transfer(context: FaultContext, delayMs: number): string | undefined {
+  const { cluster, injector, random, victim } = context;
   const leader = cluster.leader();
   const targets = cluster.members.filter((one) => one !== leader && one !== victim && one.id !== undefined);
   if (leader === undefined || targets.length === 0) return undefined;
   const target = pick(random, targets);
   void cluster.requests.moveLeader(leader, target.id!);
-  return `${leader.name} transfers leadership to ${target.name}, and ${disturbInbound(context, { isCut: true }, 'are lost')}`;
+  injector.after(delayMs, () => cluster.trace.addFault(cutOff(context, delayMs > 0)));
+  return `${leader.name} transfers leadership to ${target.name}`;
 }
 
-function disturbInbound(
-  { cluster, injector, victim, forMs }: FaultContext,
-  faults: Partial<LinkFaults>,
-  effect: string,
-): string {
-  const links = linksBetween([victim], cluster.members).filter(([, to]) => to === victim);
-  injector.disturb(links, faults, forMs);
-  return `messages to ${victim.name} ${effect} for ${forMs} ms`;
+/** A holder that can still send keeps extending its hold on the leader. */
+function cutOff({ cluster, injector, random, victim, forMs }: FaultContext, isTwoWay = chance(random, 70)): string {
+  const links = linksBetween([victim], cluster.members).filter(([, to]) => isTwoWay || to === victim);
+  injector.disturb(links, { isCut: true }, forMs);
+  return `messages ${isTwoWay ? 'from and ' : ''}to ${victim.name} are lost for ${forMs} ms`;
 }
 
 function toggle({ victim, random, injector }: FaultContext): string | undefined {

@@ -53,18 +53,15 @@ export class LocalReaders extends BaseWorkload {
     super(context);
     const { cluster, scheduler, random } = context;
     this.#keys = Array.from({ length: logUniform(random, 1, 6) }, (_, i) => `${prefix}${i}`);
-    if (chance(random, 50)) {
-      for (const { clock } of cluster.members) clock.setRate(1 + pick(random, [-1, 1]) * clockDriftMax);
-      cluster.clockDrift = clockDriftMax;
-    }
+    if (chance(random, 70)) cluster.clockDrift = clockDriftMax;
     // A leader without the setting must honor the leases of the others.
     if (chance(random, 30)) Object.assign(pick(random, cluster.members).config, { localReads: false });
     cluster.truth.onRecorded((changes) => {
-      const key = changes.findLast((change) => change.key.startsWith(prefix))?.key;
+      const key = changes.find((change) => change.key.startsWith(prefix))?.key;
       if (key !== undefined) scheduler.after(0, () => this.#readEverywhere(key));
     });
     cluster.spawn(this.#repeat(logUniform(random, 60, 250), () => this.#readEverywhere(pick(random, this.#keys))));
-    cluster.spawn(this.#repeat(logUniform(random, 200, 1_000), () => this.#disturbHolder()));
+    cluster.spawn(this.#repeat(logUniform(random, 100, 300), () => this.#disturbHolder()));
     const write = () => cluster.within(writeTimeoutMs, this.#write());
     for (let i = 0; i < 2; i++) cluster.spawn(this.#repeat(logUniform(random, 50, 500), write));
   }
@@ -100,13 +97,17 @@ export class LocalReaders extends BaseWorkload {
   /**
    * Planned faults often strike while no lease is valid, so these wait until most members hold one.
    */
-  #disturbHolder(): void {
-    const { cluster, injector, random } = this.context;
+  async #disturbHolder(): Promise<void> {
+    const { cluster, scheduler, injector, random } = this.context;
     const holders = cluster.members.filter((host) => this.#read(host, 'local-unwritten'));
-    if (holders.length <= cluster.members.length / 2) return;
+    if (holders.length <= cluster.members.length / 2 || !injector.isInjecting) return;
+    // A fast leader and slow holders are the worst case for a lease.
+    for (const host of holders) host.clock.setRate(1 + (host === cluster.leader() ? 1 : -1) * cluster.clockDrift);
     injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32) }, holders);
-    for (const delayMs of [random.below(300), 500 + random.below(500)]) {
-      cluster.spawn(cluster.scheduler.sleep(delayMs).then(() => this.isStopped || this.#write()));
+    // The next fault waits for this lease to expire, because two at a time would cost the quorum.
+    for (const delayMs of [logUniform(random, 20, 150), random.below(200), 400 + random.below(300)]) {
+      await scheduler.sleep(delayMs);
+      if (!this.isStopped) cluster.spawn(this.#write());
     }
   }
 
@@ -147,8 +148,20 @@ export class LocalReaders extends BaseWorkload {
         return false;
       });
     }
+    if (isLocal) this.#checkLocalReader(host);
     tally(isLocal ? 'local reads' : 'fallback reads');
     return isLocal;
+  }
+
+  /** Requires a local reader to have the leader's applied entries in its log, and its users and roles. */
+  #checkLocalReader(host: SimMember): void {
+    const { cluster, scheduler } = this.context;
+    const [reader, leader] = [host, cluster.leader()].map((one) => (one?.volume.defect ? undefined : one?.serving));
+    if (reader === undefined || reader.identity.clusterId !== leader?.identity.clusterId) return;
+    if (reader.raftStatus.lastIndex < leader.appliedIndex)
+      scheduler.report(`${host.name} read locally without the committed entry ${leader.appliedIndex}`);
+    if (reader.state.auth.revision < leader.state.auth.revision)
+      scheduler.report(`${host.name} read locally with outdated permissions`);
   }
 
   /** Requires that the keys had the state `found` at one revision during the read. */
@@ -174,7 +187,7 @@ export class LocalReaders extends BaseWorkload {
     const host = (chance(random, 50) ? cluster.leader() : undefined) ?? pick(random, cluster.members);
     const key = Buffer.from(pick(random, this.#keys));
     const value = Buffer.from(`local ${++this.#writeCount}`);
-    switch (pick(random, ['put', 'put', 'put', 'delete', 'range', 'txn', 'lease'] as const)) {
+    switch (pick(random, ['put', 'put', 'put', 'delete', 'range', 'txn', 'lease', 'lease', 'role'] as const)) {
       case 'put':
         return requests.send(host, put, { key, value });
       case 'delete':
@@ -183,10 +196,18 @@ export class LocalReaders extends BaseWorkload {
         return requests.send(host, deleteRange, { key: Buffer.from(prefix), rangeEnd: endOfAll });
       case 'txn':
         return requests.send(host, txn, this.#transaction(key, value));
+      case 'role':
+        await requests.send(host, services.auth.methods.roleAdd, { name: `local${this.#writeCount}` });
+        return this.isStopped || this.#readEverywhere(this.#keys[0]!);
       case 'lease': {
         const { response } = await requests.send(host, leaseGrant, { ttl: 1 });
         if (response === undefined) return undefined;
-        await requests.send(host, put, { key, value, lease: response.id });
+        // A lease with several keys is revoked in several steps.
+        const keys = Array.from({ length: 1 + random.below(8) }, (_, i) =>
+          i === 0 ? key : Buffer.from(`${key}/${i}`),
+        );
+        const puts = keys.map((one) => PutRequest.create({ key: one, value, lease: response.id }));
+        await requests.send(host, txn, { success: puts.map((requestPut) => RequestOp.create({ requestPut })) });
         await scheduler.sleep(random.below(50));
         // The other leases expire.
         return chance(random, 70) && requests.send(host, leaseRevoke, { id: response.id });
