@@ -8,9 +8,11 @@ import type { SimMember } from '../cluster/sim-member.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
+export const laggingFailover: FaultType = { name: 'lagging-failover', weight: 6, inject: failOver };
+
 /** Faults that end a leader's term, for workloads whose state the leader manages. */
 export const leaderFaults: readonly FaultType[] = [
-  { name: 'lagging-failover', weight: 6, inject: failOver },
+  laggingFailover,
   { name: 'returning-leader', weight: 8, inject: moveLeaderAndBack },
   { name: 'isolated-leader', weight: 6, inject: isolateLeader },
   { name: 'overtaken-leader', weight: 4, inject: delayAndMoveLeader },
@@ -36,7 +38,7 @@ function failOver(context: FaultContext): string | undefined {
   const { cluster, random, injector } = context;
   const leader = cluster.leader();
   const followers = cluster.members.filter((member) => member !== leader);
-  if (leader === undefined || followers.length < 2) return undefined;
+  if (leader === undefined || followers.length === 0) return undefined;
   const lagging = followers.find(({ running }) => running?.isLearner === true) ?? pick(random, followers);
   const lagMs = logUniform(random, 10, cluster.config.electionMs / 2);
   const forMs = logUniform(random, 2, 5) * cluster.config.electionMs;

@@ -8,6 +8,7 @@ import type { LeaseId } from '@quorate/base';
 import { minimumTtl } from '@quorate/lease';
 import type { Change } from '@quorate/mvcc';
 import { type PutRequest, services } from '@quorate/proto';
+import { requestTimeoutMs } from '@quorate/server';
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { leaderFaults } from '../faults/compound-faults.ts';
@@ -213,6 +214,7 @@ class ShortLeases extends BaseWorkload {
     const { cluster, random } = this.context;
     const voters = cluster.members.filter(({ running }) => running?.isLearner === false);
     if (voters.length < 2 || chance(random, 25)) return;
+    if (voters.length > 2) for (const step of ['check', 'revocation'] as const) await this.#interruptExpiry(step);
     for (const voter of shuffled(random, voters)) {
       const leader = await cluster.converge();
       await this.#newLease().grant(leader);
@@ -230,6 +232,22 @@ class ShortLeases extends BaseWorkload {
       if (ends.includes(undefined)) return [`lease ${id} is gone, but its keys still exist`];
       return new Set(ends).size > 1 ? [`keys of lease ${id} were deleted at revisions ${ends.join(', ')}`] : [];
     });
+  }
+
+  /** Isolates the leader at one step of an expiry, and renews the lease through its successor. */
+  async #interruptExpiry(step: 'check' | 'revocation'): Promise<void> {
+    const { cluster, scheduler, trace } = this.context;
+    const [leader, lease] = [await cluster.converge(), this.#newLease()];
+    await lease.grant(leader);
+    await Promise.all([lease.attach(leader, 'a', 'created'), scheduler.sleep(lease.ttlMs - 200)]);
+    const appended = new Promise((resolve) => cluster.network.onSent(({ entries }) => entries[0] && resolve(true)));
+    if (step === 'revocation') await cluster.within(latenessMs, appended);
+    trace.addFault(`${leader.name} is isolated at the ${step} of expired lease ${lease.id}`);
+    cluster.network.partition([leader], cluster.members);
+    await cluster.waitFor(() => ((cluster.leader() ?? leader) === leader ? 'another leader' : undefined));
+    await lease.renew(cluster.leader() ?? leader);
+    if (step === 'check') await scheduler.sleep(requestTimeoutMs(cluster.config));
+    cluster.network.clearLinks();
   }
 
   async #moveLeader({ id, name }: SimMember): Promise<void> {
@@ -262,16 +280,13 @@ class ShortLeases extends BaseWorkload {
       const pauseMs = pick(random, [0.3, 0.6, 1.5]) * lease.ttlMs;
       for (let left = pick(random, [0, 0, 2, 7]); left > 0 && !lease.isGone && !this.isHealed; left--) {
         await scheduler.sleep(random.below(pauseMs));
-        cluster.spawn(chance(random, 80) ? this.#renew(lease, host()) : lease.remainingMs(host()));
+        if (chance(random, 20)) cluster.spawn(lease.remainingMs(host()));
+        else cluster.spawn(lease.renew(host()).then((isRenewed) => this.#renewedLate(!isRenewed && lease.isGone)));
       }
       if (chance(random, 30)) cluster.spawn(lease.revoke(host()).then(() => lease.renew(host())));
       else cluster.spawn(this.#observe(lease));
       await scheduler.sleep(random.below(1_000));
     }
-  }
-
-  async #renew(lease: Lease, host: SimMember): Promise<void> {
-    this.#renewedLate(!(await lease.renew(host)) && lease.isGone);
   }
 
   /** Queries an abandoned lease until it is gone. */

@@ -10,7 +10,7 @@ import { chance, logUniform, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { MarkReached } from '../cluster/sometimes.ts';
-import { leaderFaults } from '../faults/compound-faults.ts';
+import { laggingFailover, leaderFaults } from '../faults/compound-faults.ts';
 import { BaseWorkload } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
@@ -53,12 +53,7 @@ export class Operator extends BaseWorkload {
   async check(): Promise<string[]> {
     const { cluster, scheduler } = this.context;
     const list = await cluster.retry('the member list', () => this.#send(memberList, { linearizable: true }));
-    const [listed, expected] = [list.members, cluster.members].map((all) =>
-      all
-        .map(({ id }) => id)
-        .sort()
-        .join(),
-    );
+    const [listed, expected] = [list.members, cluster.members].map((all) => String(all.map(({ id }) => id).sort()));
     if (listed !== expected) return [`the members are ${listed}, expected ${expected}`];
     const checker = cluster.network.raftCheckerOf(cluster.members[0]!.running!.identity);
     const leader = cluster.leaderOf(cluster.members);
@@ -87,11 +82,14 @@ export class Operator extends BaseWorkload {
   }
 
   #randomPlan(): () => Promise<void> {
-    const { cluster, scheduler, random } = this.context;
+    const { cluster, scheduler, random, injector } = this.context;
     const { members, sometimes } = cluster;
     const lostRace = sometimes.declare('membership: only some concurrent additions pass the strict check', 3);
     const restMs = logUniform(random, 100, 1_500);
     return async () => {
+      // An election is hardest while the members disagree about who votes.
+      const failover = { id: -1, atMs: 0, type: laggingFailover, seed: random.below(2 ** 32) };
+      if (chance(random, 85)) injector.schedule([{ ...failover, trigger: 'CONF_CHANGE_ADD_NODE' }]);
       // The last change starts after the faults, and shows that no earlier one blocks it.
       for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
         isLast = this.isHealed;

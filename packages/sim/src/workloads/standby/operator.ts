@@ -42,9 +42,9 @@ export class Operator {
     return this.#set(group, settings).then(() => true, tolerate);
   }
 
-  /** Makes a group's lease renewals rare, which saves CPU time. */
-  async relax(group: Group): Promise<void> {
-    await this.#set(group, { failoverDelay: 60 });
+  /** Sets the failover delay of all groups. */
+  async setDelays(failoverDelay: number): Promise<void> {
+    await Promise.all([...this.#site.groups.values()].map((group) => this.#set(group, { failoverDelay })));
   }
 
   /** Performs one random operation. */

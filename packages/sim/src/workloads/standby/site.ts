@@ -60,6 +60,7 @@ export class Site {
    * and only hosts have faults. In `idle`, nothing happens for a long time.
    */
   phase: 'faults' | 'recovery' | 'calm' | 'idle' | 'over' = 'faults';
+  faultsEndMs: number = Number.POSITIVE_INFINITY;
   /** Called at each step of a role change on a host, which is a good moment for a fault. */
   onTransition: ((group: string, host: string) => void) | undefined;
   /** Called when the key of one of a group's roles has been written or deleted. */
@@ -82,7 +83,7 @@ export class Site {
 
   /** Whether programs may misbehave and hosts may fail. */
   get hasFaults(): boolean {
-    return this.phase === 'faults' || this.phase === 'calm';
+    return this.phase === 'faults' || (this.phase === 'calm' && this.nowMs < this.faultsEndMs);
   }
 
   addGroup(name: string, members: readonly StandbyMemberOptions[]): Group {

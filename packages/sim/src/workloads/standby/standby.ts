@@ -13,6 +13,7 @@ import { operatorActions } from '../../faults/operator-actions.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { checkIdle } from './checks/admin-checks.ts';
 import { PolicyChecks, type Reason } from './checks/policy-checks.ts';
+import { failoverDelayMax } from './checks/stored-group.ts';
 import { HostFaults } from './host-faults.ts';
 import { repeatWritesLate } from './late-writes.ts';
 import { drawMember, drawPlan } from './layout.ts';
@@ -47,8 +48,8 @@ export const standbyWorkload: WorkloadType = {
   start: (context) => new StandbyWorkload(context),
 };
 
-/** Duration of the phase in which the cluster is healthy. */
-const calmMs = 30_000;
+/** How long the hosts' faults continue once the cluster is healthy. */
+const calmMs = 28_000;
 /** Longer than the TTL of a heartbeat. */
 const idleMs = 100_000;
 const pollMs = 100;
@@ -138,7 +139,11 @@ class StandbyWorkload implements Workload {
         site.nowMs,
       );
     }
+    site.faultsEndMs = site.nowMs + calmMs;
     await scheduler.sleep(calmMs);
+    // Faults suspend the time limits, so the holders also change their leases undisturbed.
+    for (const delay of [failoverDelayMax, 2])
+      await Promise.all([this.#operator!.setDelays(delay), scheduler.sleep(2_500)]);
     for (const group of site.groups.values()) group.policy = undefined;
     if (cluster.members.length === 1 && chance(site.random, 60)) await this.#idle();
     site.phase = 'over';
@@ -162,7 +167,7 @@ class StandbyWorkload implements Workload {
     const site = this.#site;
     const startMs = site.nowMs;
     site.phase = 'idle';
-    await Promise.all([...site.groups.values()].map((group) => this.#operator!.relax(group)));
+    await this.#operator!.setDelays(60); // Rare renewals save CPU time.
     if (chance(site.random, 60)) this.#revokeHeartbeats();
     await site.context.scheduler.sleep(idleMs);
     // An earlier fault can still end a process, whose long lease then blocks its name.

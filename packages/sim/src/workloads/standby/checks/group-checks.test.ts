@@ -269,7 +269,7 @@ test.each<[string, (fixture: Fixture) => unknown]>([
         .wait(1_000),
   ],
   ['has not announced that it is ready', (f) => f.run('a').change({ wasReady: true }).wait(1_000)],
-  ['has kept a longer lease', (f) => f.run('a').change({ leftMs: 3_000 }).wait(3_100)],
+  ['has kept a longer lease', (f) => f.run('a').change({ leftMs: 4_000 }).wait(1_200)],
   [
     'has kept its failure count',
     (f) =>

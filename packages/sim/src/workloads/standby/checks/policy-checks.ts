@@ -217,10 +217,10 @@ export class PolicyChecks {
     if (instance.wasReady && phase === 'starting') this.#limit(`${who} has not announced that it is ready`, actionMs);
     if (instance.written !== undefined && !includesState(group.slots[term.slot]!.state, instance.written))
       this.#limit(`${who} has not replaced the state ${group.slots[term.slot]!.state}`, 1_000 + actionMs);
-    // A deadline from before the delay was shortened must run down first.
-    const delayMs = group.settings.failoverDelay * 1_000;
-    if ((instance.leftMs ?? 0) > delayMs)
-      this.#limit(`${who} has kept a longer lease`, (failoverDelayMax * 1_000 - delayMs) * drift + actionMs);
+    // A deadline from before the delay was shortened must run down, and must not be extended.
+    const leftMs = instance.leftMs ?? 0;
+    if (leftMs > group.settings.failoverDelay * 1_000)
+      this.#limit(`${who} has kept a longer lease`, failoverDelayMax * 1_000 * drift - leftMs + actionMs);
     if (tenure.failures > 0) this.#limit(`${who} has kept its failure count`, 2_000 * drift + actionMs);
   }
 
