@@ -2,7 +2,7 @@
  * Plays the operator of an application that embeds a fleet. It installs the application, or grows
  * it from a single member, and goes through a few operations and incidents under writes.
  */
-import { chance, logUniform, pick, pickByWeight, pickWeighted } from '../../cluster/random.ts';
+import { chance, logUniform, pick, pickByWeight, pickWeighted, shuffled } from '../../cluster/random.ts';
 import { genericFaults } from '../../faults/fault-types.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import type { ShutdownCode } from './container.ts';
@@ -58,9 +58,10 @@ class Deployer {
     const site = this.#site;
     await (chance(random, 25) ? this.#grow() : this.#install());
     const weighted = operations.map((operation) => [operation, operation.weight ?? 1] as const);
-    const drawn = Array.from({ length: 2 + random.below(2) }, () => pickWeighted(random, weighted));
+    const drawn = Array.from({ length: 1 + random.below(2) }, () => pickWeighted(random, weighted));
+    drawn.push(...operations.filter(({ percent = 0 }) => chance(random, percent)));
     const rankOf = ({ needsHealth = false }: Operation): number => Number(needsHealth);
-    for (const operation of drawn.sort((a, b) => rankOf(a) - rankOf(b))) {
+    for (const operation of shuffled(random, drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
       if (operation.needsHealth === true) injector.heal();
       if (operation.startsWithSurge !== true || chance(random, 50)) await settled(site);
       trace.addFault(`next: ${operation.name}`);

@@ -8,7 +8,7 @@ import { forcedRecoveries } from './forced-recoveries.ts';
 import { incidents } from './incidents.ts';
 import type { Operation, OperationContext } from './operation.ts';
 import type { Orchestrator } from './orchestrator.ts';
-import { sparesOf } from './settled.ts';
+import { settled, sparesOf } from './settled.ts';
 import { revertRollout } from './stateful-set.ts';
 
 const replicasMax = 6;
@@ -22,8 +22,8 @@ export const operations: readonly Operation[] = [
   { name: 'scaling up', startsWithSurge: true, run: scaleUp },
   { name: 'scaling up with clones', needsHealth: true, run: scaleUpWithClones },
   { name: 'scaling down', run: scaleDown },
-  { name: 'a restart of all replicas', weight: 4, run: restartAll },
-  { name: 'a script with other options', weight: 5, run: runScript },
+  { name: 'a restart of all replicas', weight: 0, percent: 80, run: restartAll },
+  { name: 'a script with other options', weight: 0, percent: 80, run: runScript },
   { name: 'a host that once ran alone', needsHealth: true, run: addLeftover },
   { name: 'a reverted rollout of a StatefulSet', run: (context) => revertRollout(context, true) },
   {
@@ -107,13 +107,9 @@ async function restartAll({ site, random, code }: OperationContext): Promise<voi
   await Promise.all(old.map((container) => site.stop(container, code)));
   const fresh: string[] = [];
   while (fresh.length < old.length) fresh.push(site.freeAddress([...before, ...fresh]));
-  const addresses = pick(random, [
-    before,
-    shuffled(random, before),
-    fresh,
-    fresh,
-    shuffled(random, [...before, ...fresh]),
-  ]);
+  const addresses = chance(random, 65)
+    ? fresh
+    : pick(random, [before, shuffled(random, before), shuffled(random, [...before, ...fresh])]);
   const started: Container[] = [];
   for (const [i, container] of old.entries()) {
     started.push(site.create({ ...successorOf(container, random), address: addresses[i]! }));
@@ -124,8 +120,9 @@ async function restartAll({ site, random, code }: OperationContext): Promise<voi
 
 /** Stops a replica, and runs a script on its directory that forgets or changes `cluster`. */
 async function runScript({ site, random, code }: OperationContext): Promise<void> {
-  const spares = sparesOf(site);
-  const service = pick(random, spares.length > 0 && chance(random, 60) ? spares : site.containers);
+  const spare = chance(random, 75) ? (sparesOf(site)[0] ?? site.create()) : undefined;
+  await settled(site);
+  const service = spare ?? pick(random, site.containers);
   const { address, volume } = service.spec;
   await site.stop(service, { ...code, leaves: false });
   const alone = { members: { script: `http://${address}:2380` } };

@@ -11,16 +11,16 @@ import { ServiceCheck, serviceMsMax } from '../topology/service-check.ts';
 import type { WorkloadContext } from '../workload.ts';
 import type { ReplicaHost } from './replica-host.ts';
 import { checkSpares, expectStatus, unsettled } from './settled-fleet.ts';
-import type { SimFleet } from './sim-fleet.ts';
+import type { HostOptions, SimFleet } from './sim-fleet.ts';
 
 /** The transitions, each with the percentage of the seeds that run it. */
 const shares = {
-  'a voter restarts': 50,
+  'a voter restarts': 35,
   'a voter returns with an empty disk': 20,
-  'a voter is away until it is replaced': 50,
+  'a voter is away until it is replaced': 90,
   'a replica misses the replacement of all voters': 35,
-  'new replicas start while the quorum is down': 35,
-  'the processes of a host restart after leave()': 35,
+  'new replicas start while the quorum is down': 70,
+  'the processes of a host restart after leave()': 60,
 };
 
 export type FleetDrill = keyof typeof shares;
@@ -97,22 +97,22 @@ export class FleetDrills {
   }
 
   async #replaceVoter(): Promise<void> {
-    const { random } = this.#context;
-    const fleet = this.#fleet;
-    await this.#prepare(pick(random, [0, 2, 2, 2]));
-    const away = this.#pickVoter();
+    await this.#prepare(chance(this.#context.random, 85) ? 1 : 0);
+    const away = this.#busiestVoter();
     this.#takeAway(away);
-    await this.#expectAtRisk(away);
-    await this.#expectService(away);
-    this.#crashDuringHandover();
-    if (fleet.hosts.length === fleet.settings.voters) {
-      const added = this.#addHost();
-      await this.#waitFor(() => (added.hasJoined ? undefined : `${added.sim.name} to open`));
-      if (fleet.settings.voters === 3 && fleet.isMember(away))
-        throw new Error(`${added.sim.name} opened with an empty disk while the voter ${away.sim.name} was away`);
-    }
+    const served = this.#expectService(away).then(() => this.#crashDuringHandover());
+    await Promise.all([served, this.#expectAtRisk(away), this.#addHostWhileAway(away)]);
     await this.#waitForReplacement(away);
     await this.#expectService(away);
+  }
+
+  /** Adds a host as soon as a voter is gone, as an orchestrator does. */
+  async #addHostWhileAway(away: ReplicaHost): Promise<void> {
+    const added = this.#addHost();
+    added.interruptStartup();
+    await this.#waitFor(() => (added.hasJoined ? undefined : `${added.sim.name} to open`));
+    if (this.#fleet.settings.voters === 3 && this.#fleet.isMember(away))
+      throw new Error(`${added.sim.name} opened with an empty disk while the voter ${away.sim.name} was away`);
   }
 
   async #replaceAllVoters(): Promise<void> {
@@ -142,10 +142,11 @@ export class FleetDrills {
     const fleet = this.#fleet;
     await this.#prepare(1);
     const spare = fleet.hosts.find((host) => !fleet.voterHosts.includes(host))!;
-    const survivor = chance(random, 65) ? spare : this.#pickVoter();
+    const survivor = chance(random, 80) ? spare : this.#pickVoter();
     for (const host of fleet.hosts.filter((one) => one !== survivor)) this.#keepDown(host);
     if (chance(random, 30)) survivor.losePower();
-    const added = Array.from({ length: fleet.settings.voters }, () => this.#addHost());
+    // The lowest names become the initial voters, so these hosts would not need the survivor.
+    const added = Array.from({ length: fleet.settings.voters }, () => this.#addHost({ sortsFirst: true }));
     fleet.listed = [survivor, ...added];
     await scheduler.sleep(bootstrapMs);
     const opened = added.find(({ hasJoined }) => hasJoined);
@@ -158,7 +159,7 @@ export class FleetDrills {
     const { random, scheduler, trace } = this.#context;
     const fleet = this.#fleet;
     await this.#prepare(0);
-    const host = this.#addHost(2);
+    const host = this.#addHost({ processCount: 2 });
     await this.#settle('before leave()');
     const { db, id } = pick(random, host.apps).handle!;
     let hasLeft = false;
@@ -169,7 +170,7 @@ export class FleetDrills {
       await scheduler.sleep(500);
       const [owner, other] = [...host.apps].sort((a, b) => Number(b.holdsLock) - Number(a.holdsLock));
       // A restarted process then wins the takeover.
-      const pauseMs = chance(random, 60) ? 1_500 : 0;
+      const pauseMs = chance(random, 70) ? 1_500 : 0;
       trace.addFault(`the owner ${owner!.name} exits, and ${other!.name} pauses for ${pauseMs} ms`);
       other!.pause(pauseMs);
       if (chance(random, 50)) owner!.close();
@@ -237,9 +238,9 @@ export class FleetDrills {
   #takeAway(host: ReplicaHost): void {
     const { cluster, injector, random, trace } = this.#context;
     const { hosts, voterHosts } = this.#fleet;
-    if (chance(random, 30)) return void this.#keepDown(host);
+    if (chance(random, 20)) return void this.#keepDown(host);
     // Without pre-vote, a voter that still reaches a learner can depose each leader.
-    const isPartial = voterHosts.includes(host) && cluster.config.preVote && chance(random, 65);
+    const isPartial = voterHosts.includes(host) && cluster.config.preVote && chance(random, 85);
     trace.addFault(`${host.sim.name} is partitioned from ${isPartial ? 'the voters' : 'all hosts'}`);
     const others = (): SimMember[] => (isPartial ? voterHosts : hosts).map(({ sim }) => sim);
     injector.hold({ members: [], apply: () => cluster.network.partition([host.sim], others()) }, foreverMs);
@@ -252,8 +253,8 @@ export class FleetDrills {
     injector.impose(host.sim, { isDown: true }, foreverMs);
   }
 
-  #addHost(processCount?: number): ReplicaHost {
-    const host = this.#fleet.addHost(processCount);
+  #addHost(options?: HostOptions): ReplicaHost {
+    const host = this.#fleet.addHost(options);
     // Any new condition makes the injector extend the partitions to the new host.
     this.#context.injector.hold({ members: [] }, 0);
     return host;
@@ -275,6 +276,14 @@ export class FleetDrills {
       if (stepsLeft-- === 0) scheduler.after(logUniform(random, 1, 100), crash);
     };
     fleet.onStep = onStep;
+  }
+
+  /** Returns the voter with the most connections of spares, not counting each replica's reports to the leader. */
+  #busiestVoter(): ReplicaHost {
+    const { cluster, hosts, voterHosts, site } = this.#fleet;
+    const loadOf = ({ sim }: ReplicaHost): number =>
+      (site.ports.get(sim.url)?.deathListeners.size ?? 0) - (sim === cluster.leader() ? hosts.length - 1 : 0);
+    return shuffled(this.#context.random, voterHosts).sort((a, b) => loadOf(b) - loadOf(a))[0]!;
   }
 
   #pickVoter(): ReplicaHost {

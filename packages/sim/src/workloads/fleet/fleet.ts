@@ -143,23 +143,12 @@ function destroy(fleet: SimFleet, random: Random): string | undefined {
   if (host === undefined || !fleet.isIdle) return undefined;
   if (chance(random, 50)) {
     fleet.loseDisk(host);
-    interruptStartup(fleet, host, random);
+    host.interruptStartup();
     return `${host.sim.name} restarts with an empty disk`;
   }
-  if (fleet.staying.length <= fleet.settings.voters || chance(random, 30))
-    interruptStartup(fleet, fleet.addHost(), random);
+  if (fleet.staying.length <= fleet.settings.voters || chance(random, 30)) fleet.addHost().interruptStartup();
   fleet.removeHost(host);
   return `${host.sim.name} disappears without calling leave()`;
-}
-
-/** Often stops a new replica that has not opened yet, as a failed startup probe does. */
-function interruptStartup(fleet: SimFleet, host: ReplicaHost, random: Random): void {
-  if (chance(random, 30)) return;
-  fleet.cluster.scheduler.after(500 + random.below(1_500), () => {
-    if (host.hasJoined || host.isRemoved) return;
-    fleet.cluster.trace.addFault(`${host.sim.name} is stopped before it has opened`);
-    for (const app of host.apps) app.close();
-  });
 }
 
 /** Keeps a host down or partitioned for around the grace period. */

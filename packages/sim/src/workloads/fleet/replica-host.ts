@@ -1,7 +1,7 @@
 /** A simulated host whose applications open a replica of a fleet. */
 import { ClosedError } from '@quorate/client';
 import { type FleetSettings, type Member, storeName } from '@quorate/server';
-import { chance } from '../../cluster/random.ts';
+import { chance, logUniform } from '../../cluster/random.ts';
 import { AppHost, type Site } from '../topology/app-host.ts';
 import type { EmbeddedHandle } from '../topology/hosted-app.ts';
 
@@ -72,6 +72,16 @@ export class ReplicaHost extends AppHost {
     const handle = handles[this.random.below(handles.length)]!;
     this.#leaver = handle;
     handle.process.guard(() => this.cluster.spawn(this.#leave(handle)))();
+  }
+
+  /** Often stops a new replica that has not opened yet, as a failed startup probe does. */
+  interruptStartup(): void {
+    if (chance(this.random, 25)) return;
+    this.cluster.scheduler.after(logUniform(this.random, 200, 1_500), () => {
+      if (this.hasJoined || this.isRemoved) return;
+      this.cluster.trace.addFault(`${this.sim.name} is stopped before it has opened`);
+      for (const app of this.apps) app.close();
+    });
   }
 
   override resolve(): readonly string[] {

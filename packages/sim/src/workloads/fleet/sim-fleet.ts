@@ -34,6 +34,12 @@ const quorumMessages: ReadonlySet<number> = new Set([
   MessageType.MSG_READ_LEASE_RESP,
 ]);
 
+export interface HostOptions {
+  readonly processCount?: number;
+  /** Whether its name sorts before the usual ones. */
+  readonly sortsFirst?: boolean;
+}
+
 export class SimFleet implements HostFleet {
   readonly cluster: SimCluster;
   readonly site: EmbeddedTopology;
@@ -138,9 +144,9 @@ export class SimFleet implements HostFleet {
   }
 
   /** Starts a host with an empty disk. Names sort in no relation to their age. */
-  addHost(processCount: number = chance(this.#random, this.#sharedPercent) ? 2 : 1): ReplicaHost {
-    const name = `${'mzafrc'[this.#hostCount % 6]}${++this.#hostCount}`;
-    const host = new ReplicaHost(name, this, processCount);
+  addHost({ processCount, sortsFirst = false }: HostOptions = {}): ReplicaHost {
+    const name = `${sortsFirst ? 'a0' : 'mzafrc'[this.#hostCount % 6]}${++this.#hostCount}`;
+    const host = new ReplicaHost(name, this, processCount ?? (chance(this.#random, this.#sharedPercent) ? 2 : 1));
     this.hosts.push(host);
     this.#selectMembers();
     this.site.add(host);

@@ -66,11 +66,8 @@ function neverOpen(fleet: SimFleet): void {
   );
 }
 
-function withoutSpares(sabotage: (fleet: SimFleet) => void): (fleet: SimFleet) => void {
-  return (fleet) => {
-    for (const spare of fleet.hosts.filter((host) => !fleet.isMember(host))) fleet.removeHost(spare);
-    sabotage(fleet);
-  };
+function keepMembers(fleet: SimFleet): void {
+  vi.spyOn(fleet, 'isMember').mockReturnValue(true);
 }
 
 function freezeStatus({ site, voterHosts }: SimFleet): void {
@@ -114,10 +111,10 @@ test.for<[string, (db: Quorate, app: HostedApp) => unknown]>([
 
 test.for<[string, FleetDrill, (fleet: SimFleet) => unknown]>([
   ['reports that a voter may be stopped', 'a voter is away until it is replaced', freezeStatus],
-  ['opened with an empty disk while the voter', 'a voter is away until it is replaced', withoutSpares(openEarly)],
-  ['to open', 'a voter is away until it is replaced', withoutSpares(neverOpen)],
+  ['opened with an empty disk while the voter', 'a voter is away until it is replaced', openEarly],
+  ['to open', 'a voter is away until it is replaced', neverOpen],
   ['to open', 'a replica misses the replacement of all voters', neverOpen],
-  ['a spare to replace', 'a voter is away until it is replaced', (f) => vi.spyOn(f, 'isMember').mockReturnValue(true)],
+  ['a spare to replace', 'a replica misses the replacement of all voters', keepMembers],
   ['to leave', 'a replica misses the replacement of all voters', keepSeats],
   ['opened while the quorum was down', 'new replicas start while the quorum is down', openEarly],
   ['leave() to resolve on the spare', 'the processes of a host restart after leave()', hangInLeave],
