@@ -28,7 +28,9 @@ class Backups extends ClientWorkload {
   /** The files in which a power failure left a hole, with their size at that time. */
   readonly #holed = new Map<string, number>();
   /** Share of the syncs during which the recorder crashes, which can tear a write. */
-  readonly #syncCrashPercent = pick(this.random, [0, 25, 50]);
+  readonly #syncCrashPercent = pick(this.random, [15, 30, 50]);
+  /** Frequent full backups let retention delete corrupt change files before the final check. */
+  readonly #hasFrequentFulls = chance(this.random, 30);
   #stop = new AbortController();
   #hasCaughtUp = false;
   /** The revision that the final, single run reported. */
@@ -96,7 +98,7 @@ class Backups extends ClientWorkload {
       cluster: db,
       clock,
       disk: recorderDisk(this.#disk, simProcess, () => (this.phase === 'faults' ? syncMs : 1), onAccess),
-      fullEveryMs: pick(random, [1_000, 3_600_000]),
+      fullEveryMs: this.#hasFrequentFulls ? 1_000 : 3_600_000,
       keepMs: pick(random, [0, 0, 3_000]),
       limits: { sizeBytes: logUniform(random, 300, 30_000), ageMs: 3_600_000 },
       onEvent: (event: RecorderEvent) => this.#note(actor, event),

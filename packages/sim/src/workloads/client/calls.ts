@@ -47,9 +47,10 @@ class Calls extends ClientWorkload {
     const { kv, text } = actor.space;
     const key = `key/${this.random.below(3)}`;
     return this.#track(actor, undefined, async (value, call) => {
-      const kind = this.random.below(3);
-      if (kind === 0) return (await kv.put(key, value, {}, call)).header.revision;
-      if (kind === 1) return (await kv.txn(this.#drawTxn(key, op.put(key, value)), call)).header.revision;
+      if (this.phase === 'faults' && this.calm === undefined && chance(this.random, 15)) this.resetAtRequest(actor, 1);
+      const kind = pick(this.random, ['put', 'txn', 'txn', 'save'] as const);
+      if (kind === 'put') return (await kv.put(key, value, {}, call)).header.revision;
+      if (kind === 'txn') return (await kv.txn(this.#drawTxn(key, op.put(key, value)), call)).header.revision;
       return text.save(key, value, { ...call, ifRevision: this.history.live.get(key)?.revision ?? 0 });
     });
   }
@@ -172,4 +173,4 @@ class Calls extends ClientWorkload {
   }
 }
 
-export const callWorkload: WorkloadType = clientWorkload('client-calls', 12, Calls);
+export const callWorkload: WorkloadType = clientWorkload('client-calls', 11, Calls);

@@ -95,6 +95,8 @@ export abstract class ClientWorkload implements Workload {
   protected readonly endsLeases: boolean = true;
   /** Number of steps after which a dense load slows down, which bounds the cost of a seed. */
   protected denseStepsLeft = 40;
+  /** Share of the applications whose connections are reset once after the healing. */
+  protected readonly lastResetPercent: number = 50;
   readonly #name: string;
   readonly #loops: Loop[] = [];
   /** Share of the delays that are drawn around the product's timers. */
@@ -233,10 +235,7 @@ export abstract class ClientWorkload implements Workload {
       this.strike(actor, 'crashes');
     } else if (this.phase === 'healed' && !this.#lastResets.has(actor.app)) {
       this.#lastResets.add(actor.app);
-      if (!actor.app.isTarget || chance(this.random, 50)) return;
-      const nth = 1 + this.random.below(4);
-      this.context.trace.addFault(`the connections of ${actor.id} will be reset at its request ${nth} from now`);
-      actor.app.resetAtRequest(nth);
+      if (chance(this.random, this.lastResetPercent)) this.resetAtRequest(actor, 1 + this.random.below(4));
     } else if (this.phase === 'faults' && chance(this.random, this.#disturbPercent)) {
       this.strike(actor, pick(this.random, ['crashes', 'pauses', 'is partitioned'] as const));
     }
@@ -260,10 +259,17 @@ export abstract class ClientWorkload implements Workload {
     if (load.idle?.holds === true) await sleep(actor.clock, idleLeftMs(load, this.nowMs));
   }
 
-  /** Injects a fault into a process now. */
+  /** Resets the connections of a process when its `nth` request from now reaches a member. */
+  protected resetAtRequest({ app, id }: Actor, nth: number): void {
+    if (!app.isTarget) return;
+    this.context.trace.addFault(`the connections of ${id} will be reset at its request ${nth} from now`);
+    app.resetAtRequest(nth);
+  }
+
+  /** Injects a fault into a process now. A disconnection is a partition that starts with a reset. */
   protected strike(
     { app, id }: Actor,
-    fault: 'crashes' | 'pauses' | 'is partitioned',
+    fault: 'crashes' | 'pauses' | 'is partitioned' | 'is disconnected',
     forMs: number = fault === 'crashes' ? logUniform(this.random, 1, 1_000) : 1 + this.random.below(4_000),
   ): void {
     const { scheduler, trace } = this.context;
@@ -273,6 +279,7 @@ export abstract class ClientWorkload implements Workload {
       if (fault === 'pauses') app.pause(forMs);
       else if (fault === 'crashes') app.crash();
       else if (this.phase === 'faults') app.cut(forMs);
+      if (fault === 'is disconnected' && this.phase === 'faults') app.resetConnections();
     });
     if (fault === 'crashes') scheduler.after(forMs, () => app.start());
   }

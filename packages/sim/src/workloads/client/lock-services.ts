@@ -29,18 +29,19 @@ const attemptsMax = 4;
 class LockServices extends ClientWorkload {
   readonly #name = Buffer.from(this.history.prefix + name);
   readonly #holders = new Set<Caller>();
+  readonly #cancelOnWrite = new Map<string, () => void>();
   readonly #adopted = this.sometimes('a retry acquires the key of an earlier call', 10);
 
   constructor(context: WorkloadContext, workload: string) {
     super(context, workload);
     const { injector, cluster } = context;
     // Calls for one key race only if their members make progress at different speeds.
-    if (this.calm === undefined && this.topology.isRemote && chance(this.random, 80)) {
-      const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
+    const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
+    if (this.calm === undefined && this.topology.isRemote)
       injector.after(2 * cluster.config.electionMs, () => injector.inject(fault));
-    }
+    this.history.onChange(({ key, value }) => value !== undefined && this.#cancelOnWrite.get(key)?.());
     // Without contention, every call finds its key at the front of the queue.
-    this.spawn('caller', 1 + this.random.below(3), (actor) => {
+    this.spawn('caller', pick(this.random, this.calm === undefined ? [1, 1, 2, 3] : [2, 3]), (actor) => {
       const acquire = pick(this.random, [this.#lock, this.#campaign]);
       this.repeat(actor, 'a Lock or Campaign call', () => this.#contend(actor, acquire), 300);
     });
@@ -106,7 +107,7 @@ class LockServices extends ClientWorkload {
       const earlier = this.history.live.get(key);
       const isLong = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
       try {
-        const release = await acquire(caller, this.#callOptions(actor, isLong));
+        const release = await acquire(caller, this.#callOptions(actor, isLong, attempt > 1, key));
         this.#adopted(earlier !== undefined && earlier.createRevision === this.history.live.get(key)?.createRevision);
         return release;
       } catch (error) {
@@ -123,17 +124,22 @@ class LockServices extends ClientWorkload {
   #duplicate(caller: Caller, acquire: Acquire): void {
     if (this.calm !== undefined || !this.topology.isRemote || this.phase !== 'faults') return;
     for (let i = this.random.below(3); i > 0; i--)
-      this.runIn(caller.actor, () => this.attempt(acquire(caller, this.#callOptions(caller.actor, false))));
+      this.runIn(caller.actor, () => this.attempt(acquire(caller, this.#callOptions(caller.actor, false, false))));
   }
 
-  /** Most limits are as short as a commit, so that they interrupt every step of a call. */
-  #callOptions({ db, clock }: Actor, isLong: boolean): CallOptions {
-    const limitMs = isLong ? 4_000 : logUniform(this.random, 1, 300);
-    const picksMember = db instanceof Client && this.phase === 'faults' && chance(this.random, 60);
-    const member = picksMember ? { endpoint: pick(this.random, db.endpoints) } : {};
-    if (chance(this.random, 60)) return { ...member, timeoutMs: limitMs };
+  /** Most limits interrupt a step of the call: they are as short as a commit, or end when `key` is written. */
+  #callOptions({ db, clock }: Actor, isLong: boolean, isRetry: boolean, key?: string): CallOptions {
+    const endsAtWrite = !isLong && key !== undefined && chance(this.random, 50);
+    const limitMs = isLong || endsAtWrite ? 4_000 : logUniform(this.random, 1, 300);
+    const endpoints = db instanceof Client && this.phase === 'faults' && chance(this.random, 85) ? db.endpoints : [];
+    // A retry on the leader is the most likely to overtake a call on a follower.
+    const racing = endpoints.filter((url) => url.includes(`//${this.context.cluster.leader()?.name}:`) === isRetry);
+    const choices = racing.length > 0 && chance(this.random, 75) ? racing : endpoints;
+    const member = choices.length > 0 ? { endpoint: pick(this.random, choices) } : {};
+    if (!endsAtWrite && chance(this.random, 60)) return { ...member, timeoutMs: limitMs };
     const abort = new AbortController();
     clock.after(limitMs, () => abort.abort(new Aborted()));
+    if (endsAtWrite) this.#cancelOnWrite.set(key, () => clock.after(1, () => abort.abort(new Aborted())));
     return { ...member, signal: abort.signal };
   }
 
@@ -155,9 +161,9 @@ class LockServices extends ClientWorkload {
     try {
       await this.stayInSection(actor, 400);
       // Only a long hold shows whether the waiters that gave up have left the queue.
-      if (this.isCalm && chance(this.random, 15)) await sleep(actor.clock, 2 * promptMs);
+      if (this.isCalm && chance(this.random, 50)) await sleep(actor.clock, 2 * promptMs);
       // The cleanup of an earlier call can take a few round trips to arrive.
-      else if (this.phase === 'faults' && chance(this.random, 50)) await sleep(actor.clock, 300);
+      else if (this.phase === 'faults' && chance(this.random, 70)) await sleep(actor.clock, 300);
       const isLost = caller.hasLease() && !this.history.live.has(key);
       this.expect(!isLost, () => `${key} was deleted while ${actor.id} held it with a live lease`);
     } finally {
@@ -166,4 +172,4 @@ class LockServices extends ClientWorkload {
   }
 }
 
-export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', 22, LockServices, { sizes: [3] });
+export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', 25, LockServices, { sizes: [3] });

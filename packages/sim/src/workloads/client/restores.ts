@@ -8,7 +8,7 @@ import { MemoryDisk } from '@quorate/base';
 import { type LiveMap, StoreReplacedError } from '@quorate/client';
 import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
-import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
 import { clientWorkload, ownCluster } from './client-workload.ts';
@@ -42,7 +42,8 @@ class Restores implements Workload {
     for (const series of (await selectSeries(this.#disk, undefined)).filter(({ fulls }) => fulls.length > 0)) {
       let candidates = this.#source.truths;
       const fulls = series.fulls.map(({ revision }) => revision);
-      for (const revision of new Set([fulls[0]!, Math.max(...fulls, await lastChangeOf(this.#disk, series))])) {
+      const last = Math.max(...fulls, await lastChangeOf(this.#disk, series));
+      for (let revision = fulls[0]!; revision <= last; revision++) {
         const restored = await restoredKeys(this.#disk, series.number, revision);
         candidates = candidates.filter(
           (truth) => revision <= truth.lastRevision && trueKeys(truth, revision) === restored,
@@ -62,14 +63,13 @@ class Restores implements Workload {
       app.start();
     }
     await this.#waitForReader();
-    for (let round = 0; round < 2; round++) {
+    for (const isBehind of shuffled(random, [true, false])) {
       // A map whose watch has seen nothing yet notices a lower revision only after a minute.
       await this.#writeSome();
       await this.#waitForReader();
-      if (chance(random, 70)) await this.#waitForRecorder();
+      if (chance(random, 85)) await this.#waitForRecorder();
       const keptCount = chance(random, 30) ? 0 : random.below(source.length);
       const lostCount = source.length - keptCount;
-      const isBehind = chance(random, 45);
       const addedCount = isBehind ? random.below(lostCount) : lostCount + random.below(3);
       // Only a lower revision tells a watch that the history is a different one.
       if (!isBehind) this.#reader.crash();
@@ -131,7 +131,7 @@ class Restores implements Workload {
       clock,
       disk: recorderDisk(this.#disk, simProcess, () => logUniform(random, 1, 30)),
       fullEveryMs: pick(random, [1_000, 3_600_000]),
-      keepMs: 0,
+      keepMs: 3_600_000, // Retention would delete the evidence of a mixed series.
       isOnce: false,
       ...(chance(random, 40) && { compareAllBytesMax: 0 }),
       signal: new AbortController().signal,

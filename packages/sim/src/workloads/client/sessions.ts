@@ -13,6 +13,7 @@ import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts
 const { leaseGrant, leaseKeepAlive } = services.lease.methods;
 
 class Sessions extends ClientWorkload {
+  protected override readonly lastResetPercent = 100;
   /** Sessions by the key that is attached to their lease. */
   readonly #sessions = new Map<string, { readonly actor: Actor; readonly session: Session }>();
   /** When a member last received a grant or renewal of each lease. */
@@ -42,7 +43,7 @@ class Sessions extends ClientWorkload {
 
   async #use(actor: Actor): Promise<boolean> {
     const { space, clock } = actor;
-    const openedMs = this.nowMs;
+    const { nowMs: openedMs, phase } = this;
     const { isHealthy, downtimeMs } = this.topology;
     const ttl = 2 + this.random.below(2);
     const session = await Session.open(space, { ...this.limits(actor), ttl });
@@ -52,8 +53,8 @@ class Sessions extends ClientWorkload {
     try {
       await space.kv.put(key, '', { lease: session.lease }, { retry: 'always', signal: session.done });
       await this.stayInSection(actor, 10);
-      const endMs = this.nowMs + ttl * 1_000 * (this.phase === 'faults' ? this.random.below(4) : 1.2);
-      while (this.nowMs < endMs && !session.done.aborted && this.phase !== 'stopped') await sleep(clock, 100);
+      const endMs = this.nowMs + ttl * 1_000 * (phase === 'faults' ? this.random.below(4) : 1.7);
+      while (this.nowMs < endMs && !session.done.aborted && this.phase === phase) await sleep(clock, 100);
       this.#lost(session.done.aborted);
       if (session.done.aborted) this.log(actor, `loses session ${key}: ${session.done.reason}`);
       // A short takeover or election must not cost a session.
@@ -101,4 +102,4 @@ class Sessions extends ClientWorkload {
   }
 }
 
-export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', 10, Sessions);
+export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', 9, Sessions);

@@ -36,7 +36,7 @@ class Watches extends ClientWorkload {
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
-    this.compactOften(50);
+    this.compactOften(70);
     this.history.onRevision(([{ revision } = { revision: 0 }]) => {
       const watches = [...this.#watches].filter((watch) => watch.readMsMax === 0 && watch.revision !== undefined);
       const isBehind = (watch: OpenWatch): boolean =>
@@ -103,6 +103,7 @@ class Watches extends ClientWorkload {
     const readMsMax = pick(random, [0, 0, 300]);
     const revision = startRevision === 0 ? undefined : startRevision - 1;
     const watch: OpenWatch = { actor, key, options, readMsMax, revision };
+    if (this.phase === 'faults' && chance(random, 20)) actor.space.watch(pick(random, keys)).cancel();
     const watcher = actor.space.watch(key, options);
     this.#watches.add(watch);
     actor.clock.after(logUniform(random, 200, 15_000), () => {
@@ -111,6 +112,8 @@ class Watches extends ClientWorkload {
     try {
       const created = await this.promptly(promptMs, 'creating a watch', watcher.created);
       watch.revision ??= created.revision;
+      if (this.phase === 'faults' && this.calm === undefined && chance(random, 15))
+        this.strike(actor, 'is disconnected', 1 + random.below(1_500));
       for await (const update of watcher) {
         this.#checkUpdate(watch, update);
         if (update.kind === 'events' && chance(random, 10)) watcher.requestProgress();
