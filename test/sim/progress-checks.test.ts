@@ -410,7 +410,7 @@ function ignoreTtls(): void {
 /** Also skips the long phases of the standby workload that precede the request. */
 function failLeaseLists(cluster: SimCluster): void {
   const sleep = cluster.scheduler.sleep.bind(cluster.scheduler);
-  cluster.scheduler.sleep = (delayMs) => sleep(delayMs >= 30_000 ? 0 : delayMs);
+  cluster.scheduler.sleep = (delayMs) => sleep(delayMs >= 20_000 ? 0 : delayMs);
   errors(leaseLeases, 'timeout')(cluster);
 }
 

@@ -13,10 +13,10 @@ const kinds = {
   core: { cpuPercent: 18, cost: 1 },
   remote: { cpuPercent: 39, cost: 0.7 },
   embedded: { cpuPercent: 2, cost: 1.3 },
-  'shared-directory': { cpuPercent: 8, cost: 1.3 },
-  fleet: { cpuPercent: 13, cost: 3.2 },
-  deployer: { cpuPercent: 6, cost: 2.5 },
-  standby: { cpuPercent: 14, cost: 3.6 },
+  'shared-directory': { cpuPercent: 7, cost: 1.3 },
+  fleet: { cpuPercent: 15, cost: 3.8 },
+  deployer: { cpuPercent: 6, cost: 2.2 },
+  standby: { cpuPercent: 13, cost: 3.6 },
 };
 
 export type SeedKind = keyof typeof kinds;
