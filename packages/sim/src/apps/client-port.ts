@@ -34,6 +34,11 @@ export class ClientPort {
     this.process.onDeath(() => this.disconnect());
   }
 
+  /** Each connection listens for the member's exit. */
+  get connectionCount(): number {
+    return this.deathListeners.size;
+  }
+
   /** Resets the open connections. */
   disconnect(): void {
     for (const listener of [...this.deathListeners]) listener();

@@ -39,11 +39,12 @@ function transfer(context: FaultContext, delayMs: number): string | undefined {
   if (leader === undefined || targets.length === 0) return undefined;
   const target = pick(random, targets);
   void cluster.requests.moveLeader(leader, target.id!);
+  // An immediate cut is only inbound, so that an old leader can still send the transfer.
   injector.after(delayMs, () => cluster.trace.addFault(cutOff(context, delayMs > 0)));
   return `${leader.name} transfers leadership to ${target.name}`;
 }
 
-/** A holder that can still send keeps extending its hold on the leader. */
+/** Cuts off the victim, usually in both directions, because a holder that can still send keeps extending its hold. */
 function cutOff({ cluster, injector, random, victim, forMs }: FaultContext, isTwoWay = chance(random, 70)): string {
   const links = linksBetween([victim], cluster.members).filter(([, to]) => isTwoWay || to === victim);
   injector.disturb(links, { isCut: true }, forMs);

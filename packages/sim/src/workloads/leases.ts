@@ -238,7 +238,7 @@ class ShortLeases extends BaseWorkload {
   async #interruptExpiry(step: 'check' | 'revocation'): Promise<void> {
     const { cluster, scheduler, trace } = this.context;
     const [leader, lease] = [await cluster.converge(), this.#newLease()];
-    await lease.grant(leader);
+    if (!(await lease.grant(leader))) return;
     await Promise.all([lease.attach(leader, 'a', 'created'), scheduler.sleep(lease.ttlMs - 200)]);
     const appended = new Promise((resolve) => cluster.network.onSent(({ entries }) => entries[0] && resolve(true)));
     if (step === 'revocation') await cluster.within(latenessMs, appended);

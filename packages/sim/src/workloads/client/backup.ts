@@ -28,7 +28,7 @@ class Backups extends ClientWorkload {
   /** The files in which a power failure left a hole, with their size at that time. */
   readonly #holed = new Map<string, number>();
   /** Share of the syncs during which the recorder crashes, which can tear a write. */
-  readonly #syncCrashPercent = pick(this.random, [15, 30, 50]);
+  readonly #syncCrashPercent = pick(this.random, [0, 15, 30, 30, 50, 50]);
   /** Frequent full backups let retention delete corrupt change files before the final check. */
   readonly #hasFrequentFulls = chance(this.random, 30);
   #stop = new AbortController();

@@ -23,6 +23,8 @@ interface Caller {
 /** Makes one Lock or Campaign call, and resolves with the function that releases its result. */
 type Acquire = (caller: Caller, call: CallOptions) => Promise<() => Promise<unknown>>;
 
+type CallKind = { readonly isLong?: boolean; readonly isRetry?: boolean; readonly key?: string };
+
 const name = 'queue';
 const attemptsMax = 4;
 
@@ -37,7 +39,7 @@ class LockServices extends ClientWorkload {
     const { injector, cluster } = context;
     // Calls for one key race only if their members make progress at different speeds.
     const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
-    if (this.calm === undefined && this.topology.isRemote)
+    if (this.calm === undefined && this.topology.isRemote && chance(this.random, 90))
       injector.after(2 * cluster.config.electionMs, () => injector.inject(fault));
     this.history.onChange(({ key, value }) => value !== undefined && this.#cancelOnWrite.get(key)?.());
     // Without contention, every call finds its key at the front of the queue.
@@ -107,7 +109,7 @@ class LockServices extends ClientWorkload {
       const earlier = this.history.live.get(key);
       const isLong = this.phase !== 'faults' || chance(this.random, attempt === 1 ? 20 : 50);
       try {
-        const release = await acquire(caller, this.#callOptions(actor, isLong, attempt > 1, key));
+        const release = await acquire(caller, this.#callOptions(actor, { isLong, isRetry: attempt > 1, key }));
         this.#adopted(earlier !== undefined && earlier.createRevision === this.history.live.get(key)?.createRevision);
         return release;
       } catch (error) {
@@ -124,11 +126,11 @@ class LockServices extends ClientWorkload {
   #duplicate(caller: Caller, acquire: Acquire): void {
     if (this.calm !== undefined || !this.topology.isRemote || this.phase !== 'faults') return;
     for (let i = this.random.below(3); i > 0; i--)
-      this.runIn(caller.actor, () => this.attempt(acquire(caller, this.#callOptions(caller.actor, false, false))));
+      this.runIn(caller.actor, () => this.attempt(acquire(caller, this.#callOptions(caller.actor, {}))));
   }
 
   /** Most limits interrupt a step of the call: they are as short as a commit, or end when `key` is written. */
-  #callOptions({ db, clock }: Actor, isLong: boolean, isRetry: boolean, key?: string): CallOptions {
+  #callOptions({ db, clock }: Actor, { isLong = false, isRetry = false, key }: CallKind): CallOptions {
     const endsAtWrite = !isLong && key !== undefined && chance(this.random, 50);
     const limitMs = isLong || endsAtWrite ? 4_000 : logUniform(this.random, 1, 300);
     const endpoints = db instanceof Client && this.phase === 'faults' && chance(this.random, 85) ? db.endpoints : [];

@@ -131,7 +131,7 @@ class Restores implements Workload {
       clock,
       disk: recorderDisk(this.#disk, simProcess, () => logUniform(random, 1, 30)),
       fullEveryMs: pick(random, [1_000, 3_600_000]),
-      keepMs: 3_600_000, // Retention would delete the evidence of a mixed series.
+      keepMs: 0,
       isOnce: false,
       ...(chance(random, 40) && { compareAllBytesMax: 0 }),
       signal: new AbortController().signal,

@@ -54,7 +54,9 @@ class Sessions extends ClientWorkload {
       await space.kv.put(key, '', { lease: session.lease }, { retry: 'always', signal: session.done });
       await this.stayInSection(actor, 10);
       const endMs = this.nowMs + ttl * 1_000 * (phase === 'faults' ? this.random.below(4) : 1.7);
-      while (this.nowMs < endMs && !session.done.aborted && this.phase === phase) await sleep(clock, 100);
+      const outlastsFaults = chance(this.random, 30);
+      const isWanted = (): boolean => (outlastsFaults ? this.phase !== 'stopped' : this.phase === phase);
+      while (this.nowMs < endMs && !session.done.aborted && isWanted()) await sleep(clock, 100);
       this.#lost(session.done.aborted);
       if (session.done.aborted) this.log(actor, `loses session ${key}: ${session.done.reason}`);
       // A short takeover or election must not cost a session.

@@ -58,7 +58,7 @@ class Deployer {
     const site = this.#site;
     await (chance(random, 25) ? this.#grow() : this.#install());
     const weighted = operations.map((operation) => [operation, operation.weight ?? 1] as const);
-    const drawn = Array.from({ length: 1 + random.below(2) }, () => pickWeighted(random, weighted));
+    const drawn = Array.from({ length: pick(random, [1, 1, 2, 2, 3]) }, () => pickWeighted(random, weighted));
     drawn.push(...operations.filter(({ percent = 0 }) => chance(random, percent)));
     const rankOf = ({ needsHealth = false }: Operation): number => Number(needsHealth);
     for (const operation of shuffled(random, drawn).sort((a, b) => rankOf(a) - rankOf(b))) {

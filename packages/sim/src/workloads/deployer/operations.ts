@@ -120,7 +120,7 @@ async function restartAll({ site, random, code }: OperationContext): Promise<voi
 
 /** Stops a replica, and runs a script on its directory that forgets or changes `cluster`. */
 async function runScript({ site, random, code }: OperationContext): Promise<void> {
-  const spare = chance(random, 75) ? (sparesOf(site)[0] ?? site.create()) : undefined;
+  const spare = chance(random, 75) ? (shuffled(random, sparesOf(site))[0] ?? site.create()) : undefined;
   await settled(site);
   const service = spare ?? pick(random, site.containers);
   const { address, volume } = service.spec;

@@ -97,8 +97,9 @@ export class FleetDrills {
   }
 
   async #replaceVoter(): Promise<void> {
-    await this.#prepare(chance(this.#context.random, 85) ? 1 : 0);
-    const away = this.#busiestVoter();
+    const { random } = this.#context;
+    await this.#prepare(pick(random, [0, 1, 1, 1, 1, 2]));
+    const away = chance(random, 85) ? this.#busiestVoter() : this.#pickVoter();
     this.#takeAway(away);
     const served = this.#expectService(away).then(() => this.#crashDuringHandover());
     await Promise.all([served, this.#expectAtRisk(away), this.#addHostWhileAway(away)]);
@@ -282,7 +283,7 @@ export class FleetDrills {
   #busiestVoter(): ReplicaHost {
     const { cluster, hosts, voterHosts, site } = this.#fleet;
     const loadOf = ({ sim }: ReplicaHost): number =>
-      (site.ports.get(sim.url)?.deathListeners.size ?? 0) - (sim === cluster.leader() ? hosts.length - 1 : 0);
+      (site.ports.get(sim.url)?.connectionCount ?? 0) - (sim === cluster.leader() ? hosts.length - 1 : 0);
     return shuffled(this.#context.random, voterHosts).sort((a, b) => loadOf(b) - loadOf(a))[0]!;
   }
 

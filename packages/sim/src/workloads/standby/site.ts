@@ -60,6 +60,7 @@ export class Site {
    * and only hosts have faults. In `idle`, nothing happens for a long time.
    */
   phase: 'faults' | 'recovery' | 'calm' | 'idle' | 'over' = 'faults';
+  /** When the hosts' faults end, which is shortly before the end of `calm`. */
   faultsEndMs: number = Number.POSITIVE_INFINITY;
   /** Called at each step of a role change on a host, which is a good moment for a fault. */
   onTransition: ((group: string, host: string) => void) | undefined;
