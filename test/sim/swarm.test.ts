@@ -20,6 +20,12 @@ test.each(coveringSeeds())('seed $seed, with $names, produces an identical run t
   expect(await runSeed({ seed, workload })).toEqual(await runSeed({ seed, workload }));
 });
 
+test('a seed with client workloads compacts fast enough for their thousands of revisions', () => {
+  const configs = Array.from({ length: 200 }, (_, seed) => drawSettings(seed, 'client-queue').config);
+  const rates = configs.map((config) => (config.compactionBatchLimit! * 1_000) / config.compactionSleepMs!);
+  expect(Math.min(...rates)).toBe(200);
+});
+
 test('shrinks a failure to the fault that causes it, and prints the timeline and the replay command', async () => {
   // Treats the first pause of any member as a violation.
   const onCluster = ({ trace, scheduler }: SimCluster): void => {

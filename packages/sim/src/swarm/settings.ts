@@ -52,9 +52,10 @@ export function drawSettings(seed: number, required?: string, forced: ForcedSett
   const [testsClient, isRemote] = [kind !== 'core', kind === 'remote'];
   const size = pick(random, workloads.find(({ sizes }) => sizes)?.sizes ?? sizesByKind[isRemote ? 'remote' : 'core']);
   const overrides = workloads.map((type) => type.settings?.(forkRandom(seed, `settings of ${type.name}`)));
+  const drawn = drawConfig(random);
   const config: SimConfig = Object.assign(
-    drawConfig(random),
-    testsClient && drawClientConfig(random),
+    drawn,
+    testsClient && drawClientConfig(random, drawn),
     { localReads: localReads || chance(forkRandom(seed, 'local reads'), 20) },
     ...overrides,
   );
@@ -113,8 +114,10 @@ function balanced(a: readonly FaultType[], b: readonly FaultType[]): FaultType[]
   return [...scaled(a, b), ...scaled(b, a)];
 }
 
-function drawClientConfig(random: Random): SimConfig {
+function drawClientConfig(random: Random, { compactionBatchLimit, compactionSleepMs }: SimConfig): SimConfig {
   return {
+    // At least 200 rows/s, so that the compaction of a dense load finishes within the time limit.
+    compactionSleepMs: Math.min(compactionSleepMs!, 5 * compactionBatchLimit!),
     exactlyOnce: chance(random, 35) ? 'off' : memberDefaults.exactlyOnce,
     requestTimeoutBaseMs: memberDefaults.requestTimeoutBaseMs,
     // The members' rare paths cost CPU time, and the core seeds cover them.
