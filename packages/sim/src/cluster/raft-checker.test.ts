@@ -81,6 +81,7 @@ test.each<[bigint, Partial<RaftStatus>, string | undefined]>([
 test.each([
   [6, 'the requester', undefined],
   [6, 'another follower', undefined],
+  [6, 'an earlier heartbeat', 'm1 confirmed a read without a quorum in term 2'],
   [6, 'no follower', 'm1 confirmed a read without a quorum in term 2'],
   [5, 'another follower', 'm1 confirmed a read before the first commit of term 2'],
 ])('checks a read at index %i that %s confirms', (index, confirmer, violation) => {
@@ -88,9 +89,12 @@ test.each([
   const { checker } = run(confirmer === 'the requester' ? committed : [...committed, vote(2n, 3n, 3)]);
   const message = (type: number, from: bigint, to: bigint): Message =>
     Message.create({ type, from, to, term: 2, index, context: Buffer.from('read') });
+  const beat = () => checker.sent(identityOf(1n), message(MessageType.MSG_HEARTBEAT, 1n, 3n));
+  if (confirmer === 'an earlier heartbeat') beat();
   checker.sent(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
   checker.delivered(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
-  if (confirmer === 'another follower') checker.sent(identityOf(3n), message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n));
+  beat();
+  if (confirmer.startsWith('an')) checker.delivered(identityOf(3n), message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n));
   expect(checker.sent(identityOf(1n), message(MessageType.MSG_READ_INDEX_RESP, 1n, 2n))).toBe(violation);
 });
 

@@ -39,7 +39,9 @@ interface Term {
    * Members that may campaign in this term, because they got a pre-vote or a leadership transfer.
    */
   readonly admitted: Set<MemberId>;
-  /** The number of reads that had arrived when each follower last responded to a heartbeat. */
+  /** By heartbeat context, the number of reads that had arrived when the leader first sent it. */
+  readonly rounds: Map<string, number>;
+  /** By follower, the highest of these numbers for which the leader has received a response. */
   readonly confirmations: Map<MemberId, number>;
 }
 
@@ -79,14 +81,13 @@ export class RaftChecker {
     if (!this.#options.initialVoters.includes(message.to)) this.#quorum = undefined;
     switch (type) {
       case MessageType.MSG_APP:
+        return this.#led(sender, message);
       case MessageType.MSG_HEARTBEAT:
+        getOrInsert(this.#term(term).rounds, message.context.toString('latin1'), () => this.#reads.size);
         return this.#led(sender, message);
       case MessageType.MSG_APP_RESP:
         // A response without an index only tells a deposed leader the term.
         if (!reject && message.index > 0) this.#acknowledged(sender, term, message.index);
-        return undefined;
-      case MessageType.MSG_HEARTBEAT_RESP:
-        this.#term(term).confirmations.set(message.from, this.#reads.size);
         return undefined;
       case MessageType.MSG_READ_INDEX:
         if (message.from === sender.memberId)
@@ -112,7 +113,12 @@ export class RaftChecker {
   }
 
   /** Checks that only one data directory ever votes or acknowledges under a member ID. */
-  delivered({ memberId, incarnation }: PeerIdentity, { type, context }: Message): string | undefined {
+  delivered({ memberId, incarnation }: PeerIdentity, { type, term, context }: Message): string | undefined {
+    if (type === MessageType.MSG_HEARTBEAT_RESP) {
+      const { rounds, confirmations } = this.#term(term);
+      const arrived = rounds.get(context.toString('latin1')) ?? this.#reads.size;
+      confirmations.set(memberId, Math.max(arrived, confirmations.get(memberId) ?? 0));
+    }
     if (type === MessageType.MSG_READ_INDEX)
       getOrInsert(this.#reads, context.toString('latin1'), () => this.#reads.size);
     if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return undefined;
@@ -250,6 +256,7 @@ export class RaftChecker {
       candidates: new Map(),
       votes: new Map(),
       admitted: new Set<MemberId>(),
+      rounds: new Map(),
       confirmations: new Map(),
     }));
   }

@@ -80,6 +80,8 @@ export class SimNetwork {
   baseline: Readonly<NetworkFaults> = normalNetwork;
   /** Number of upcoming snapshot streams that break, although their link stays up. */
   snapshotsToBreak = 0;
+  /** Whether snapshot streams are delivered twice, as if the sender had missed the response. */
+  duplicatesSnapshots = false;
   readonly scheduler: Scheduler;
   readonly #random: Random;
   readonly trace: Trace;

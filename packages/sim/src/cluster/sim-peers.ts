@@ -40,6 +40,8 @@ interface RequestPath<Target> {
 
 /** Maximum delay between a member's attempts to connect to a peer, in milliseconds. */
 const reconnectMs = 1_000;
+/** Delay of a duplicated snapshot stream, which is usually enough to install the first one. */
+const duplicateDelayMs = 200;
 
 export class SimPeers implements PeerTransport {
   readonly #network: SimNetwork;
@@ -103,6 +105,14 @@ export class SimPeers implements PeerTransport {
 
   /** Transfers a snapshot chunk by chunk. Rejects if the link fails. */
   async sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
+    if (!this.#network.duplicatesSnapshots) return this.#streamSnapshot(message, chunks);
+    const sent: Buffer[] = [];
+    await this.#streamSnapshot(message, recorded(chunks, sent));
+    await this.#process.later(duplicateDelayMs, () => {});
+    await this.#streamSnapshot(message, recorded(sent, [])).catch(() => {});
+  }
+
+  async #streamSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
     const [network, sender, from] = [this.#network, this.#process, this.#id];
     const { target, breaks } = network.openSnapshotStream(from, message);
     const receiver = target.process;
@@ -264,6 +274,13 @@ export class SimPeers implements PeerTransport {
 
 function infoOf({ handler, identity }: Endpoint): RemoteInfo {
   return { ...identity, ...handler.info() };
+}
+
+async function* recorded(chunks: SnapshotChunks | Buffer[], copies: Buffer[]): AsyncGenerator<Buffer> {
+  for await (const chunk of chunks) {
+    copies.push(Buffer.from(chunk));
+    yield chunk;
+  }
 }
 
 /** Copies a stream until it is `closed`. `travel` delays each chunk, and the end. */

@@ -42,10 +42,12 @@ export class RecoveryDrills {
    */
   async changeAndRestart(): Promise<void> {
     const random = this.#random;
-    for (let rounds = pick(random, [1, 1, 2]); rounds > 0; rounds--) {
+    for (let rounds = pick(random, [1, 2, 2]); rounds > 0; rounds--) {
       for (let steps = random.below(4); steps > 0; steps--) await this.#changeKeys();
-      if (chance(random, 60)) await this.#compact();
+      if (chance(random, 75)) await this.#compact();
       await this.restart();
+      // A recovered member soon saves files, which the next round makes stale.
+      if (rounds > 1 && chance(random, 75)) await this.#cluster.scheduler.sleep(500);
     }
   }
 
@@ -74,7 +76,7 @@ export class RecoveryDrills {
   async #changeKeys(): Promise<void> {
     const [cluster, random] = [this.#cluster, this.#random];
     const leader = await cluster.converge();
-    const deleted = Array.from({ length: this.#keyCount }, (_, i) => i).filter(() => chance(random, 30));
+    const deleted = Array.from({ length: this.#keyCount }, (_, i) => i).filter(() => chance(random, 50));
     const created = Array.from({ length: logUniform(random, 1, 8) }, () => this.#keyCount++);
     await Promise.all([
       ...deleted.map((i) => cluster.requests.send(leader, deleteRange, keyOf(i))),

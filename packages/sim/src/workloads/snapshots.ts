@@ -27,14 +27,21 @@ export const snapshotWorkload: WorkloadType = {
 async function leaveEachBehind(cluster: SimCluster): Promise<void> {
   const { members, network, config, trace } = cluster;
   if (members.length < 3) return;
-  for (const member of members) {
+  const firstLeader = await cluster.converge();
+  // One follower has an extra turn first, in which it must reject a duplicate of its snapshot.
+  for (const [turn, member] of [members.find((one) => one !== firstLeader)!, ...members].entries()) {
     const leader = await cluster.converge();
+    network.duplicatesSnapshots = turn === 0;
     if (member === leader) continue;
     trace.addFault(`${member.name} misses more entries than the log of ${leader.name} retains`);
     network.disturbLink(leader.url, member.url, { isCut: true });
     await cluster.within(config.electionMs / 2, Promise.all(overflowLog(cluster, leader)));
     await cluster.scheduler.sleep(config.electionMs / 4);
     network.clearLinks();
+    if (turn > 0) continue;
+    // The leader retains its log for the recipient of a snapshot for up to two more seconds.
+    await cluster.converge();
+    await cluster.scheduler.sleep(2_200);
   }
   await cluster.converge();
 }
