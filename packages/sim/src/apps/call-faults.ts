@@ -59,6 +59,8 @@ export class CallFaults {
   readonly #counts = new Map<string, number>();
   readonly #followUps = new Map<CallFaultTarget, number>();
   readonly #failures = new Map<string, number>();
+  /** The processes whose next write loses its response. */
+  readonly #lossesDue = new Set<string>();
   #waiters: (() => void)[] = [];
 
   constructor(options: CallFaultOptions) {
@@ -68,6 +70,11 @@ export class CallFaults {
   /** Returns how many calls of a process were made to fail. */
   failuresOf(id: string): number {
     return this.#failures.get(id) ?? 0;
+  }
+
+  /** Makes the next write of a process lose its response, unless the faults have ended by then. */
+  loseNextResponse(id: string): void {
+    this.#lossesDue.add(id);
   }
 
   /** Resolves when any process starts its next unary call. */
@@ -112,17 +119,20 @@ export class CallFaults {
     options: CallOptions = {},
   ): Promise<Response> {
     for (const resolve of this.#waiters.splice(0)) resolve();
-    if (options.signal?.aborted === true || !this.#strikes(target, () => `${method.path} ${shapeOf(request)}`))
-      return caller.unary(method, request, options);
     const { timeoutMs, signal, retry } = options;
+    const isDue = this.#lossesDue.has(target.id) && this.#options.isActive() && timeoutMs !== Number.POSITIVE_INFINITY;
+    const isLost = isDue && !isRead(method, method.request.create(request)) && this.#lossesDue.delete(target.id);
+    if (signal?.aborted === true || !(isLost || this.#strikes(target, () => `${method.path} ${shapeOf(request)}`)))
+      return caller.unary(method, request, options);
     // The caller may reuse its buffers.
     const copy = method.request.decode(method.request.encode(method.request.create(request)));
-    const fault = pick<Fault>(this.#options.random, [
+    const faults: Fault[] = [
       ...delays,
       // A call with an infinite timeout is retried until it succeeds.
       ...(timeoutMs === Number.POSITIVE_INFINITY ? [] : failures),
       ...(retry === 'always' && !isRead(method, copy) ? repeats : []),
-    ]);
+    ];
+    const fault = isLost ? 'loses its response' : pick(this.#options.random, faults);
     this.#options.log(`a ${method.path.slice(1)} call of ${target.id} ${fault}`);
     const isRepeated = (repeats as readonly Fault[]).includes(fault);
     const send = (call: CallOptions): Promise<Response> =>

@@ -38,6 +38,7 @@ class ExactlyOnce extends ClientWorkload {
   #hasFaultyMember = false;
   /** When a member last rejected a session, because another member was not yet connected. */
   #sessionRejectedMs = Number.NEGATIVE_INFINITY;
+  #disconnectsLeft = 2;
 
   constructor(context: WorkloadContext, name: string) {
     super(context, name);
@@ -49,6 +50,7 @@ class ExactlyOnce extends ClientWorkload {
     cluster.onMemberStarted = (member) => this.#observeSessions(member);
     cluster.truth.expectUniqueValues(this.history.prefix);
     this.spawn('once', 2, (actor) => {
+      if (!hasDefaults && this.calm === undefined) this.history.onChange(({ value }) => this.#disconnect(actor, value));
       for (let i = this.random.below(3); i < 3; i++) this.repeat(actor, 'a write', () => this.#writeSome(actor), 800);
     });
     // These sessions evict those of the clients.
@@ -99,6 +101,13 @@ class ExactlyOnce extends ClientWorkload {
       this.expect(!mustSucceed, () => `the write of ${operation.value} has no timeout, but failed: ${error}`);
       return false;
     }
+  }
+
+  /** Sometimes disconnects the writer of a value before its response arrives, for longer than a short session TTL. */
+  #disconnect(actor: Actor, value: string | undefined): void {
+    const isWriter = actor.app.isTarget && actor.process.alive && value?.startsWith(`once ${actor.id}.`) === true;
+    if (isWriter && this.phase === 'faults' && chance(this.random, 40) && this.#disconnectsLeft-- > 0)
+      this.strike(actor, 'is disconnected', Math.min(4_000, 2 * this.context.cluster.config.sessionTtlMs + 500));
   }
 
   /** Until all members have been connected once, writes have no request IDs. */
