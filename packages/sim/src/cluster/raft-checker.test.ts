@@ -94,7 +94,8 @@ test.each([
   checker.sent(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
   checker.delivered(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
   beat();
-  if (confirmer.startsWith('an')) checker.delivered(identityOf(3n), message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n));
+  if (confirmer === 'another follower' || confirmer === 'an earlier heartbeat')
+    checker.delivered(identityOf(3n), message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n));
   expect(checker.sent(identityOf(1n), message(MessageType.MSG_READ_INDEX_RESP, 1n, 2n))).toBe(violation);
 });
 

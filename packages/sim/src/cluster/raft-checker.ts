@@ -112,7 +112,10 @@ export class RaftChecker {
     }
   }
 
-  /** Checks that only one data directory ever votes or acknowledges under a member ID. */
+  /**
+   * Records reads and their confirmations, and checks that only one data directory ever votes or
+   * acknowledges under a member ID.
+   */
   delivered({ memberId, incarnation }: PeerIdentity, { type, term, context }: Message): string | undefined {
     if (type === MessageType.MSG_HEARTBEAT_RESP) {
       const { rounds, confirmations } = this.#term(term);

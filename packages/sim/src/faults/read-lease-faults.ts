@@ -1,7 +1,7 @@
 /** Faults that target read leases. */
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
-import type { FaultContext, FaultType } from './injector.ts';
+import type { FaultContext, FaultType, Link } from './injector.ts';
 
 /** Faults that keep a holder from learning of writes while it believes that its lease is valid. */
 export const holderFaults: readonly FaultType[] = [
@@ -24,10 +24,10 @@ function suspend({ victim, forMs, injector }: FaultContext): string {
   return `the host of ${victim.name} is suspended for ${forMs} ms`;
 }
 
-function delay({ cluster, injector, random, victim, forMs }: FaultContext): string {
+function delay(context: FaultContext): string {
+  const { injector, random, victim, forMs } = context;
   const delayMs = logUniform(random, 250, 800);
-  const inbound = linksBetween([victim], cluster.members).filter(([, to]) => to === victim);
-  injector.disturb(inbound, { delayMs }, forMs);
+  injector.disturb(inboundLinks(context), { delayMs }, forMs);
   return `messages to ${victim.name} take ${delayMs} ms for ${forMs} ms`;
 }
 
@@ -45,10 +45,15 @@ function transfer(context: FaultContext, delayMs: number): string | undefined {
 }
 
 /** Cuts off the victim, usually in both directions, because a holder that can still send keeps extending its hold. */
-function cutOff({ cluster, injector, random, victim, forMs }: FaultContext, isTwoWay = chance(random, 70)): string {
-  const links = linksBetween([victim], cluster.members).filter(([, to]) => isTwoWay || to === victim);
+function cutOff(context: FaultContext, isTwoWay = chance(context.random, 70)): string {
+  const { cluster, injector, victim, forMs } = context;
+  const links = isTwoWay ? linksBetween([victim], cluster.members) : inboundLinks(context);
   injector.disturb(links, { isCut: true }, forMs);
   return `messages ${isTwoWay ? 'from and ' : ''}to ${victim.name} are lost for ${forMs} ms`;
+}
+
+function inboundLinks({ cluster, victim }: FaultContext): Link[] {
+  return linksBetween([victim], cluster.members).filter(([, to]) => to === victim);
 }
 
 function toggle({ victim, random, injector }: FaultContext): string | undefined {

@@ -240,8 +240,10 @@ class ShortLeases extends BaseWorkload {
     const [leader, lease] = [await cluster.converge(), this.#newLease()];
     if (!(await lease.grant(leader))) return;
     await Promise.all([lease.attach(leader, 'a', 'created'), scheduler.sleep(lease.ttlMs - 200)]);
-    const appended = new Promise((resolve) => cluster.network.onSent(({ entries }) => entries[0] && resolve(true)));
-    if (step === 'revocation') await cluster.within(latenessMs, appended);
+    if (step === 'revocation') {
+      const appended = new Promise((resolve) => cluster.network.onSent(({ entries }) => entries[0] && resolve(true)));
+      await cluster.within(latenessMs, appended);
+    }
     trace.addFault(`${leader.name} is isolated at the ${step} of expired lease ${lease.id}`);
     cluster.network.partition([leader], cluster.members);
     await cluster.waitFor(() => ((cluster.leader() ?? leader) === leader ? 'another leader' : undefined));
@@ -280,13 +282,16 @@ class ShortLeases extends BaseWorkload {
       const pauseMs = pick(random, [0.3, 0.6, 1.5]) * lease.ttlMs;
       for (let left = pick(random, [0, 0, 2, 7]); left > 0 && !lease.isGone && !this.isHealed; left--) {
         await scheduler.sleep(random.below(pauseMs));
-        if (chance(random, 20)) cluster.spawn(lease.remainingMs(host()));
-        else cluster.spawn(lease.renew(host()).then((isRenewed) => this.#renewedLate(!isRenewed && lease.isGone)));
+        cluster.spawn(chance(random, 20) ? lease.remainingMs(host()) : this.#renew(lease, host()));
       }
       if (chance(random, 30)) cluster.spawn(lease.revoke(host()).then(() => lease.renew(host())));
       else cluster.spawn(this.#observe(lease));
       await scheduler.sleep(random.below(1_000));
     }
+  }
+
+  async #renew(lease: Lease, host: SimMember): Promise<void> {
+    this.#renewedLate(!(await lease.renew(host)) && lease.isGone);
   }
 
   /** Queries an abandoned lease until it is gone. */
