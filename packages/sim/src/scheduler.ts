@@ -6,6 +6,7 @@
 import { nextTick } from 'node:process';
 import nodeTimers from 'node:timers';
 import { Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
+import { ProcessEvents } from './process-events.ts';
 
 interface Event {
   readonly timeMs: number;
@@ -30,6 +31,7 @@ export class EventLivelock extends Error {}
 let isRunning = false;
 
 export class Scheduler {
+  readonly processEvents: ProcessEvents = new ProcessEvents();
   #nowMs = 0;
   #sequence = 0;
   #eventCount = 0;

@@ -1,8 +1,8 @@
 /** Faults of one connection, which strike at one of its messages or at a timer of its client. */
-import type { FaultyConnection } from '../cluster/process-events.ts';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { FaultContext, FaultType } from '../faults/injector.ts';
 import { untilTimerMs } from '../faults/timer-races.ts';
+import type { FaultyConnection } from '../process-events.ts';
 import { appsOf } from './sim-apps.ts';
 
 const stallMsMax = 4_000;

@@ -8,13 +8,8 @@ import { type ChannelConnection, type ConnectionEvents, type Endpoint, Http2Chan
 import { identifiedMethods, KvError, Status } from '@quorate/proto';
 import { type CallGroup, type CallListener, type RpcCall, type RpcStatus, toStatus } from '@quorate/rpc';
 import type { SimProcess } from '../cluster/process.ts';
-import {
-  type EventSource,
-  type FaultyConnection,
-  type ProcessEvents,
-  processEventsOf,
-} from '../cluster/process-events.ts';
 import { logUniform } from '../cluster/random.ts';
+import type { EventSource, FaultyConnection } from '../process-events.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { ClientPort } from './client-port.ts';
 import { type MessageFaults, strikes } from './message-faults.ts';
@@ -74,7 +69,6 @@ export function simChannel(endpoint: Endpoint, link: Link, keepalive: Connection
 export class SimConnection implements ChannelConnection, FaultyConnection {
   readonly #link: Link;
   readonly #events: ConnectionEvents;
-  readonly #processEvents: ProcessEvents;
   readonly #windowBytes: number;
   /** The calls that are open at the client. */
   readonly #calls = new Set<FailCall>();
@@ -90,7 +84,6 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
   constructor(link: Link, events: ConnectionEvents) {
     this.#link = link;
     this.#events = events;
-    this.#processEvents = processEventsOf(link.scheduler);
     // A small window makes backpressure common.
     this.#windowBytes = link.random.below(4) === 0 ? 512 : 1024 * 1024;
     this.#timer = link.clock.after(connectTimeoutMs, () => this.close('connection timed out'));
@@ -262,7 +255,7 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
   }
 
   #publish(source: EventSource, path: string, what: string, bytes?: Buffer): void {
-    const { listener } = this.#processEvents;
+    const { listener } = this.#link.scheduler.processEvents;
     if (listener === undefined) return;
     const { peer, process } = this.#link;
     // The role of the caller and the size of the message tell apart the uses of one method.

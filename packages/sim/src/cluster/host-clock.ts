@@ -3,7 +3,6 @@
  */
 import type { Clock, Timer } from '@quorate/base';
 import type { Scheduler } from '../scheduler.ts';
-import { type ProcessEvents, processEventsOf } from './process-events.ts';
 
 /** Wall-clock time at the start of every simulation. */
 export const epochMs = 1_700_000_000_000;
@@ -14,7 +13,6 @@ export class HostClock {
   /** Offset of the wall clock. Changing it does not affect monotonic time or timers. */
   wallOffsetMs = 0;
   readonly #scheduler: Scheduler;
-  readonly #events: ProcessEvents;
   #rate = 1;
   #hasDrifted = false;
   /** Number of overlapping suspensions, and the virtual time at which the first one began. */
@@ -24,7 +22,6 @@ export class HostClock {
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
-    this.#events = processEventsOf(scheduler);
   }
 
   get nowMs(): number {
@@ -66,7 +63,7 @@ export class HostClock {
 
   #after(delayMs: number, run: () => void, guard: (run: () => void) => () => void): Timer {
     const dueMs = this.nowMs + delayMs;
-    const { timers, listener, current } = this.#events;
+    const { timers, listener, current } = this.#scheduler.processEvents;
     const pending = listener && { process: current, dueMs: this.#scheduler.nowMs + delayMs / this.#rate };
     if (pending !== undefined) timers.add(pending);
     let isCanceled = false;
@@ -92,7 +89,7 @@ export class HostClock {
   }
 
   #publish(delayMs: number, run: () => void): void {
-    const { listener, current: process } = this.#events;
+    const { listener, current: process } = this.#scheduler.processEvents;
     if (listener === undefined || process === undefined) return;
     // Its source text identifies a callback, and the order of magnitude of the delay its caller.
     const kind = `${Math.clz32(delayMs) >> 1} ${run}`;

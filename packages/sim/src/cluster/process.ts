@@ -4,11 +4,9 @@
  */
 import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
-import { type ProcessEvents, processEventsOf } from './process-events.ts';
 
 export class SimProcess {
   readonly #scheduler: Scheduler;
-  readonly #events: ProcessEvents;
   readonly #enter: (run: () => void) => void;
   readonly #frozen: Gate;
   readonly #onUncaught: ((error: unknown) => void) | undefined;
@@ -30,7 +28,6 @@ export class SimProcess {
     this.#onUncaught = onUncaught;
     this.#enter = enter;
     this.#scheduler = scheduler;
-    this.#events = processEventsOf(scheduler);
     this.#frozen = new Gate(scheduler);
   }
 
@@ -65,7 +62,7 @@ export class SimProcess {
   }
 
   #run(run: () => void): void {
-    this.#events.current = this;
+    this.#scheduler.processEvents.current = this;
     try {
       this.#enter(run);
     } catch (error) {

@@ -7,16 +7,9 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Random } from '@quorate/base';
 import type { CallTraceEvent } from '@quorate/client';
 import type { Change } from '@quorate/mvcc';
-import {
-  type EventSource,
-  type FaultyConnection,
-  type ProcessEvent,
-  type ProcessEvents,
-  type ProcessHandle,
-  processEventsOf,
-} from '../cluster/process-events.ts';
 import { forkRandom } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { EventSource, FaultyConnection, ProcessEvent, ProcessEvents, ProcessHandle } from '../process-events.ts';
 
 interface Waiter {
   readonly source: EventSource;
@@ -42,10 +35,11 @@ export class ClientTriggers {
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
-    this.#events = processEventsOf(cluster.scheduler);
+    this.#events = cluster.scheduler.processEvents;
     this.#events.listener = (event) => this.#observe(event);
     cluster.truth.onRecorded((changes) => this.#written(changes));
-    cluster.scheduler.whileRunning(() => this.#traceEmbeddedCalls());
+    cluster.scheduler.whileRunning(() => this.#traceEmbeddedCalls('start', 'request'));
+    cluster.scheduler.whileRunning(() => this.#traceEmbeddedCalls('asyncStart', 'response'));
   }
 
   /** Calls `fire` during a later event of `source`, which `ordinal` or else `seed` selects. */
@@ -88,20 +82,14 @@ export class ClientTriggers {
   }
 
   /** Calls to a member in the same process use no connection, so only tracing reveals them. */
-  #traceEmbeddedCalls(): () => void {
-    const listen = (phase: string, source: EventSource): (() => void) => {
-      const onCall = (message: unknown): void => {
-        const { method, isEmbedded, error } = message as CallTraceEvent;
-        const text = `an embedded ${method} ${error === undefined ? source : 'error'}`;
-        if (isEmbedded) this.#publish(source, text, text);
-      };
-      subscribe(`tracing:quorate:call:${phase}`, onCall);
-      return () => unsubscribe(`tracing:quorate:call:${phase}`, onCall);
+  #traceEmbeddedCalls(phase: string, source: EventSource): () => void {
+    const onCall = (message: unknown): void => {
+      const { method, isEmbedded, error } = message as CallTraceEvent;
+      const text = `an embedded ${method} ${error === undefined ? source : 'error'}`;
+      if (isEmbedded) this.#publish(source, text, text);
     };
-    const stops = [listen('start', 'request'), listen('asyncStart', 'response')];
-    return () => {
-      for (const stop of stops) stop();
-    };
+    subscribe(`tracing:quorate:call:${phase}`, onCall);
+    return () => unsubscribe(`tracing:quorate:call:${phase}`, onCall);
   }
 
   #publish(source: EventSource, kind: string, text: string): void {

@@ -5,11 +5,11 @@
  */
 import { type Random, SeededRandom, type Timer } from '@quorate/base';
 import type { Message } from '@quorate/proto';
-import type { EventSource, ProcessEvent } from '../cluster/process-events.ts';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { HostConditions, SimMember } from '../cluster/sim-member.ts';
 import type { LinkFaults } from '../cluster/sim-network.ts';
+import type { EventSource, ProcessEvent } from '../process-events.ts';
 import { ClientTriggers } from './client-triggers.ts';
 import { type Trigger, TriggerDetector } from './triggers.ts';
 

@@ -1,7 +1,7 @@
 /** Draws a fault plan: which types occur, how often, when, and in reaction to which events. */
 import type { Random } from '@quorate/base';
-import type { EventSource } from '../cluster/process-events.ts';
 import { chance, logUniform, pick, pickByWeight, pickWeighted } from '../cluster/random.ts';
+import type { EventSource } from '../process-events.ts';
 import type { FaultType, PlannedFault } from './injector.ts';
 import { messageTriggers, rareTriggers } from './triggers.ts';
 

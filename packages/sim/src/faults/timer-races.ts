@@ -1,5 +1,4 @@
 /** Draws durations that end just before or just after a timer of the process that they affect. */
-import { processEventsOf } from '../cluster/process-events.ts';
 import { logUniform, pick } from '../cluster/random.ts';
 import type { FaultContext } from './injector.ts';
 
@@ -10,7 +9,7 @@ import type { FaultContext } from './injector.ts';
 export function untilTimerMs({ cluster, random, origin }: FaultContext, maxMs: number): number | undefined {
   if (origin === undefined) return undefined;
   const { scheduler } = cluster;
-  const delays = [...processEventsOf(scheduler).timers]
+  const delays = [...scheduler.processEvents.timers]
     .filter(({ process }) => process === origin.process)
     .map(({ dueMs }) => dueMs - scheduler.nowMs)
     .filter((delayMs) => delayMs > 0 && delayMs <= maxMs);

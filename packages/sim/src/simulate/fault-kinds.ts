@@ -2,7 +2,6 @@
 import type { Random } from '@quorate/base';
 import { appFaults } from '../apps/app-faults.ts';
 import { connectionFaults } from '../apps/connection-faults.ts';
-import type { EventSource } from '../cluster/process-events.ts';
 import { chance, forkRandom, logUniform, pick, pickByWeight, shuffled } from '../cluster/random.ts';
 import { diskFaults } from '../faults/disk-faults.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
@@ -10,6 +9,7 @@ import { networkFaults } from '../faults/network-faults.ts';
 import { operatorActions } from '../faults/operator-actions.ts';
 import { drawFaultTypes, planFaults } from '../faults/plan.ts';
 import { processFaults } from '../faults/process-faults.ts';
+import type { EventSource } from '../process-events.ts';
 import type { FaultKind, Settings } from './options.ts';
 import { clockSkew, lateWrite, lostResponse, missedHistory } from './targeted-faults.ts';
 

@@ -6,7 +6,6 @@ import { type AnyMethod, services } from '@quorate/proto';
 import { type AppOptions, nodeLikeClock, type SimApp } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimProcess } from '../cluster/process.ts';
-import { processEventsOf } from '../cluster/process-events.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { type EmbeddedMembers, MemberApp } from './embedded-members.ts';
 import type { LivelockDetector } from './livelocks.ts';
@@ -176,7 +175,7 @@ export class Processes {
             const settle = simProcess.guard(() => resolve(response));
             if (isWrite || app === undefined || embedded !== undefined) return settle();
             const text = `a ${method.path.split('/').at(-1)} response of ${name}`;
-            processEventsOf(cluster.scheduler).listener?.({ source: 'read', kind: text, text, process: simProcess });
+            cluster.scheduler.processEvents.listener?.({ source: 'read', kind: text, text, process: simProcess });
             // A fault that this triggers comes first.
             cluster.scheduler.after(0, settle);
           },

@@ -3,9 +3,9 @@ import { inspect } from 'node:util';
 import type { Random } from '@quorate/base';
 import type { SimApp } from '../apps/sim-app.ts';
 import type { SimProcess } from '../cluster/process.ts';
-import { type EventSource, processEventsOf } from '../cluster/process-events.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { EventSource } from '../process-events.ts';
 import type { Service } from './options.ts';
 import { type CurrentProcess, currentProcess } from './process-context.ts';
 import { abbreviate } from './timeline.ts';
@@ -81,7 +81,7 @@ export class ServiceNetwork {
       const call = { caller, reject };
       const publish = (source: EventSource): void => {
         const text = `a ${label} ${source} of ${caller.name}`;
-        const { listener } = processEventsOf(this.#cluster.scheduler);
+        const { listener } = this.#cluster.scheduler.processEvents;
         if (caller.app !== undefined) listener?.({ source, kind: label, text, process: caller.process });
       };
       const respond = (settle: (outcome: unknown) => void) => (outcome: unknown) => {

@@ -3,7 +3,6 @@
  * one, so they come from in-memory fakes that are not services.
  */
 import { promiseHooks } from 'node:v8';
-import { processEventsOf } from '../cluster/process-events.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { Patches } from './patches.ts';
 import { type CurrentProcess, currentProcess, hasCrashed, outsideProcesses } from './process-context.ts';
@@ -71,7 +70,7 @@ export class SharedPromises {
 
   /** Looks for {@link unpausedName} until the returned function is called. */
   trackPauses(scheduler: Scheduler): () => void {
-    const events = processEventsOf(scheduler);
+    const events = scheduler.processEvents;
     return promiseHooks.onBefore((promise) => {
       const waiter = CreatorTag.creatorOf(promise);
       // A process that pauses itself continues for the rest of its turn.

@@ -2,8 +2,6 @@
  * Publishes what simulated processes do: their requests, responses and timers. Faults wait for
  * these events, and take their durations from the timers that are pending.
  */
-import type { Scheduler } from '../scheduler.ts';
-import { getOrInsert } from './maps.ts';
 
 /**
  * `write` is the first application of a revision, on any member. At a `proposal`, a client has just
@@ -40,12 +38,6 @@ export interface PendingTimer {
   readonly process: ProcessHandle | undefined;
   /** The virtual time at which it fires. */
   readonly dueMs: number;
-}
-
-const eventsByScheduler = new WeakMap<Scheduler, ProcessEvents>();
-
-export function processEventsOf(scheduler: Scheduler): ProcessEvents {
-  return getOrInsert(eventsByScheduler, scheduler, () => new ProcessEvents());
 }
 
 export class ProcessEvents {
