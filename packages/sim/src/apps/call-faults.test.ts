@@ -3,7 +3,7 @@ import { type CallOptions, RpcError, StatusCode } from '@quorate/client';
 import type { Caller } from '@quorate/client/internal';
 import { services } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { clockOf } from '../cluster/host-clock.ts';
+import { HostClock } from '../cluster/host-clock.ts';
 import { Scheduler } from '../scheduler.ts';
 import { CallFaults } from './call-faults.ts';
 
@@ -15,7 +15,7 @@ interface Outcome {
 /** Makes writes with faults, over a client that fails to send `unsentPercent` of its calls. */
 async function outcomesOf(options: CallOptions, unsentPercent = 0, isActive = true): Promise<string[]> {
   const [scheduler, random] = [new Scheduler(), new SeededRandom(1)];
-  const clock = clockOf(scheduler, (run) => run);
+  const clock = new HostClock(scheduler).forProcess((run) => run);
   const outcomes = Array.from({ length: 1_000 }, (): Outcome => ({ appliedCount: 0 }));
   const unary = async (_method: unknown, { key }: { key: Buffer }): Promise<void> => {
     await sleep(clock, 1);
@@ -59,7 +59,7 @@ test.for([
   { limit: 20, isActive: true, isShortened: false },
 ])('shortens only the pages of scans, and only during faults: %o', async ({ limit, isActive, isShortened }) => {
   const [scheduler, random] = [new Scheduler(), new SeededRandom(1)];
-  const clock = clockOf(scheduler, (run) => run);
+  const clock = new HostClock(scheduler).forProcess((run) => run);
   const limits: number[] = [];
   const unary = async (_method: unknown, request: { limit: number }): Promise<void> => void limits.push(request.limit);
   const rates = { percent: 0, rarePercent: 100 };

@@ -26,8 +26,6 @@ export interface AppContext {
 
 export interface AppOptions {
   readonly name: string;
-  /** Options of `db`. By default, it uses all members. */
-  readonly client?: Partial<ClientOptions>;
   /** Exempts the application from planned faults. */
   readonly isReliable?: boolean;
   /** Wraps every callback into the process, for example to set its async context. */
@@ -131,12 +129,12 @@ export class SimApp {
         transport: (endpoint) => simChannel(endpoint, this.link(endpoint.host, simProcess, clock), keepalive),
         ...options,
       });
-    const { client, main } = this.#options;
+    const { main } = this.#options;
     let db: Client | undefined;
     const context: AppContext = {
       // An application with an embedded member needs no client.
       get db() {
-        db ??= connect(client);
+        db ??= connect();
         return db;
       },
       clock,

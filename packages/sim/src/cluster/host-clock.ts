@@ -102,8 +102,3 @@ export class HostClock {
     return this.#scheduler.after(localMs > 0 ? Math.max(localMs, roundingMs) : 0, run);
   }
 }
-
-/** Creates an accurate clock for a process that has no host of its own. */
-export function clockOf(scheduler: Scheduler, guard: (run: () => void) => () => void): Clock {
-  return new HostClock(scheduler).forProcess(guard);
-}

@@ -10,7 +10,7 @@ import { ReferenceHistory } from './reference-history.ts';
 import { checkKeys, compareReplicas, unfinishedWork } from './replica-checks.ts';
 import { Requests, type Result } from './requests.ts';
 import { checkSentBytes } from './sent-entries.ts';
-import { type MemberCluster, normalDiskMs, SimMember, type SimMemberOptions } from './sim-member.ts';
+import { type MemberCluster, SimMember, type SimMemberOptions } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { SometimesAssertions } from './sometimes.ts';
 import { budgetShrinker, type TinyBudget } from './tiny-budget.ts';
@@ -30,6 +30,8 @@ export interface SimClusterOptions {
   readonly config: SimConfig;
   /** Whether disk latencies differ between hosts, between log and store, and between operations. */
   readonly variesDisks?: boolean;
+  /** Lowers the normal network and disk latency so that a put takes less than a millisecond. */
+  readonly isLowLatency?: boolean;
   /** Shrinks the byte budget of every member. */
   readonly tinyBudget?: TinyBudget | undefined;
 }
@@ -46,6 +48,7 @@ export class SimCluster implements MemberCluster {
   /** The settings that all members share. */
   readonly config: typeof memberDefaults;
   readonly variesDisks: boolean;
+  readonly isLowLatency: boolean;
   readonly hits: Map<string, number> = new Map();
   readonly onBudget: MemberCluster['onBudget'];
   onCrashPoint: MemberCluster['onCrashPoint'];
@@ -54,8 +57,6 @@ export class SimCluster implements MemberCluster {
   clockDrift = 0;
   /** Time limit for each step of a recovery. It covers the longest backoffs and timeouts. */
   recoveryLimitMs = 60_000;
-  /** Disk latency in the absence of faults. */
-  normalDiskMs: number = normalDiskMs;
   /** The current members, from which clients and faults choose. */
   readonly members: SimMember[];
   /** IDs of the initial members. */
@@ -66,6 +67,7 @@ export class SimCluster implements MemberCluster {
   constructor(options: SimClusterOptions) {
     this.#seed = options.seed;
     this.variesDisks = options.variesDisks ?? false;
+    this.isLowLatency = options.isLowLatency ?? false;
     this.onBudget = options.tinyBudget && budgetShrinker(options.tinyBudget, this.sometimes);
     this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
@@ -83,6 +85,8 @@ export class SimCluster implements MemberCluster {
       initialVoters: this.ids,
       preVote: this.config.preVote,
     });
+    if (this.isLowLatency) this.network.baseline = quickNetwork;
+    this.network.calm();
     this.members = configs.map((config) => this.createMember(config));
   }
 
@@ -103,21 +107,11 @@ export class SimCluster implements MemberCluster {
   ): SimMember {
     const { scheduler, network, trace, truth } = this;
     const random = this.fork(`member ${this.#createdCount++}`);
-    const member = new SimMember({ network, ...options, config, scheduler, random, trace, truth, cluster: this });
-    member.diskDelayMs = this.normalDiskMs;
-    return member;
+    return new SimMember({ network, ...options, config, scheduler, random, trace, truth, cluster: this });
   }
 
   start(): void {
     for (const member of this.members) member.start();
-  }
-
-  /** Lowers the normal network and disk latency so that a put takes less than a millisecond. */
-  useLowLatency(): void {
-    this.normalDiskMs = 0.1;
-    this.network.baseline = quickNetwork;
-    this.network.calm();
-    for (const member of this.members) member.diskDelayMs = this.normalDiskMs;
   }
 
   /** Runs for `durationMs` of virtual time. */
@@ -216,17 +210,12 @@ export class SimCluster implements MemberCluster {
 
   /** Whether all members are serving, follow one leader and have the same applied index. */
   converged(): boolean {
-    const running = this.members.map((member) => member.running);
-    const first = running[0];
-    if (first === undefined) return false;
-    const leader = first.leadership.leader;
-    const applied = first.appliedIndex;
-    return (
-      leader !== 0n &&
-      running.every(
-        (member) =>
-          member?.isServing === true && member.leadership.leader === leader && member.appliedIndex === applied,
-      )
+    const leader = this.members[0]?.running?.leadership.leader;
+    const applied = this.members[0]?.running?.appliedIndex;
+    if (leader === undefined || leader === 0n) return false;
+    return this.members.every(
+      ({ running }) =>
+        running?.isServing === true && running.leadership.leader === leader && running.appliedIndex === applied,
     );
   }
 

@@ -24,19 +24,9 @@ export interface Device {
   failsSyncs(): boolean;
 }
 
-/** The cause of every injected I/O error. */
-class InjectedError extends Error {
-  readonly code: string;
-
-  constructor(code: string) {
-    super(code);
-    this.name = 'InjectedError';
-    this.code = code;
-  }
-}
-
 export function injectedError(subject: StorageSubject, code: 'ENOSPC' | 'EIO'): StorageError {
-  return new StorageError(subject, code === 'EIO' ? 'sync' : 'write', code, {}, new InjectedError(code));
+  const cause = Object.assign(new Error(code), { name: 'InjectedError', code });
+  return new StorageError(subject, code === 'EIO' ? 'sync' : 'write', code, {}, cause);
 }
 
 /** Whether an injected I/O error caused `error`. One that has crossed a thread keeps only its name. */

@@ -55,6 +55,7 @@ export interface SimMemberOptions {
 export interface MemberCluster {
   /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisks: boolean;
+  readonly isLowLatency: boolean;
   /** Counts how often each crash point is reached. */
   readonly hits: Map<string, number>;
   /** Called at each crash point that does not crash the process. */
@@ -86,9 +87,6 @@ const plainPasswords: PasswordHasher = {
   hash: (password) => Promise.resolve(password),
   matches: (password, hash) => Promise.resolve(password === hash),
 };
-
-/** Sync latency of a healthy simulated disk, in milliseconds. */
-export const normalDiskMs = 1;
 
 /** Whether only the process crashes, or its host loses power. */
 export type CrashKind = 'process' | 'power';
@@ -125,8 +123,8 @@ export class SimMember {
   readonly conditions: HostConditions = { ...healthy };
   /** The data directory of the next startup. Replace it only while the member is down. */
   volume: Volume = new Volume();
-  /** Normal disk latency in milliseconds. */
-  diskDelayMs: number = normalDiskMs;
+  /** Sync latency of the disk in the absence of faults. */
+  diskDelayMs: number;
   crashCount = 0;
   /** If set, the member starts only in the existing process that this returns. */
   launcher: (() => SimProcess | undefined) | undefined;
@@ -148,6 +146,7 @@ export class SimMember {
     this.name = options.config.name;
     this.config = options.config;
     this.clock = new HostClock(options.scheduler);
+    this.diskDelayMs = options.cluster?.isLowLatency ? 0.1 : 1;
     this.#options = options;
     this.#diskStall = new Gate(options.scheduler);
   }

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { appFaults } from '../apps/app-faults.ts';
 import { connectionFaults } from '../apps/connection-faults.ts';
 import { appsOf } from '../apps/sim-apps.ts';
-import { clockOf } from '../cluster/host-clock.ts';
+import { HostClock } from '../cluster/host-clock.ts';
 import { SimProcess } from '../cluster/process.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
 import type { EventSource } from '../process-events.ts';
@@ -20,7 +20,7 @@ test('a rare timer triggers about as many faults as one that is 100 times as fre
   const cluster = newCluster();
   const { scheduler } = cluster;
   const triggers = new ClientTriggers(cluster);
-  const clock = clockOf(scheduler, new SimProcess(scheduler).guard);
+  const clock = new HostClock(scheduler).forProcess(new SimProcess(scheduler).guard);
   const repeat = (delayMs: number): void => void clock.after(delayMs, () => repeat(delayMs));
   clock.soon(() => [2, 200].map(repeat));
   const fired: string[] = [];
@@ -62,7 +62,7 @@ test('a duration ends close to a pending timer of the process, and ignores a can
   const cluster = newCluster();
   new ClientTriggers(cluster);
   const process = new SimProcess(cluster.scheduler);
-  const clock = clockOf(cluster.scheduler, process.guard);
+  const clock = new HostClock(cluster.scheduler).forProcess(process.guard);
   clock.soon(() => [900, 300].map((delayMs) => clock.after(delayMs, () => {}))[1]!.cancel());
   await cluster.run(100);
   const context = { cluster, random: new SeededRandom(1), origin: { process } } as unknown as FaultContext;

@@ -124,7 +124,6 @@ class SeedRun {
   constructor(seed: number, settings: SeedSettings) {
     this.#settings = settings;
     this.cluster = new SimCluster({ ...settings, seed });
-    if (settings.isLowLatency) this.cluster.useLowLatency();
     this.#injector = new FaultInjector(this.cluster);
     this.#monitor = new RaftMonitor(this.cluster);
     this.#states = new StateMonitor(this.cluster);

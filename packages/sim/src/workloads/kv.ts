@@ -25,8 +25,8 @@ import type { WorkloadType } from './workload.ts';
 export interface ClientOptions {
   readonly cluster: SimCluster;
   readonly random: Random;
-  /** Chooses the member for the next call, if there is one. Default: a random member. */
-  readonly pickMember?: () => SimMember | undefined;
+  /** Whether it calls the leader, if there is one, instead of a random member. */
+  readonly prefersLeader?: boolean;
   /** Whether to send a call now. Default: always. */
   readonly isActive?: () => boolean;
   readonly keyCount: number;
@@ -63,9 +63,8 @@ export const kvWorkload: WorkloadType = {
     const isActive = (): boolean => scheduler.nowMs % 700 < 700 * dutyCycle;
     const clients = Array.from({ length: count }, (_, i) => {
       const prefersLeader = chance(random, 25);
-      const pickMember = (): SimMember | undefined =>
-        (prefersLeader ? cluster.leader() : undefined) ?? pick(random, cluster.members);
-      return new Client(`c${i}`, { cluster, random, keyCount, pickMember, isActive, pauseMs: meanPauseMs * dutyCycle });
+      const pauseMs = meanPauseMs * dutyCycle;
+      return new Client(`c${i}`, { cluster, random, keyCount, prefersLeader, isActive, pauseMs });
     });
     for (const client of clients) client.start();
     let okBefore = 0;
@@ -134,9 +133,9 @@ export class Client {
 
   #next(): void {
     if (this.#stopped) return;
-    const { cluster, random, pickMember, isActive } = this.#options;
-    const host = pickMember === undefined ? pick(random, cluster.members) : pickMember();
-    if (host?.running === undefined || isActive?.() === false) cluster.scheduler.after(20, () => this.#next());
+    const { cluster, random, prefersLeader = false, isActive } = this.#options;
+    const host = (prefersLeader ? cluster.leader() : undefined) ?? pick(random, cluster.members);
+    if (host.running === undefined || isActive?.() === false) cluster.scheduler.after(20, () => this.#next());
     else cluster.spawn(this.#issue(host, this.#pick()));
   }
 
