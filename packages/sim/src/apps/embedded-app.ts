@@ -126,7 +126,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
 
   /** Called when a replica of a fleet stops trusting its data. Its repair would hide a durability bug. */
   protected quarantined(reason: unknown): void {
-    this.host.cluster.scheduler.fail(new Error(`${this.name} quarantines intact data: ${reason}`));
+    this.host.cluster.scheduler.report(`${this.name} quarantines intact data: ${reason}`);
   }
 
   /** Describes the part of the process that runs the member, which is all of it without `thread`. */

@@ -4,7 +4,7 @@
  */
 import { type MemberId, silentMeter } from '@quorate/base';
 import { KvError, type KvErrorCode, type MethodInfo, type MoveLeaderResponse, services } from '@quorate/proto';
-import type { CallGroup, ServerCall, ServiceMethod } from '@quorate/rpc';
+import type { CallGroup, Metadata, ServiceMethod } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
 import { type Caller, DirectCall } from './direct-call.ts';
 import { getOrInsert } from './maps.ts';
@@ -17,7 +17,6 @@ export type Result<Response> =
   | { readonly response: Response; readonly error?: undefined }
   | { readonly response?: undefined; readonly error: RequestError };
 
-type Metadata = ServerCall['metadata'];
 type AnyMethod<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
 /** The metadata of a caller with root permissions. */

@@ -6,6 +6,7 @@ import { release } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
 import {
   BootstrapState,
+  type Codec,
   Message,
   PeerHashResponse,
   PeerJoinResponse,
@@ -116,7 +117,7 @@ export class SimPeers implements PeerTransport {
     const [network, sender, from] = [this.#network, this.#process, this.#id];
     const { target, breaks } = network.openSnapshotStream(from, message);
     const receiver = target.process;
-    const copy = Message.decode(Message.encode(message));
+    const copy = copyOf(Message, message);
     const delayed = relay(chunks, this.#closedBy(sender, receiver), async (isEnd) => {
       // Chunks are pipelined, so a slow link delays the stream only once.
       await receiver.later(isEnd ? network.linkDelayMs(from, message.to) : network.delayMs(), () => {});
@@ -128,22 +129,16 @@ export class SimPeers implements PeerTransport {
   }
 
   forwardLease(to: MemberId, request: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
-    const bytes = PeerLeaseRequest.encode(PeerLeaseRequest.create(request));
-    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
-      PeerLeaseResponse.decode(PeerLeaseResponse.encode(await handler.lease(PeerLeaseRequest.decode(bytes)))),
-    );
+    const copy = copyOf(PeerLeaseRequest, PeerLeaseRequest.create(request));
+    return this.#forward(to, timeoutMs, PeerLeaseResponse, (handler) => handler.lease(copy));
   }
 
   forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
-    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
-      PeerPromoteResponse.decode(PeerPromoteResponse.encode(await handler.promote(id))),
-    );
+    return this.#forward(to, timeoutMs, PeerPromoteResponse, (handler) => handler.promote(id));
   }
 
   fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
-    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) =>
-      PeerHashResponse.decode(PeerHashResponse.encode(await handler.hash(request))),
-    );
+    return this.#forward(to, timeoutMs, PeerHashResponse, (handler) => handler.hash(request));
   }
 
   /** The caller has no identity yet, so it cannot be partitioned. */
@@ -166,7 +161,7 @@ export class SimPeers implements PeerTransport {
     const { message, chunks } = await Promise.race([target.handler.state(), closed]);
     network.trace.add(`${network.nameOf(peer)} sends a snapshot to rebuild ${network.nameOf(own.memberId)}`);
     const delayed = relay(chunks, closed, () => caller.later(network.delayMs(), () => {}));
-    return { message: Message.decode(Message.encode(message)), chunks: delayed };
+    return { message: copyOf(Message, message), chunks: delayed };
   }
 
   connectedSinceMs(peer: MemberId): number | undefined {
@@ -205,10 +200,9 @@ export class SimPeers implements PeerTransport {
       back() ? (this.#memberAt(url) ?? this.#network.newcomerAt(url)) : undefined;
     return this.#request({ there, back }, timeoutMs, async (target): Promise<DiscoveryResponse> => {
       if ('handler' in target) return { at: 'running', info: infoOf(target) };
-      if ('member' in target)
-        return { at: 'starting', member: StartingMember.decode(StartingMember.encode(target.member)) };
+      if ('member' in target) return { at: 'starting', member: copyOf(StartingMember, target.member) };
       target.calledFrom(own);
-      return { at: 'forming', state: BootstrapState.decode(BootstrapState.encode(target.state())) };
+      return { at: 'forming', state: copyOf(BootstrapState, target.state()) };
     });
   }
 
@@ -220,7 +214,7 @@ export class SimPeers implements PeerTransport {
       return back() && member?.identity.memberId === to ? member : undefined;
     };
     return this.#request({ there, back }, timeoutMs, async ({ handler }) =>
-      PeerJoinResponse.decode(PeerJoinResponse.encode(await handler.join(request))),
+      copyOf(PeerJoinResponse, await handler.join(request)),
     );
   }
 
@@ -229,9 +223,11 @@ export class SimPeers implements PeerTransport {
     return this.#network.liveEndpoints().findLast(({ home }) => home === url);
   }
 
-  #pathTo(to: MemberId): RequestPath<Endpoint> {
+  /** Runs `handle` on the member `to`, and resolves with a copy of its response. */
+  #forward<T>(to: MemberId, timeoutMs: number, codec: Codec<T>, handle: (peer: PeerHandler) => Promise<T>): Promise<T> {
     const [network, from] = [this.#network, this.#id];
-    return { there: () => network.reached(from, to), back: () => network.reaches(to, from) };
+    const path = { there: () => network.reached(from, to), back: () => network.reaches(to, from) };
+    return this.#request(path, timeoutMs, async ({ handler }) => copyOf(codec, await handle(handler)));
   }
 
   /** Runs a request and response exchange. Rejects if the link fails or the request times out. */
@@ -270,6 +266,11 @@ export class SimPeers implements PeerTransport {
     closed.catch(() => {});
     return closed;
   }
+}
+
+/** Encodes and decodes a message, so that members never share objects. */
+function copyOf<T>(codec: Codec<T>, message: T): T {
+  return codec.decode(codec.encode(message));
 }
 
 function infoOf({ handler, identity }: Endpoint): RemoteInfo {

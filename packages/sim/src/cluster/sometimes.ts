@@ -3,6 +3,7 @@
  * because its path never runs would otherwise go unnoticed.
  */
 import { invariant } from '@quorate/base';
+import { getOrInsert } from './maps.ts';
 
 /** Marks a path as reached, if `condition` holds. */
 export type MarkReached = (condition?: boolean) => void;
@@ -45,10 +46,9 @@ export class SometimesTotals {
 
   add(outcomes: readonly SometimesOutcome[]): void {
     for (const { name, percentMin, isReached } of outcomes) {
-      const total = this.#totals.get(name) ?? { percentMin, declared: 0, reached: 0 };
+      const total = getOrInsert(this.#totals, name, () => ({ percentMin, declared: 0, reached: 0 }));
       total.declared++;
       if (isReached) total.reached++;
-      this.#totals.set(name, total);
     }
   }
 

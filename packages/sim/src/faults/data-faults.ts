@@ -67,7 +67,7 @@ export function crashWithCorruptLog(cluster: SimCluster, victim: SimMember, rand
   const repair = (): void => {
     victim.crash('process');
     if (volume.disk.contents().get(path)?.equals(bytes) !== true)
-      cluster.scheduler.fail(new Error(`${victim.name} modified the corrupt file ${path}`));
+      cluster.scheduler.report(`${victim.name} modified the corrupt file ${path}`);
     flip();
     volume.defect = undefined;
     volume.corruptFile = undefined;

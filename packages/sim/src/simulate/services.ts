@@ -2,6 +2,7 @@
 import { inspect } from 'node:util';
 import type { Random } from '@quorate/base';
 import type { SimApp } from '../apps/sim-app.ts';
+import { getOrInsert } from '../cluster/maps.ts';
 import type { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -108,12 +109,9 @@ export class ServiceNetwork {
 
   /** Binds the callbacks in `value` to `owner`. Only objects that contain a callback are copied. */
   #bind(value: unknown, owner: CurrentProcess, visited: Set<object>): unknown {
-    const bound = this.#bound.get(owner) ?? new WeakMap<object, object>();
-    this.#bound.set(owner, bound);
-    if (typeof value === 'function') {
-      if (!bound.has(value)) bound.set(value, bindToProcess(value as Callback, owner.process));
-      return bound.get(value);
-    }
+    const bound = getOrInsert(this.#bound, owner, () => new WeakMap());
+    if (typeof value === 'function')
+      return getOrInsert(bound, value, () => bindToProcess(value as Callback, owner.process));
     if (!isPlain(value) || !containsCallback(value)) return value;
     const copy = bound.get(value) ?? (Array.isArray(value) ? [] : {});
     if (visited.has(value)) return copy;

@@ -3,29 +3,25 @@
  * any member, and withdraws their access while they write and watch. No forbidden request may
  * succeed, no permitted one may be denied, and a withdrawal must hold from its revision on.
  */
+import { compare, op } from '@quorate/client';
 import { valuesOnlyHeader } from '@quorate/client/internal';
 import {
-  Compare,
-  DeleteRangeRequest,
   type MethodInfo,
   Permission,
   PermissionType,
-  PutRequest,
-  RangeRequest,
-  RequestOp,
+  type RequestOp,
   type ResponseHeader,
   services,
-  TxnRequest,
+  type TxnRequest,
   WatchCreateRequest,
 } from '@quorate/proto';
-import type { ServerCall } from '@quorate/rpc';
+import type { Metadata } from '@quorate/rpc';
 import { chance, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { BaseWorkload } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
-type Metadata = ServerCall['metadata'];
 type AnyResult = Result<{ readonly header?: ResponseHeader | undefined }>;
 
 interface User {
@@ -187,11 +183,9 @@ class Users extends BaseWorkload {
       request: Partial<Request>,
       as = metadata,
     ): Attempt => ({ what, isPermitted: isPermitted && as !== anonymous, send: () => this.#send(method, request, as) });
-    const nested = (op: Partial<RequestOp>): Partial<TxnRequest> => {
+    const nested = (inner: RequestOp): Partial<TxnRequest> => {
       const branch = (): string => pick(this.context.random, ['success', 'failure']);
-      return {
-        [branch()]: [RequestOp.create({ requestTxn: TxnRequest.create({ [branch()]: [RequestOp.create(op)] }) })],
-      };
+      return { [branch()]: [op.txn({ [branch()]: [inner] })] };
     };
     return [
       attempt('a put', canWrite, kv.put, { key }),
@@ -199,22 +193,17 @@ class Users extends BaseWorkload {
       attempt('a delete', canWrite, kv.deleteRange, range),
       attempt('a put with the previous value', canRead && canWrite, kv.put, { key, prevKv: true }),
       attempt('a delete with the previous values', canRead && canWrite, kv.deleteRange, { key, prevKv: true }),
-      attempt('a nested put', canWrite, kv.txn, nested({ requestPut: PutRequest.create({ key }) })),
-      attempt('a nested range', canRead, kv.txn, nested({ requestRange: RangeRequest.create(range) })),
+      attempt('a nested put', canWrite, kv.txn, nested(op.put(key, ''))),
+      attempt('a nested range', canRead, kv.txn, nested(op.get(key, { prefix: true }))),
       // Without the put it would be serializable, and a lagging member may not know of any users.
       attempt('a comparison', canRead && canWrite, kv.txn, {
-        compare: [Compare.create({ key, version: 0 })],
-        success: [RequestOp.create({ requestPut: PutRequest.create({ key }) })],
+        compare: [compare.version(key, '=', 0)],
+        success: [op.put(key, '')],
       }),
       attempt('a put of another key', false, kv.put, { key: other }),
       attempt('a range beyond its keys', false, kv.range, { key, rangeEnd: Buffer.from('auth0') }),
       attempt('a range without an end', false, kv.range, { key, rangeEnd: Buffer.of(0) }),
-      attempt(
-        'a nested delete of another key',
-        false,
-        kv.txn,
-        nested({ requestDeleteRange: DeleteRangeRequest.create({ key: other }) }),
-      ),
+      attempt('a nested delete of another key', false, kv.txn, nested(op.delete(other))),
       attempt('to add a role', false, auth.roleAdd, { name: 'other' }),
       attempt('a put without a token', false, kv.put, { key }, anonymous),
       attempt('a range without a token', false, kv.range, range, anonymous),
@@ -227,7 +216,7 @@ class Users extends BaseWorkload {
     const request = { createRequest: WatchCreateRequest.create(range) };
     return cluster.requests.stream(this.#host(), services.watch.methods.watch, request, metadata, ({ response }) => {
       for (const event of response?.events ?? []) revisions.push(event.kv!.modRevision);
-      if (!canRead && (response?.events.length ?? 0) > 0) scheduler.fail(new Error(`${name} was allowed to watch`));
+      if (!canRead && (response?.events.length ?? 0) > 0) scheduler.report(`${name} was allowed to watch`);
       return true;
     });
   }

@@ -5,16 +5,8 @@
  */
 import type { Random } from '@quorate/base';
 import type { Call as AnyCall, CallResult } from '@quorate/checker';
-import {
-  Compare,
-  CompareCompareResult,
-  CompareCompareTarget,
-  type MethodInfo,
-  PutRequest,
-  RequestOp,
-  type ResponseHeader,
-  services,
-} from '@quorate/proto';
+import { compare, op } from '@quorate/client';
+import { type MethodInfo, type ResponseHeader, services } from '@quorate/proto';
 import { chance, logUniform, pick, pickWeighted } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -229,12 +221,9 @@ function send({ requests }: SimCluster, host: SimMember, call: Call): Promise<Re
         found: kvs.map((kv) => [kv.key.toString('latin1'), kv.value.toString('latin1')] as const),
       }));
     case 'swap': {
-      const { MOD: target } = CompareCompareTarget;
-      const compare = [
-        Compare.create({ key, target, result: CompareCompareResult.EQUAL, modRevision: call.expectModRevision }),
-      ];
-      const success = [RequestOp.create({ requestPut: PutRequest.create({ key, value: Buffer.from(call.value) }) })];
-      return ask(txn, { compare, success }, ({ succeeded }) => ({ kind: 'swap', succeeded }));
+      const isUnchanged = compare.modRevision(key, '=', call.expectModRevision);
+      const request = { compare: [isUnchanged], success: [op.put(key, call.value)] };
+      return ask(txn, request, ({ succeeded }) => ({ kind: 'swap', succeeded }));
     }
   }
 }

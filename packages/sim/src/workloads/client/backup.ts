@@ -72,7 +72,7 @@ class Backups extends ClientWorkload {
 
   #supply(actor: Actor): void {
     this.repeat(actor, 'a write', () => this.#write(actor), 1_000);
-    this.background(() => this.#monitor(actor));
+    this.context.cluster.spawn(this.#monitor(actor));
   }
 
   async #write(actor: Actor): Promise<void> {

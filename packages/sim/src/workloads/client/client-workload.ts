@@ -286,31 +286,18 @@ export abstract class ClientWorkload implements Workload {
 
   /** In this share of the seeds, keeps compacting nearly all history during the fault phase. */
   protected compactOften(percent: number): void {
-    const { random } = this;
-    const { cluster, scheduler, trace } = this.context;
-    if (!chance(random, percent)) return;
+    const { cluster, trace } = this.context;
+    if (!chance(this.random, percent)) return;
     trace.addFault('the history is compacted several times per second');
-    this.background(async () => {
-      for (; this.phase === 'faults'; await scheduler.sleep(logUniform(random, 50, 1_000))) {
-        const revision = cluster.truth.lastRevision - random.below(2);
-        if (revision > 1)
-          void cluster.requests.send(pick(random, cluster.members), services.kv.methods.compact, { revision });
-      }
-    });
+    cluster.spawn(this.#keepCompacting());
   }
 
-  /** Runs `task` without waiting for it. A rejection fails the simulation. */
-  protected background(task: () => Promise<unknown>): void {
-    task().catch((error: unknown) => this.context.scheduler.fail(error));
-  }
-
-  /** Like {@link background}, for a task that may end with its process or its handle. */
+  /** Runs `task` in the background. A rejection fails the simulation, unless the process or its handle is gone. */
   protected runIn(actor: Actor, task: () => Promise<unknown>): void {
-    this.background(() =>
-      task().catch((error: unknown) => {
-        if (actor.process.alive && !(error instanceof ClosedError && actor.isClosing())) throw error;
-      }),
-    );
+    task().catch((error: unknown) => {
+      const isClosed = error instanceof ClosedError && actor.isClosing();
+      if (actor.process.alive && !isClosed) this.context.scheduler.fail(error);
+    });
   }
 
   /** Sleeps for up to `maxMs`, usually for much less. */
@@ -379,7 +366,7 @@ export abstract class ClientWorkload implements Workload {
 
   /** Reports a violation unless `condition` holds. */
   protected expect(condition: boolean, violation: () => string): void {
-    if (!condition) this.context.scheduler.fail(new Error(`${this.#name}: ${violation()}`));
+    if (!condition) this.context.scheduler.report(`${this.#name}: ${violation()}`);
   }
 
   /** Reports a violation if `isWrong` holds now and still does after due timers have fired. */
@@ -413,6 +400,15 @@ export abstract class ClientWorkload implements Workload {
 
   protected log({ id }: Actor, text: string): void {
     this.context.trace.add(`${id} ${text}`);
+  }
+
+  async #keepCompacting(): Promise<void> {
+    const { cluster, scheduler, random } = this.context;
+    for (; this.phase === 'faults'; await scheduler.sleep(logUniform(random, 50, 1_000))) {
+      const revision = cluster.truth.lastRevision - random.below(2);
+      if (revision > 1)
+        void cluster.requests.send(pick(random, cluster.members), services.kv.methods.compact, { revision });
+    }
   }
 
   /** A step succeeds unless it rejects, or resolves with false. */

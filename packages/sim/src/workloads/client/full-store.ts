@@ -80,7 +80,7 @@ class FullStore implements Workload {
     const handle = async ({ data }: { readonly data: number }): Promise<void> => {
       const state = this.#jobs.get(data);
       if (state !== 'waiting' && state !== 'failed')
-        scheduler.fail(new Error(`client-full-store: job ${data} starts although it is ${state}`));
+        scheduler.report(`client-full-store: job ${data} starts although it is ${state}`);
       this.#jobs.set(data, 'running');
       await sleep(clock, logUniform(random, 5, 500));
       const fails = state === 'waiting' && chance(random, 35);
