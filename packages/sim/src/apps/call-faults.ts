@@ -231,13 +231,9 @@ function asSent(error: unknown): unknown {
 function shapeOf(request: Partial<TxnRequest> & { readonly key?: Buffer }): string {
   const { key, compare = [], success = [] } = request;
   if (key !== undefined) return key.toString('latin1').replace(/[^/]*[^a-z/-][^/]*/g, '*');
-  const shapeOfOp = (one: RequestOp): string =>
-    one.requestTxn === undefined
-      ? one.requestPut
-        ? 'put'
-        : one.requestRange
-          ? 'get'
-          : 'delete'
-      : shapeOf(one.requestTxn);
+  const shapeOfOp = ({ requestTxn, requestPut, requestRange }: RequestOp): string => {
+    if (requestTxn !== undefined) return shapeOf(requestTxn);
+    return requestPut ? 'put' : requestRange ? 'get' : 'delete';
+  };
   return `${compare.length} (${[...new Set(success.map(shapeOfOp))]})`;
 }

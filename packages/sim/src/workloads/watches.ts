@@ -27,9 +27,7 @@ import type { WorkloadContext, WorkloadType } from './workload.ts';
 interface Connection {
   readonly host: SimMember;
   readonly member: Member;
-  /** Returns false, dropping the request, if the member cannot process it now. */
-  send(request: WatchRequest): boolean;
-  cancel(): void;
+  readonly call: DirectCall<WatchRequest, WatchResponse>;
 }
 
 interface Shape {
@@ -146,12 +144,12 @@ class WatchClient {
       this.#disconnect();
     if (rewinds) this.#next = compactRevision;
     if (this.#connection === undefined) this.#connect();
-    else if (chance(random, 30)) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
+    else if (chance(random, 30)) send(this.#connection, { progressRequest: {} });
     scheduler.after(tickMs / 2 + random.below(tickMs), () => this.#tick());
   }
 
   #disconnect(): void {
-    this.#connection?.cancel();
+    this.#connection?.call.leave();
     this.#connection = undefined;
   }
 
@@ -162,32 +160,29 @@ class WatchClient {
     if (member === undefined) return;
     if (!this.#isCalm && chance(random, 30)) this.#next = drawStart(random, member);
     this.#isCreated = false;
-    const connection = this.#open(host, member);
-    this.#connection = connection;
-    this.#create(connection);
+    this.#connection = this.#open(host, member);
+    this.#create(this.#connection);
   }
 
   #create(connection: Connection): void {
+    const { scheduler, random } = this.#context;
     const { key, end, noPut, noDelete, prevKv } = this.#shape;
     const filters: number[] = [];
     if (noPut) filters.push(WatchCreateRequestFilterType.NOPUT);
     if (noDelete) filters.push(WatchCreateRequestFilterType.NODELETE);
-    const [keyBytes, rangeEnd] = [Buffer.from(key, 'latin1'), Buffer.from(end, 'latin1')];
-    const startRevision = this.#next;
     const createRequest = WatchCreateRequest.create({
-      key: keyBytes,
-      rangeEnd,
-      startRevision,
+      key: Buffer.from(key, 'latin1'),
+      rangeEnd: Buffer.from(end, 'latin1'),
+      startRevision: this.#next,
       prevKv,
       filters,
-      progressNotify: chance(this.#context.random, 50),
+      progressNotify: chance(random, 50),
     });
-    const { scheduler, random } = this.#context;
-    if (!connection.send(WatchRequest.create({ createRequest }))) {
+    if (!send(connection, { createRequest })) {
       scheduler.after(tickMs, () => this.#createAgain(connection));
     } else if (chance(random, 30)) {
       // The watch may still be catching up.
-      connection.send(WatchRequest.create({ progressRequest: {} }));
+      send(connection, { progressRequest: {} });
     }
   }
 
@@ -196,30 +191,16 @@ class WatchClient {
   }
 
   #open(host: SimMember, member: Member): Connection {
-    const call: DirectCall<WatchRequest, WatchResponse> = this.#context.cluster.requests.open(
-      host,
-      watchService.methods.watch,
-      rootMetadata,
-      {
-        receive: (response) => {
-          if (host.running === member) this.#receive(connection, response);
-          return this.#takesMore(() => call.drain());
-        },
-        ended: () => {
-          if (this.#connection === connection) this.#connection = undefined;
-        },
+    const call = this.#context.cluster.requests.open(host, watchService.methods.watch, rootMetadata, {
+      receive: (response) => {
+        if (host.running === member) this.#receive(connection, response);
+        return this.#takesMore(() => connection.call.drain());
       },
-    );
-    const connection: Connection = {
-      host,
-      member,
-      send: (request) => {
-        if (host.serving !== member) return false;
-        call.request(request);
-        return true;
+      ended: () => {
+        if (this.#connection === connection) this.#connection = undefined;
       },
-      cancel: () => call.leave(),
-    };
+    });
+    const connection: Connection = { host, member, call };
     return connection;
   }
 
@@ -308,6 +289,13 @@ class WatchClient {
       `${this.#name} (${JSON.stringify(this.#shape)}, next ${this.#next}, on ${host}) ${text}`,
     );
   }
+}
+
+/** Returns false, dropping the request, if the member cannot process it now. */
+function send({ host, member, call }: Connection, request: Partial<WatchRequest>): boolean {
+  if (host.serving !== member) return false;
+  call.request(WatchRequest.create(request));
+  return true;
 }
 
 /** Draws a start revision around the ends of the member's history, or anywhere before its end. */

@@ -44,11 +44,8 @@ export function checkSummary(group: StoredGroup, { level }: Pick<StandbyGroupSum
     !conditions.includes('standby') ||
     conditions.some((condition) => ['failing', 'cannot write', 'unavailable'].includes(condition)) ||
     group.holders.some(({ name }) => !group.writers.has(name));
-  const expected = slotsOf(group).some(({ holder }) => holder === undefined)
-    ? 'critical'
-    : hasProblem
-      ? 'warning'
-      : 'ok';
+  const hasVacancy = slotsOf(group).some(({ holder }) => holder === undefined);
+  const expected = hasVacancy ? 'critical' : hasProblem ? 'warning' : 'ok';
   return names.length === 0 || level === expected ? undefined : `the overview shows ${level} instead of ${expected}`;
 }
 
