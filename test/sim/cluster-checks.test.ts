@@ -1,7 +1,7 @@
 /** Feeds a violation to each check of the cluster's state and progress. */
 import { buckets } from '@quorate/backend';
 import { AlarmType, AuthRoleAddRequest, SessionRecord, services } from '@quorate/proto';
-import { Account, Reservation } from '@quorate/rpc';
+import { Account, type ByteBudget, Reservation } from '@quorate/rpc';
 import type { Member, StateMachine } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { at, type Case, errors, members, override, responses, type Tamper, violationOf } from './tampering.ts';
@@ -70,6 +70,7 @@ const cases: Case[] = [
   [/to release its budget, with 1 bytes of requests, 0 of responses and 0 of parked/, leak('requests')],
   [/to release its budget, with 0 bytes of requests, 1 of responses and 0 of parked/, leak('largeResponses')],
   [/to release its budget, with .* 1 of parked calls, which should have 0/, leak('parked')],
+  [/a call waits for memory although its pool is empty/, members(({ budget }) => strandWaiter(budget!))],
   [/waiting for a stable leader/, (cluster) => override(cluster, 'leaderOf', () => undefined)],
   [/a write on m\d kept failing/, errors(deleteRange, 'timeout')],
   [
@@ -109,6 +110,16 @@ function inMemoryOnly(change: (state: StateMachine) => unknown): Tamper {
 /** Reserves a byte that no call owns. */
 function leak(pool: 'requests' | 'parked' | 'largeResponses'): Tamper {
   return members(({ budget }) => new Reservation(new Account(budget!, false, () => {})[pool]).resize(1));
+}
+
+/** Releases the only reservation of a pool while a call waits that the pool never starts. */
+function strandWaiter(budget: ByteBudget): void {
+  const share = new Account(budget, false, () => {}).largeResponses;
+  const held = new Reservation(share);
+  override(share, 'startNext', () => false);
+  held.resize(1);
+  share.wait({ bytes: 1, queuedBytes: 0, start() {} });
+  held.resize(0);
 }
 
 function onFirst(change: (member: Member) => void): Tamper {

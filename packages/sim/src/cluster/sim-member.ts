@@ -13,7 +13,6 @@ import {
   silentLogger,
   silentMeter,
 } from '@quorate/base';
-import type { ByteBudget } from '@quorate/rpc';
 import {
   Member,
   type MemberConfig,
@@ -34,6 +33,7 @@ import { checkKeys } from './replica-checks.ts';
 import { drawAtomicBytes, injectedError, isInjected, latencyShares, SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimPeers } from './sim-peers.ts';
+import type { BudgetListener } from './tiny-budget.ts';
 import type { Trace } from './trace.ts';
 import { Volume } from './volume.ts';
 
@@ -62,8 +62,7 @@ export interface MemberCluster {
   readonly onCrashPoint: ((member: SimMember, name: CrashPointName) => void) | undefined;
   /** Called whenever a member has started, before it serves clients. */
   readonly onMemberStarted: ((member: Member) => void) | undefined;
-  /** Called with the byte budget of each new process, before its first call. */
-  readonly onBudget: ((budget: ByteBudget) => void) | undefined;
+  readonly onBudget: BudgetListener | undefined;
 }
 
 /** The process in which a {@link Program} starts and stops members. */
@@ -228,7 +227,7 @@ export class SimMember {
       limitBytes: 16 * config.logWindowBytesMax,
     });
     this.#calls = new MemberCalls(memory.budget);
-    this.#options.cluster?.onBudget?.(memory.budget);
+    this.#options.cluster?.onBudget?.(memory.budget, simProcess);
     this.#program = this.#options.program?.({
       process: simProcess,
       runtime: () => this.#runtime(simProcess, memory),
