@@ -82,6 +82,8 @@ test.each([
   [6, 'the requester', undefined],
   [6, 'another follower', undefined],
   [6, 'an earlier heartbeat', 'm1 confirmed a read without a quorum in term 2'],
+  [6, 'a response in transit', 'm1 confirmed a read without a quorum in term 2'],
+  [6, 'a response to no heartbeat', 'm1 confirmed a read without a quorum in term 2'],
   [6, 'no follower', 'm1 confirmed a read without a quorum in term 2'],
   [5, 'another follower', 'm1 confirmed a read before the first commit of term 2'],
 ])('checks a read at index %i that %s confirms', (index, confirmer, violation) => {
@@ -93,9 +95,12 @@ test.each([
   if (confirmer === 'an earlier heartbeat') beat();
   checker.sent(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
   checker.delivered(identityOf(2n), message(MessageType.MSG_READ_INDEX, 2n, 1n));
-  beat();
-  if (confirmer === 'another follower' || confirmer === 'an earlier heartbeat')
-    checker.delivered(identityOf(3n), message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n));
+  if (confirmer !== 'a response to no heartbeat') beat();
+  if (confirmer !== 'the requester' && confirmer !== 'no follower') {
+    const response = message(MessageType.MSG_HEARTBEAT_RESP, 3n, 1n);
+    checker.sent(identityOf(3n), response);
+    if (confirmer !== 'a response in transit') checker.delivered(identityOf(3n), response);
+  }
   expect(checker.sent(identityOf(1n), message(MessageType.MSG_READ_INDEX_RESP, 1n, 2n))).toBe(violation);
 });
 

@@ -119,7 +119,7 @@ export class RaftChecker {
   delivered({ memberId, incarnation }: PeerIdentity, { type, term, context }: Message): string | undefined {
     if (type === MessageType.MSG_HEARTBEAT_RESP) {
       const { rounds, confirmations } = this.#term(term);
-      const arrived = rounds.get(context.toString('latin1')) ?? this.#reads.size;
+      const arrived = rounds.get(context.toString('latin1')) ?? 0;
       confirmations.set(memberId, Math.max(arrived, confirmations.get(memberId) ?? 0));
     }
     if (type === MessageType.MSG_READ_INDEX)
