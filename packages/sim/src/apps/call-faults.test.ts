@@ -5,15 +5,20 @@ import { services } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { HostClock } from '../cluster/host-clock.ts';
 import { Scheduler } from '../scheduler.ts';
-import { CallFaults } from './call-faults.ts';
+import { type CallFaultRates, CallFaults } from './call-faults.ts';
 
 interface Outcome {
   appliedCount: number;
   result?: 'succeeded' | 'unsent' | 'unknown';
 }
 
+const mixed: CallFaultRates = { percent: 30, rarePercent: 0, lostPercent: 10 };
+
 /** Makes writes with faults, over a client that fails to send `unsentPercent` of its calls. */
-async function outcomesOf(options: CallOptions, unsentPercent = 0, isActive = true): Promise<string[]> {
+async function outcomesOf(
+  options: CallOptions,
+  { unsentPercent = 0, isActive = true, rates = mixed } = {},
+): Promise<string[]> {
   const [scheduler, random] = [new Scheduler(), new SeededRandom(1)];
   const clock = new HostClock(scheduler).forProcess((run) => run);
   const outcomes = Array.from({ length: 1_000 }, (): Outcome => ({ appliedCount: 0 }));
@@ -23,7 +28,6 @@ async function outcomesOf(options: CallOptions, unsentPercent = 0, isActive = tr
       throw new RpcError({ status: StatusCode.UNAVAILABLE, details: 'no endpoint', endpoint: '', sent: false });
     outcomes[Number(String(key))]!.appliedCount++;
   };
-  const rates = { percent: 30, rarePercent: 0 };
   const faults = new CallFaults({ random, rates, isActive: () => isActive, log: () => {} });
   const caller = faults.wrap({ clock, unary } as unknown as Caller, { id: 'app', clock, drawDelayMs: () => 50 });
   for (const [i, outcome] of outcomes.entries()) {
@@ -41,8 +45,13 @@ test('applies a write at most once, and reports what the client could', async ()
 });
 
 test('repeats a write that allows it, and then never reports it as unsent', async () => {
-  const outcomes = await outcomesOf({ retry: 'always' }, 30);
+  const outcomes = await outcomesOf({ retry: 'always' }, { unsentPercent: 30 });
   expect(outcomes).toEqual(['succeeded 1', 'succeeded 2', 'unknown 0', 'unknown 1', 'unsent 0']);
+});
+
+test('loses responses at their own rate, after the write was applied', async () => {
+  const rates = { percent: 0, rarePercent: 0, lostPercent: 10 };
+  expect(await outcomesOf({}, { rates })).toEqual(['succeeded 1', 'unknown 1']);
 });
 
 test('only delays a write without a timeout', async () => {
@@ -50,7 +59,7 @@ test('only delays a write without a timeout', async () => {
 });
 
 test('injects nothing after the faults have ended', async () => {
-  expect(await outcomesOf({ retry: 'always' }, 0, false)).toEqual(['succeeded 1']);
+  expect(await outcomesOf({ retry: 'always' }, { isActive: false })).toEqual(['succeeded 1']);
 });
 
 test.for([
@@ -62,7 +71,7 @@ test.for([
   const clock = new HostClock(scheduler).forProcess((run) => run);
   const limits: number[] = [];
   const unary = async (_method: unknown, request: { limit: number }): Promise<void> => void limits.push(request.limit);
-  const rates = { percent: 0, rarePercent: 100 };
+  const rates = { percent: 0, rarePercent: 100, lostPercent: 0 };
   const faults = new CallFaults({ random, rates, isActive: () => isActive, log: () => {} });
   const caller = faults.wrap({ clock, unary } as unknown as Caller, { id: 'app', clock, drawDelayMs: () => 50 });
   for (let i = 0; i < 20; i++) caller.unary(services.kv.methods.range, { limit }).catch(() => {});

@@ -14,6 +14,8 @@ export interface CallFaultRates {
   readonly percent: number;
   /** Added for the first call of each kind. The nth call of that kind gets 1/n of it. */
   readonly rarePercent: number;
+  /** Share of the writes that lose their response, which is the hardest fault to recover from. */
+  readonly lostPercent: number;
 }
 
 export interface CallFaultOptions {
@@ -49,7 +51,8 @@ const percentMax = 35;
 const pageKeysMin = 500;
 
 export function drawCallFaultRates(random: Random): CallFaultRates {
-  return { percent: pick(random, [0, 0, 3, 10]), rarePercent: pick(random, [0, 30, 100]) };
+  const percent = pick(random, [0, 0, 3, 10]);
+  return { percent, rarePercent: pick(random, [0, 30, 100]), lostPercent: pick(random, [0, 0, 10, 25]) };
 }
 
 /** The call faults of one workload. */
@@ -59,8 +62,6 @@ export class CallFaults {
   readonly #counts = new Map<string, number>();
   readonly #followUps = new Map<CallFaultTarget, number>();
   readonly #failures = new Map<string, number>();
-  /** The processes whose next write loses its response. */
-  readonly #lossesDue = new Set<string>();
   #waiters: (() => void)[] = [];
 
   constructor(options: CallFaultOptions) {
@@ -70,11 +71,6 @@ export class CallFaults {
   /** Returns how many calls of a process were made to fail. */
   failuresOf(id: string): number {
     return this.#failures.get(id) ?? 0;
-  }
-
-  /** Makes the next write of a process lose its response, unless the faults have ended by then. */
-  loseNextResponse(id: string): void {
-    this.#lossesDue.add(id);
   }
 
   /** Resolves when any process starts its next unary call. */
@@ -119,20 +115,11 @@ export class CallFaults {
     options: CallOptions = {},
   ): Promise<Response> {
     for (const resolve of this.#waiters.splice(0)) resolve();
-    const { timeoutMs, signal, retry } = options;
-    const isDue = this.#lossesDue.has(target.id) && this.#options.isActive() && timeoutMs !== Number.POSITIVE_INFINITY;
-    const isLost = isDue && !isRead(method, method.request.create(request)) && this.#lossesDue.delete(target.id);
-    if (signal?.aborted === true || !(isLost || this.#strikes(target, () => `${method.path} ${shapeOf(request)}`)))
-      return caller.unary(method, request, options);
+    const { timeoutMs, signal } = options;
+    const fault = this.#drawFault(target, method, request, options);
+    if (fault === undefined) return caller.unary(method, request, options);
     // The caller may reuse its buffers.
     const copy = method.request.decode(method.request.encode(method.request.create(request)));
-    const faults: Fault[] = [
-      ...delays,
-      // A call with an infinite timeout is retried until it succeeds.
-      ...(timeoutMs === Number.POSITIVE_INFINITY ? [] : failures),
-      ...(retry === 'always' && !isRead(method, copy) ? repeats : []),
-    ];
-    const fault = isLost ? 'loses its response' : pick(this.#options.random, faults);
     this.#options.log(`a ${method.path.slice(1)} call of ${target.id} ${fault}`);
     const isRepeated = (repeats as readonly Fault[]).includes(fault);
     const send = (call: CallOptions): Promise<Response> =>
@@ -140,6 +127,28 @@ export class CallFaults {
     const task = this.#inject(fault, target, options, send);
     task.catch(() => {});
     return within({ clock: target.clock }, { timeoutMs, signal }, (limit) => unlessAborted(task, limit));
+  }
+
+  #drawFault<Request, Response>(
+    target: CallFaultTarget,
+    method: AnyUnary<Request, Response>,
+    request: Partial<Request>,
+    { timeoutMs, signal, retry }: CallOptions,
+  ): Fault | undefined {
+    const { random, rates, isActive } = this.#options;
+    if (signal?.aborted === true || !isActive()) return undefined;
+    // A call with an infinite timeout is retried until it succeeds.
+    const mayFail = timeoutMs !== Number.POSITIVE_INFINITY;
+    const isWrite = (): boolean => !isRead(method, method.request.create(request));
+    if (this.#strikes(target, () => `${method.path} ${shapeOf(request)}`))
+      return pick(random, [
+        ...delays,
+        ...(mayFail ? failures : []),
+        ...(retry === 'always' && isWrite() ? repeats : []),
+      ]);
+    if (!mayFail || !chance(random, rates.lostPercent) || !isWrite()) return undefined;
+    this.#followUps.set(target, followUpCalls);
+    return 'loses its response';
   }
 
   async #inject<Response>(

@@ -154,7 +154,6 @@ class Jobs extends ClientWorkload {
 
   async #addSome(actor: Actor, queue: Queue<string>): Promise<boolean> {
     if (this.#isBacklogFull) return false;
-    if (chance(this.random, 20)) this.callFaults.loseNextResponse(actor.id);
     const add = (): Promise<void> => this.#add(actor, queue);
     if (this.#isDeep && this.phase === 'faults') return this.concurrently(logUniform(this.random, 2, 25), add);
     return this.concurrently(pick(this.random, [1, 1, 3]), () => this.rest(actor, 10).then(add));
