@@ -24,11 +24,16 @@ function suspend({ victim, forMs, injector }: FaultContext): string {
   return `the host of ${victim.name} is suspended for ${forMs} ms`;
 }
 
+/** Delays the messages to the victim. Its own are often lost soon after, so that its hold expires. */
 function delay(context: FaultContext): string {
-  const { injector, random, victim, forMs } = context;
-  const delayMs = logUniform(random, 250, 800);
+  const { cluster, injector, random, victim } = context;
+  const delayMs = logUniform(random, 250, 1_000);
+  const forMs = delayMs + context.forMs;
+  const isMuted = chance(random, 70);
   injector.disturb(inboundLinks(context), { delayMs }, forMs);
-  return `messages to ${victim.name} take ${delayMs} ms for ${forMs} ms`;
+  const outbound = linksBetween([victim], cluster.members).filter(([from]) => from === victim);
+  if (isMuted) injector.after(20 + random.below(130), () => injector.disturb(outbound, { isCut: true }, forMs));
+  return `messages to ${victim.name} take ${delayMs} ms${isMuted ? ', and its own are lost,' : ''} for ${forMs} ms`;
 }
 
 /** Transfers leadership, and cuts off the victim, which may be the leader, after `delayMs`. */

@@ -25,6 +25,8 @@ import { BaseWorkload } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const prefix = 'local/';
+/** No write conflicts with a read of this key, so it shows whether a member trusts its lease. */
+const unwrittenKey = 'local-unwritten';
 const endOfAll = Buffer.from('local0');
 const valuesOnly = new OwnMetadata({ [valuesOnlyHeader]: 'true' });
 const { range, put, deleteRange, txn } = services.kv.methods;
@@ -99,11 +101,12 @@ export class LocalReaders extends BaseWorkload {
    */
   async #disturbHolder(): Promise<void> {
     const { cluster, scheduler, injector, random } = this.context;
-    const holders = cluster.members.filter((host) => this.#read(host, 'local-unwritten'));
+    const holders = cluster.members.filter((host) => this.#read(host, unwrittenKey));
     if (holders.length <= cluster.members.length / 2 || !injector.isInjecting) return;
     // A fast leader and slow holders are the worst case for a lease.
     for (const host of holders) host.clock.setRate(1 + (host === cluster.leader() ? 1 : -1) * cluster.clockDrift);
-    injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32) }, holders);
+    const aim = chance(random, 50) ? 'follower' : undefined;
+    injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32), aim }, holders);
     // The next fault waits for this lease to expire, because two at a time would cost the quorum.
     for (const delayMs of [logUniform(random, 20, 150), random.below(200), 400 + random.below(300)]) {
       await scheduler.sleep(delayMs);
@@ -113,7 +116,8 @@ export class LocalReaders extends BaseWorkload {
 
   #readEverywhere(key: string): void {
     for (const host of this.context.cluster.members) this.#hosts.add(host);
-    for (const host of this.#hosts) if (host.running !== undefined) this.#read(host, key);
+    for (const host of this.#hosts)
+      if (host.running !== undefined && !this.#read(host, key)) this.#read(host, unwrittenKey);
   }
 
   /** Starts a read and checks its result. Returns whether it was served immediately. */
