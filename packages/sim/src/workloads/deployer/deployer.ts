@@ -8,7 +8,7 @@ import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import type { ShutdownCode } from './container.ts';
 import { DeploymentChecks } from './deployment-checks.ts';
 import type { Operation, OperationContext } from './operation.ts';
-import { operations } from './operations.ts';
+import { operations, routineOperations } from './operations.ts';
 import { Orchestrator } from './orchestrator.ts';
 import { expectZoneStatus, settled } from './settled.ts';
 import { Traffic } from './traffic.ts';
@@ -59,7 +59,7 @@ class Deployer {
     await (chance(random, 25) ? this.#grow() : this.#install());
     const weighted = operations.map((operation) => [operation, operation.weight ?? 1] as const);
     const drawn = Array.from({ length: pick(random, [1, 1, 2, 2, 3]) }, () => pickWeighted(random, weighted));
-    drawn.push(...operations.filter(({ percent = 0 }) => chance(random, percent)));
+    drawn.push(...routineOperations.filter(() => chance(random, 85)));
     const rankOf = ({ needsHealth = false }: Operation): number => Number(needsHealth);
     for (const operation of shuffled(random, drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
       if (operation.needsHealth === true) injector.heal();

@@ -19,8 +19,6 @@ export interface Operation {
   readonly name: string;
   /** Relative frequency, which is higher for the common and the cheap ones. Default: 1. */
   readonly weight?: number;
-  /** The percentage of the seeds that run a routine operation in addition to those drawn by weight. */
-  readonly percent?: number;
   /** Whether it adds a replica before it stops any, so that it may follow another immediately. */
   readonly startsWithSurge?: boolean;
   /** Whether the manual allows it only in a healthy fleet, so that no faults may accompany it. */

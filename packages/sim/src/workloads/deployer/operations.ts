@@ -13,6 +13,12 @@ import { revertRollout } from './stateful-set.ts';
 
 const replicasMax = 6;
 
+/** The cheap operations that most seeds run, in addition to a few of the others. */
+export const routineOperations: readonly Operation[] = [
+  { name: 'a restart of all replicas', run: restartAll },
+  { name: 'a script with other options', run: runScript },
+];
+
 export const operations: readonly Operation[] = [
   { name: 'a rolling restart', run: (context) => roll(context, true) },
   { name: 'a rolling deployment onto empty disks', weight: 3, run: (context) => roll(context, false) },
@@ -22,8 +28,6 @@ export const operations: readonly Operation[] = [
   { name: 'scaling up', startsWithSurge: true, run: scaleUp },
   { name: 'scaling up with clones', needsHealth: true, run: scaleUpWithClones },
   { name: 'scaling down', run: scaleDown },
-  { name: 'a restart of all replicas', weight: 0, percent: 80, run: restartAll },
-  { name: 'a script with other options', weight: 0, percent: 80, run: runScript },
   { name: 'a host that once ran alone', needsHealth: true, run: addLeftover },
   { name: 'a reverted rollout of a StatefulSet', run: (context) => revertRollout(context, true) },
   {
