@@ -53,8 +53,8 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
   const canMissHistory = hasWatchers && names.includes('app-partition') && names.includes('compact');
   const groups = [
     // A crash separates a write from the step that completes it. An embedded member responds in the
-    // turn in which it commits, so its faults must start earlier.
-    after([embedded ? 'request' : 'commit'], named('app-crash')),
+    // turn in which it commits, so its faults must start earlier. Services publish their commits.
+    after(embedded ? ['request', 'commit'] : ['commit'], named('app-crash')),
     after([embedded ? 'request' : 'commit'], [lostResponse(resets)]),
     // A delay lets the result of a read become stale.
     embedded ? after(['request'], storageCrashes) : after(['read'], [...named('app-pause'), lateWrite]),
