@@ -35,14 +35,18 @@ test('shrinks a failure to the fault that causes it, and prints the timeline and
       if (/^m\d pauses/.test(text ?? '')) scheduler.fail(new Error('a member paused'));
     };
   };
-  let failure: unknown;
-  for (let seed = 1; failure === undefined && seed < 100; seed++)
-    await runSeed({ seed, workload: 'kv', tinyBudget: true, onCluster }).catch((error) => (failure = error));
+  // A pause that waits for an event would also need the faults that cause that event.
+  const hasOnlyTimedPauses = (seed: number): boolean => {
+    const pauses = drawSettings(seed, 'kv').plan.filter(({ type }) => type.name === 'pause');
+    return pauses.length > 0 && pauses.every(({ trigger }) => trigger === undefined);
+  };
+  const seed = Array.from({ length: 100 }, (_, i) => i + 1).find(hasOnlyTimedPauses)!;
+  const failure = await runSeed({ seed, workload: 'kv', tinyBudget: true, onCluster }).catch((error) => error);
   expect(failure).toBeInstanceOf(SeedFailure);
 
   const { message, options } = await shrinkSeed(failure as SeedFailure);
 
-  expect(options.only!.length).toBeLessThanOrEqual(3);
+  expect(options.only).toHaveLength(1);
   expect(message).toMatch(/^seed \d+ failed: a member paused\n[\s\S]* s \* m\d pauses for \d+ ms\n/);
   expect(message).toContain(
     `replay: npm run sim -- --seed ${options.seed} --workload kv --tiny-budget --only ${options.only}`,
