@@ -19,7 +19,7 @@ import {
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
 import { Member } from '@quorate/server';
-import { appsOf, deployerOperations, SimCluster, type SimMember } from '@quorate/sim';
+import { appsOf, drawnOperations, routineOperations, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import type { Quorate } from 'quorate/internal';
 import { afterEach, describe, expect, type MockInstance, test, vi } from 'vitest';
@@ -27,6 +27,7 @@ import { at, type Case, errors, override, responses, type Tamper, unsent, violat
 
 type OperationContext = Parameters<(typeof deployerOperations)[number]['run']>[0];
 
+const deployerOperations = [...drawnOperations, ...routineOperations];
 const { put, range, txn } = services.kv.methods;
 const { leaseGrant, leaseKeepAlive, leaseLeases, leaseTimeToLive } = services.lease.methods;
 const { memberAdd, memberList, memberPromote, memberRemove } = services.cluster.methods;

@@ -8,6 +8,6 @@ export { SimulationError, simulate } from './simulate/simulate.ts';
 export { runSeed, SeedFailure, shrinkSeed } from './swarm/run-seed.ts';
 export { kindsFor, seedKinds } from './swarm/seed-kinds.ts';
 export { drawSettings } from './swarm/settings.ts';
-export { operations as deployerOperations } from './workloads/deployer/operations.ts';
+export { operations as drawnOperations, routineOperations } from './workloads/deployer/operations.ts';
 export { Client } from './workloads/kv.ts';
 export { workloadTypes } from './workloads/workload-types.ts';

@@ -59,7 +59,7 @@ class Deployer {
     await (chance(random, 25) ? this.#grow() : this.#install());
     const weighted = operations.map((operation) => [operation, operation.weight ?? 1] as const);
     const drawn = Array.from({ length: pick(random, [1, 1, 2, 2, 3]) }, () => pickWeighted(random, weighted));
-    drawn.push(...routineOperations.filter(() => chance(random, 85)));
+    drawn.push(...routineOperations.filter(() => chance(random, 80)));
     const rankOf = ({ needsHealth = false }: Operation): number => Number(needsHealth);
     for (const operation of shuffled(random, drawn).sort((a, b) => rankOf(a) - rankOf(b))) {
       if (operation.needsHealth === true) injector.heal();
