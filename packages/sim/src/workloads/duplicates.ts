@@ -39,10 +39,11 @@ export const duplicateWorkload: WorkloadType = {
 
 /** Enables write sessions, often with limits that make them expire or be evicted. */
 export function drawSessionLimits(random: Random): SimConfig {
-  if (chance(random, 35)) return { exactlyOnce: 'on' };
+  if (chance(random, 40)) return { exactlyOnce: 'on' };
   const sessionBytesMax = chance(random, 70) ? logUniform(random, 1_000, 8_000) : memberDefaults.sessionBytesMax;
-  // A session expires after one to two TTLs, which must fit into the fault phase.
-  return { exactlyOnce: 'on', sessionTtlMs: logUniform(random, 300, 2_000), sessionBytesMax };
+  // A session expires after one to two TTLs. With a long one, it is more likely to be evicted first.
+  const sessionTtlMs = chance(random, 75) ? logUniform(random, 300, 2_000) : 10_000;
+  return { exactlyOnce: 'on', sessionTtlMs, sessionBytesMax };
 }
 
 /** Checks that the write sessions stay within their limit. */

@@ -107,7 +107,7 @@ class ExactlyOnce extends ClientWorkload {
   #disconnect(actor: Actor, value: string | undefined): void {
     const isWriter = actor.app.isTarget && actor.process.alive && value?.startsWith(`once ${actor.id}.`) === true;
     if (isWriter && this.phase === 'faults' && chance(this.random, 40) && this.#disconnectsLeft-- > 0)
-      this.strike(actor, 'is disconnected', 2 * this.context.cluster.config.sessionTtlMs + 500);
+      this.strike(actor, 'is disconnected', Math.min(4_500, 2 * this.context.cluster.config.sessionTtlMs + 500));
   }
 
   /** Until all members have been connected once, writes have no request IDs. */
