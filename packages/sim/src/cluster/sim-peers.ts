@@ -109,8 +109,10 @@ export class SimPeers implements PeerTransport {
     if (!this.#network.duplicatesSnapshots) return this.#streamSnapshot(message, chunks);
     const sent: Buffer[] = [];
     await this.#streamSnapshot(message, recorded(chunks, sent));
-    await this.#process.later(duplicateDelayMs, () => {});
-    await this.#streamSnapshot(message, recorded(sent, [])).catch(() => {});
+    this.#process.after(duplicateDelayMs, () => {
+      // A planned break is meant for a stream whose sender must retry.
+      if (this.#network.snapshotsToBreak === 0) this.#streamSnapshot(message, recorded(sent, [])).catch(() => {});
+    });
   }
 
   async #streamSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
