@@ -49,9 +49,9 @@ test('repeats a write that allows it, and then never reports it as unsent', asyn
   expect(outcomes).toEqual(['succeeded 1', 'succeeded 2', 'unknown 0', 'unknown 1', 'unsent 0']);
 });
 
-test('loses responses at their own rate, after the write was applied', async () => {
+test('loses responses at their own rate, and follows that with other faults', async () => {
   const rates = { percent: 0, rarePercent: 0, lostPercent: 10 };
-  expect(await outcomesOf({}, { rates })).toEqual(['succeeded 1', 'unknown 1']);
+  expect(await outcomesOf({}, { rates })).toEqual(['succeeded 1', 'unknown 0', 'unknown 1', 'unsent 0']);
 });
 
 test('only delays a write without a timeout', async () => {

@@ -207,7 +207,7 @@ export class CallFaults {
 
   #strikes(target: CallFaultTarget, kindOf: () => string): boolean {
     const { random, rates, isActive } = this.#options;
-    if (rates.percent + rates.rarePercent === 0 || !isActive()) return false;
+    if (rates.percent + rates.rarePercent + rates.lostPercent === 0 || !isActive()) return false;
     const kind = kindOf();
     const count = (this.#counts.get(kind) ?? 0) + 1;
     this.#counts.set(kind, count);
