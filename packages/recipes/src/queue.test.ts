@@ -578,6 +578,29 @@ describe('onCompleted', () => {
     },
   );
 
+  test.each(['fails', 'snoozes'])('is not called for an attempt that %s, when the next one completes', async (how) => {
+    const { cluster, clock, queue, failNextWrite } = setUp();
+    await queue.add('a', { backoffMs: 1 });
+    const results: unknown[] = [];
+    let runCount = 0;
+    const handler = async (job: Job<string>): Promise<string> => {
+      if (++runCount > 1) return 'second run';
+      job.finishOps('never sent');
+      await cluster.sleep(1_000);
+      failNextWrite('after');
+      if (how === 'fails') fail();
+      job.snooze(1);
+      return 'first run';
+    };
+    for (let i = 0; i < 2; i++) cluster.work(handler, { onCompleted: ({ result }) => results.push(result) });
+    // The first worker has not yet retried the write whose response it lost.
+    await clock.run(1_200);
+    expect(results).toEqual(['second run']);
+    cluster.compact();
+    await clock.run(5_000);
+    expect(results).toEqual(['second run']);
+  });
+
   test.each([
     ['returns', false],
     ['commits', false],

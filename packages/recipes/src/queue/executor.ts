@@ -18,7 +18,7 @@ import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
-import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
+import { type ClaimResult, type FailureResult, type FinishResult, isUnrecorded } from './job-store.ts';
 import { checkDuration } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
@@ -204,20 +204,22 @@ export class Executor<Data> {
     const claim = updates === undefined ? claimed : await updates.settled();
     if (updates !== undefined && requests.finish !== undefined) await updates.deleteProgress();
     const { store } = this.#context;
-    const wasCompleted = (): Promise<boolean> => store.wasCompleted(claim, !session.done.aborted);
     if (outcome.kind === 'completed') {
       const result = await this.#finish(claim, outcome.value);
       if (result === 'finished') this.#reportCompleted(job, outcome.value);
-      else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
+      else if ((requests.finish || result === 'unknown') && (await store.wasCompleted(claim, session.done.aborted)))
         this.#reportCompleted(job, (requests.finish ?? outcome).value);
       return undefined;
     }
     const endedMs = this.#context.db.clock.wallMs();
     for (let current = outcome; ; ) {
       try {
-        if (current.kind === 'released') await store.release(claim, current.delayMs);
-        else if ((await this.#fail(claim, job, current.error, endedMs)) !== 'stale') return undefined;
-        if (!requests.finish || !(await wasCompleted())) return undefined;
+        const result =
+          current.kind === 'released'
+            ? await store.release(claim, current.delayMs)
+            : await this.#fail(claim, job, current.error, endedMs);
+        if (!isUnrecorded(result) || !requests.finish) return undefined;
+        if (!(await store.wasCompleted(claim, session.done.aborted || result === 'unknown'))) return undefined;
         // The handler committed its job first. Only `onFailed` can show the error that followed.
         if (current.kind === 'failed')
           callListener(this.#options.onFailed, { job, error: current.error, isDead: false });
@@ -389,7 +391,7 @@ export class Executor<Data> {
           'import UnrecoverableError from quorate/queue',
       );
     const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
-    if (result !== 'stale') this.#reportFailed(job, error, result === 'dead');
+    if (!isUnrecorded(result)) this.#reportFailed(job, error, result === 'dead');
     return result;
   }
 

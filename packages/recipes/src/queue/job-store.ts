@@ -41,11 +41,15 @@ export interface Failure {
   readonly conditions?: readonly Compare[];
 }
 
-/** `stale`: the failure was not recorded, because the claim had ended. */
-export type FailureResult = 'requeued' | 'dead' | 'stale';
+/**
+ * The result of a write that found its claim already ended. `unknown`: an earlier copy of the same
+ * write, whose response was lost, may have ended it. `stale`: something else did.
+ */
+export type Unrecorded = 'stale' | 'unknown';
 
-/** `unknown`: the claim had ended, possibly by an earlier write whose response was lost. */
-export type FinishResult = 'finished' | 'stale' | 'unknown';
+export type FailureResult = 'requeued' | 'dead' | Unrecorded;
+
+export type FinishResult = 'finished' | Unrecorded;
 
 /** Limits the load that a burst of jobs puts on the cluster. */
 export const inFlightMax = 2;
@@ -53,6 +57,10 @@ export const inFlightMax = 2;
 const resultTag = 'result/';
 const retryPauseMs = 250;
 const shortMessageLength = 100;
+
+export function isUnrecorded(result: FailureResult | FinishResult): result is Unrecorded {
+  return result === 'stale' || result === 'unknown';
+}
 
 export class JobStore<Data> {
   readonly #db: ValueSpace;
@@ -178,19 +186,20 @@ export class JobStore<Data> {
     return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
   }
 
-  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<FinishResult> {
+  /** Ends a claim with `ops`, if it and the `conditions` still hold. */
+  async finish(claim: Claim<Data>, ops: RequestOp[], conditions: readonly Compare[] = []): Promise<FinishResult> {
     let isRetried = false;
-    const txn = { compare: [claim.guard], success: ops };
+    const txn = { compare: [claim.guard, ...conditions], success: ops };
     if ((await this.#write(claim.id, txn, () => (isRetried = true))).succeeded) return 'finished';
     return isRetried ? 'unknown' : 'stale';
   }
 
   /**
    * Resolves with true if this claim's own {@link finishOps} are known to have committed. While the
-   * worker is alive, only they, `clear` and `cancel` can delete its job. Otherwise, the history
-   * decides.
+   * worker is alive and has not requeued its job, only they, `clear` and `cancel` can delete it.
+   * Otherwise, or if the job `mayHaveMovedOn` to another attempt, the history decides.
    */
-  async wasCompleted(claim: Claim<Data>, isSessionOpen: boolean): Promise<boolean> {
+  async wasCompleted(claim: Claim<Data>, mayHaveMovedOn: boolean): Promise<boolean> {
     const keys = this.#keys;
     const { id, key, token, record } = claim;
     const conditions = [
@@ -204,7 +213,7 @@ export class JobStore<Data> {
       conditions.push(compare.version(keys.worker(worker), '>', 0));
       conditions.push(compare.modRevision(keys.canceled(worker, id), '<', token));
     }
-    if (isSessionOpen && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
+    if (!mayHaveMovedOn && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
     return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind === 'completed';
   }
 
@@ -231,7 +240,7 @@ export class JobStore<Data> {
   }
 
   /** Requeues a job without using up an attempt: after a delay, or else at its former position. */
-  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<void> {
+  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<FinishResult> {
     const { id, stored } = claim;
     const nowMicros = this.#db.clock.wallMs() * 1_000;
     const formerMicros = this.#keys.parseIndex(stored.place)?.atMicros ?? nowMicros;
@@ -239,7 +248,7 @@ export class JobStore<Data> {
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
     const record = JSON.stringify({ ...storedJobOf(claim), place });
     const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, '')];
-    await this.#write(id, { compare: [claim.guard, ...conditions], success });
+    return this.finish(claim, success, conditions);
   }
 
   /** Gives up a claim using only deletes. Recovery requeues the job once the store has space. */
@@ -312,7 +321,7 @@ export class JobStore<Data> {
       if (result.succeeded) throw error;
     }
     const isStored = result.succeeded || (mayHaveCommitted && (await this.#wasRewritten(claim, record, result)));
-    if (!isStored) return 'stale';
+    if (!isStored) return mayHaveCommitted ? 'unknown' : 'stale';
     return isDead ? 'dead' : 'requeued';
   }
 
