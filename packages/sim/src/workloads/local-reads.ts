@@ -125,6 +125,7 @@ export class LocalReaders extends BaseWorkload {
     const { cluster, random, tally } = this.context;
     const floor = cluster.truth.lastRevision;
     let isLocal = false;
+    let cancel: () => void;
     const check = (names: readonly string[], found: readonly (KeyValue | undefined)[]): void => {
       isLocal = true;
       this.#check(host, floor, names, found);
@@ -134,7 +135,7 @@ export class LocalReaders extends BaseWorkload {
       const success = names.map((one) =>
         RequestOp.create({ requestRange: RangeRequest.create({ key: Buffer.from(one) }) }),
       );
-      cluster.requests.stream(host, txn, { success }, valuesOnly, ({ response }) => {
+      cancel = cluster.requests.stream(host, txn, { success }, valuesOnly, ({ response }) => {
         if (response !== undefined)
           check(
             names,
@@ -144,7 +145,7 @@ export class LocalReaders extends BaseWorkload {
       });
     } else {
       const metadata = chance(random, 20) ? rootMetadata : valuesOnly;
-      cluster.requests.stream(host, range, { key: Buffer.from(name) }, metadata, ({ response }) => {
+      cancel = cluster.requests.stream(host, range, { key: Buffer.from(name) }, metadata, ({ response }) => {
         if (response === undefined) return false;
         check([name], [response.kvs[0]]);
         const { revision } = response.header!;
@@ -153,6 +154,8 @@ export class LocalReaders extends BaseWorkload {
       });
     }
     if (isLocal) this.#checkLocalReader(host);
+    // Its result would show nothing, and a slow member could not keep up with these reads too.
+    else if (name === unwrittenKey) cancel();
     tally(isLocal ? 'local reads' : 'fallback reads');
     return isLocal;
   }
