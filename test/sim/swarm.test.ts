@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { drawSettings, runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 /** Returns seeds that together run every workload. Each seed runs several. */
 function coveringSeeds(): { seed: number; workload: string; names: string }[] {
@@ -18,6 +18,18 @@ function coveringSeeds(): { seed: number; workload: string; names: string }[] {
 
 test.each(coveringSeeds())('seed $seed, with $names, produces an identical run twice', async ({ seed, workload }) => {
   expect(await runSeed({ seed, workload })).toEqual(await runSeed({ seed, workload }));
+});
+
+test('a run does not depend on the stack traces of the errors that its jobs store', async () => {
+  const { stackTraceLimit } = Error;
+  onTestFinished(() => {
+    Error.stackTraceLimit = stackTraceLimit;
+  });
+  const digestWith = async (limit: number): Promise<string> => {
+    Error.stackTraceLimit = limit;
+    return (await runSeed({ seed: 1, kind: 'remote', workload: 'client-queue', tinyBudget: true })).digest;
+  };
+  expect(await digestWith(30)).toBe(await digestWith(0));
 });
 
 test('a seed with client workloads compacts fast enough for their thousands of revisions', () => {
