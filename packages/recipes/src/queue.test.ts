@@ -23,7 +23,8 @@ function setUp() {
   const done: string[] = [];
   const record = ({ data }: Job<string>): void => void done.push(data);
   const failNextWrite = (fault: Fault): void => {
-    cluster.fault = () => {
+    cluster.fault = (isWrite) => {
+      if (!isWrite) return 'none';
       cluster.fault = () => 'none';
       return fault;
     };
@@ -599,6 +600,77 @@ describe('onCompleted', () => {
     cluster.compact();
     await clock.run(5_000);
     expect(results).toEqual(['second run']);
+  });
+
+  test('is not called, and the job does not run again, if the retry of a snooze finds the store full', async () => {
+    const { cluster, clock, db, queue, failNextWrite } = setUp();
+    await queue.add('a');
+    const results: unknown[] = [];
+    let runCount = 0;
+    const handler = async (job: Job<string>): Promise<void> => {
+      const success = job.finishOps(`run ${++runCount}`);
+      if (runCount > 1) return void (await db.kv.txn({ compare: [job.isOwner()], success }));
+      await cluster.sleep(1_000);
+      failNextWrite('after');
+      clock.after(100, () => (cluster.isFull = true));
+      job.snooze(1);
+    };
+    for (let i = 0; i < 2; i++) cluster.work(handler, { onCompleted: ({ result }) => results.push(result) });
+    await clock.run(30_000);
+    expect([results, runCount]).toEqual([['run 2'], 2]);
+  });
+
+  test('is not called if a delayed failure commits after its retry has found the store full', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { id: 'a', attempts: 1 });
+    const results: unknown[] = [];
+    let runCount = 0;
+    const handler = async (job: Job<string>): Promise<string> => {
+      if (++runCount > 1) return 'second run';
+      job.finishOps('never sent');
+      await cluster.sleep(1_000);
+      const delaysMs = [600];
+      cluster.lateByMs = (isWrite) => (isWrite ? delaysMs.pop() : undefined);
+      clock.after(100, () => (cluster.isFull = true));
+      clock.after(500, () => (cluster.isFull = false));
+      clock.after(700, () => void queue.retry('a'));
+      return fail();
+    };
+    for (let i = 0; i < 2; i++) cluster.work(handler, { onCompleted: ({ result }) => results.push(result) });
+    await clock.run(30_000);
+    expect(results).toEqual(['second run']);
+  });
+
+  test.each(['is full', 'drops a write'])('needs no history after a commit, if the store then %s', async (how) => {
+    const { cluster, clock, db, queue, failNextWrite } = setUp();
+    await queue.add('a');
+    const events: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<void> => {
+      for (const value of ['1', '2']) await db.kv.put('other', value);
+      cluster.compact();
+      await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps('committed') });
+      if (how === 'is full') cluster.isFull = true;
+      else failNextWrite('before');
+      fail();
+    };
+    cluster.work(handler, { onFailed: () => events.push('failed'), onCompleted: ({ result }) => events.push(result) });
+    await clock.run(30_000);
+    expect(events).toEqual(['failed', 'committed']);
+  });
+
+  test('gets the returned value if finishOps were not committed and the completion loses its response', async () => {
+    const { cluster, clock, queue, failNextWrite } = setUp();
+    await queue.add('a');
+    const results: unknown[] = [];
+    const handler = async (job: Job<string>): Promise<string> => {
+      job.finishOps('never sent');
+      await cluster.sleep(1_000);
+      failNextWrite('after');
+      return 'returned';
+    };
+    cluster.work(handler, { onCompleted: ({ result }) => results.push(result) });
+    await clock.run(5_000);
+    expect(results).toEqual(['returned']);
   });
 
   test.each([

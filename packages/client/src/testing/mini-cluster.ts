@@ -38,6 +38,7 @@ import {
   TxnResponse,
   watchService,
 } from '@quorate/proto';
+import { isRead } from '../calls/call-retry.ts';
 import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
 import { RpcError } from '../common/errors.ts';
@@ -61,8 +62,8 @@ export class MiniCluster {
   readonly clock: VirtualClock = new VirtualClock();
   readonly network: FakeNetwork;
   readonly watches: WatchMembers;
-  /** Chooses the fault for each write. */
-  fault: () => Fault = () => 'none';
+  /** Chooses the fault for each call other than a range. `isWrite` is false for a read-only transaction. */
+  fault: (isWrite: boolean) => Fault = () => 'none';
   /** Called before every unary call is served. */
   beforeCall: (path: string) => void = () => {};
   onGrant: (lease: bigint, ttl: number) => void = () => {};
@@ -137,7 +138,9 @@ export class MiniCluster {
 
   #serve(endpoint: string, path: string, request: Buffer): Buffer {
     this.beforeCall(path);
-    const fault = path === kvService.methods.range.path ? 'none' : this.fault();
+    const { range, txn } = kvService.methods;
+    const fault =
+      path === range.path ? 'none' : this.fault(path !== txn.path || !isRead(txn, txn.request.decode(request)));
     const dropped = new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint, sent: true });
     if (fault === 'before') throw dropped;
     try {

@@ -18,7 +18,7 @@ import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
-import { type ClaimResult, type FailureResult, type FinishResult, isUnrecorded } from './job-store.ts';
+import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
 import { checkDuration } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
@@ -204,26 +204,31 @@ export class Executor<Data> {
     const claim = updates === undefined ? claimed : await updates.settled();
     if (updates !== undefined && requests.finish !== undefined) await updates.deleteProgress();
     const { store } = this.#context;
+    const endedMs = this.#context.db.clock.wallMs();
+    const wasCompleted = (): Promise<boolean> => store.wasCompleted(claim, !session.done.aborted);
+    const reportIfCommitted = async (last: Outcome): Promise<boolean> => {
+      if (requests.finish === undefined || !(await wasCompleted())) return false;
+      // The handler committed its job first. Only `onFailed` can show the error that followed.
+      if (last.kind === 'failed') callListener(this.#options.onFailed, { job, error: last.error, isDead: false });
+      this.#reportCompleted(job, requests.finish.value);
+      return true;
+    };
+    // This comes first, because after a write of the worker a missing record may prove nothing. It
+    // is repeated if that write finds the claim ended, because the commit may have been in flight.
+    if (requests.finish !== undefined && (await reportIfCommitted(outcome))) return undefined;
     if (outcome.kind === 'completed') {
       const result = await this.#finish(claim, outcome.value);
-      if (result === 'finished') this.#reportCompleted(job, outcome.value);
-      else if ((requests.finish || result === 'unknown') && (await store.wasCompleted(claim, session.done.aborted)))
-        this.#reportCompleted(job, (requests.finish ?? outcome).value);
+      if (result === 'stale') await reportIfCommitted(outcome);
+      else if (result === 'finished' || (await wasCompleted())) this.#reportCompleted(job, outcome.value);
       return undefined;
     }
-    const endedMs = this.#context.db.clock.wallMs();
     for (let current = outcome; ; ) {
       try {
-        const result =
+        const isRecorded =
           current.kind === 'released'
             ? await store.release(claim, current.delayMs)
-            : await this.#fail(claim, job, current.error, endedMs);
-        if (!isUnrecorded(result) || !requests.finish) return undefined;
-        if (!(await store.wasCompleted(claim, session.done.aborted || result === 'unknown'))) return undefined;
-        // The handler committed its job first. Only `onFailed` can show the error that followed.
-        if (current.kind === 'failed')
-          callListener(this.#options.onFailed, { job, error: current.error, isDead: false });
-        this.#reportCompleted(job, requests.finish.value);
+            : (await this.#fail(claim, job, current.error, endedMs)) !== 'stale';
+        if (!isRecorded) await reportIfCommitted(current);
         return undefined;
       } catch (error) {
         if (!isNoSpace(error)) throw error;
@@ -391,7 +396,7 @@ export class Executor<Data> {
           'import UnrecoverableError from quorate/queue',
       );
     const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
-    if (!isUnrecorded(result)) this.#reportFailed(job, error, result === 'dead');
+    if (result !== 'stale') this.#reportFailed(job, error, result === 'dead');
     return result;
   }
 

@@ -41,15 +41,11 @@ export interface Failure {
   readonly conditions?: readonly Compare[];
 }
 
-/**
- * The result of a write that found its claim already ended. `unknown`: an earlier copy of the same
- * write, whose response was lost, may have ended it. `stale`: something else did.
- */
-export type Unrecorded = 'stale' | 'unknown';
+/** `stale`: the failure was not recorded, because the claim had ended. */
+export type FailureResult = 'requeued' | 'dead' | 'stale';
 
-export type FailureResult = 'requeued' | 'dead' | Unrecorded;
-
-export type FinishResult = 'finished' | Unrecorded;
+/** `unknown`: the claim had ended, possibly by an earlier write whose response was lost. */
+export type FinishResult = 'finished' | 'stale' | 'unknown';
 
 /** Limits the load that a burst of jobs puts on the cluster. */
 export const inFlightMax = 2;
@@ -58,15 +54,13 @@ const resultTag = 'result/';
 const retryPauseMs = 250;
 const shortMessageLength = 100;
 
-export function isUnrecorded(result: FailureResult | FinishResult): result is Unrecorded {
-  return result === 'stale' || result === 'unknown';
-}
-
 export class JobStore<Data> {
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
   readonly #signal: AbortSignal;
   readonly #batcher: TxnBatcher;
+  /** The guards of the claims whose job a write with an unknown outcome may have requeued, now or later. */
+  readonly #mayBeRequeued = new WeakSet<Compare>();
   #claimCount = 0;
 
   /** Writes are retried after transient errors until the signal is aborted. */
@@ -186,10 +180,9 @@ export class JobStore<Data> {
     return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
   }
 
-  /** Ends a claim with `ops`, if it and the `conditions` still hold. */
-  async finish(claim: Claim<Data>, ops: RequestOp[], conditions: readonly Compare[] = []): Promise<FinishResult> {
+  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<FinishResult> {
     let isRetried = false;
-    const txn = { compare: [claim.guard, ...conditions], success: ops };
+    const txn = { compare: [claim.guard], success: ops };
     if ((await this.#write(claim.id, txn, () => (isRetried = true))).succeeded) return 'finished';
     return isRetried ? 'unknown' : 'stale';
   }
@@ -197,9 +190,9 @@ export class JobStore<Data> {
   /**
    * Resolves with true if this claim's own {@link finishOps} are known to have committed. While the
    * worker is alive and has not requeued its job, only they, `clear` and `cancel` can delete it.
-   * Otherwise, or if the job `mayHaveMovedOn` to another attempt, the history decides.
+   * Otherwise, the history decides.
    */
-  async wasCompleted(claim: Claim<Data>, mayHaveMovedOn: boolean): Promise<boolean> {
+  async wasCompleted(claim: Claim<Data>, isSessionOpen: boolean): Promise<boolean> {
     const keys = this.#keys;
     const { id, key, token, record } = claim;
     const conditions = [
@@ -213,7 +206,8 @@ export class JobStore<Data> {
       conditions.push(compare.version(keys.worker(worker), '>', 0));
       conditions.push(compare.modRevision(keys.canceled(worker, id), '<', token));
     }
-    if (!mayHaveMovedOn && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
+    const isExclusive = isSessionOpen && !this.#mayBeRequeued.has(claim.guard);
+    if (isExclusive && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
     return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind === 'completed';
   }
 
@@ -239,8 +233,11 @@ export class JobStore<Data> {
     return this.#storeFailure(claim, variants.at(-1)!, { isFinal, conditions });
   }
 
-  /** Requeues a job without using up an attempt: after a delay, or else at its former position. */
-  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<FinishResult> {
+  /**
+   * Requeues a job without using up an attempt: after a delay, or else at its former position.
+   * Resolves with false if the claim had ended.
+   */
+  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<boolean> {
     const { id, stored } = claim;
     const nowMicros = this.#db.clock.wallMs() * 1_000;
     const formerMicros = this.#keys.parseIndex(stored.place)?.atMicros ?? nowMicros;
@@ -248,7 +245,7 @@ export class JobStore<Data> {
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
     const record = JSON.stringify({ ...storedJobOf(claim), place });
     const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, '')];
-    return this.finish(claim, success, conditions);
+    return (await this.#requeue(claim, { compare: [claim.guard, ...conditions], success })).succeeded;
   }
 
   /** Gives up a claim using only deletes. Recovery requeues the job once the store has space. */
@@ -309,20 +306,28 @@ export class JobStore<Data> {
     const recordKey = isDead ? keys.dead(id) : keys.job(id);
     const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
     const success = [...this.#endOps(claim), op.put(recordKey, record), moved];
-    const failure = [op.get(recordKey)];
-    let mayHaveCommitted = false;
-    let result: BatchedTxnResult;
+    const result = await this.#requeue(claim, { compare: guards, success, failure: [op.get(recordKey)] });
+    const mayHaveCommitted = this.#mayBeRequeued.has(claim.guard);
+    const isStored = result.succeeded || (mayHaveCommitted && (await this.#wasRewritten(claim, record, result)));
+    if (!isStored) return 'stale';
+    return isDead ? 'dead' : 'requeued';
+  }
+
+  /**
+   * Writes a transaction that ends a claim but keeps its job, and remembers an unknown outcome. A
+   * full store causes a rejection only if the comparisons still hold.
+   */
+  async #requeue({ id, guard }: Claim<Data>, txn: JobTxn): Promise<BatchedTxnResult> {
     try {
-      result = await this.#write(id, { compare: guards, success, failure }, () => (mayHaveCommitted = true));
+      return await this.#write(id, txn, () => this.#mayBeRequeued.add(guard));
     } catch (error) {
       if (!isNoSpace(error)) throw error;
-      mayHaveCommitted = true;
-      result = await this.#write(id, { compare: guards, success: [], failure });
+      const result = await this.#write(id, { ...txn, success: [] });
       if (result.succeeded) throw error;
+      // A write whose response was lost may have preceded the one that was rejected.
+      this.#mayBeRequeued.add(guard);
+      return result;
     }
-    const isStored = result.succeeded || (mayHaveCommitted && (await this.#wasRewritten(claim, record, result)));
-    if (!isStored) return mayHaveCommitted ? 'unknown' : 'stale';
-    return isDead ? 'dead' : 'requeued';
   }
 
   /** Resolves with true if writing `record` ended the claim. The job may have changed since. */

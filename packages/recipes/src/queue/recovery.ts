@@ -4,7 +4,6 @@ import { type Compare, compare, type KeyValue } from '@quorate/client';
 import { isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
 import type { Executor } from './executor.ts';
-import { isUnrecorded } from './job-store.ts';
 import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import type { WorkerRegistry } from './worker-registry.ts';
@@ -148,7 +147,7 @@ export class Recovery<Data> {
   async #fail(claim: Claim<Data>, message: string, conditions: readonly Compare[]): Promise<void> {
     const { db, store } = this.#context;
     const result = await store.fail(claim, { error: { message, atMs: db.clock.wallMs() }, conditions });
-    if (!isUnrecorded(result)) this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
+    if (result !== 'stale') this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
   }
 
   async #deleteExpired(signal: AbortSignal): Promise<void> {

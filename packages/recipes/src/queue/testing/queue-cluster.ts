@@ -22,7 +22,7 @@ export class QueueCluster<Data> extends MiniCluster {
   requestBytesMax = 50_000;
   usage: { dbSizeInUse: number; dbSizeLive?: number; dbSizeQuota: number } = { dbSizeInUse: 0, dbSizeQuota: 0 };
   /** Returns a delay if the next transaction fails for its sender but commits that much later. */
-  lateByMs: () => number | undefined = () => undefined;
+  lateByMs: (isWrite: boolean) => number | undefined = () => undefined;
   readonly failures: JobFailure<Data>[] = [];
   readonly problems: unknown[] = [];
   readonly db: Client = this.connect();
@@ -40,7 +40,7 @@ export class QueueCluster<Data> extends MiniCluster {
     kv.txn = async (request, call) => {
       const ops = [...(request.success ?? [])];
       this.#checkPuts(putBytesOf(ops));
-      const delayMs = ops.every(({ requestRange }) => requestRange) ? undefined : this.lateByMs();
+      const delayMs = ops.every(({ requestRange }) => requestRange) ? undefined : this.lateByMs(ops.some(isWrite));
       if (delayMs === undefined) return txn(request, call);
       this.clock.after(delayMs, () => void txn(request).catch(() => undefined));
       throw new RpcError({ status: StatusCode.UNAVAILABLE, details: 'connection dropped', endpoint: '', sent: true });
@@ -116,6 +116,10 @@ export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
   for await (const item of items) all.push(item);
   return all;
+}
+
+function isWrite({ requestRange, requestTxn }: RequestOp): boolean {
+  return requestTxn === undefined ? requestRange === undefined : requestTxn.success.some(isWrite);
 }
 
 function putBytesOf(ops: readonly RequestOp[]): number {
