@@ -14,7 +14,6 @@ import {
   RequestId,
   services,
 } from '@quorate/proto';
-import { memberDefaults } from '@quorate/server';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import type { SimCluster, SimConfig } from '../cluster/sim-cluster.ts';
 import type { MarkReached } from '../cluster/sometimes.ts';
@@ -23,6 +22,8 @@ import type { WorkloadContext, WorkloadType } from './workload.ts';
 const put = identifiedMethods.get(services.kv.methods.put.path)!;
 const prefix = 'duplicate/';
 const slotCount = 3;
+/** A session expires after one to two TTLs, which must fit into the fault phase. */
+export const shortSessionTtlMsMax = 2_000;
 
 export const duplicateWorkload: WorkloadType = {
   name: 'duplicates',
@@ -40,10 +41,12 @@ export const duplicateWorkload: WorkloadType = {
 /** Enables write sessions, often with limits that make them expire or be evicted. */
 export function drawSessionLimits(random: Random): SimConfig {
   if (chance(random, 40)) return { exactlyOnce: 'on' };
-  const sessionBytesMax = chance(random, 70) ? logUniform(random, 1_000, 8_000) : memberDefaults.sessionBytesMax;
-  // A session expires after one to two TTLs. With a long one, it is more likely to be evicted first.
-  const sessionTtlMs = chance(random, 75) ? logUniform(random, 300, 2_000) : 10_000;
-  return { exactlyOnce: 'on', sessionTtlMs, sessionBytesMax };
+  const expiry = { sessionTtlMs: logUniform(random, 300, shortSessionTtlMsMax) };
+  const eviction = { sessionBytesMax: logUniform(random, 1_000, 8_000) };
+  return {
+    exactlyOnce: 'on',
+    ...pick(random, [expiry, eviction, { ...expiry, ...eviction }, { ...expiry, ...eviction }]),
+  };
 }
 
 /** Checks that the write sessions stay within their limit. */

@@ -154,7 +154,7 @@ export class LocalReaders extends BaseWorkload {
       });
     }
     if (isLocal) this.#checkLocalReader(host);
-    // Its result would show nothing, and a slow member could not keep up with these reads too.
+    // This read only probes the lease, and a slow member could not keep up with it too.
     else if (name === unwrittenKey) cancel();
     tally(isLocal ? 'local reads' : 'fallback reads');
     return isLocal;

@@ -11,7 +11,7 @@ import { type KeyValue, KvError, type ResponseHeader, Status } from '@quorate/pr
 import { type Member, memberDefaults } from '@quorate/server';
 import { chance, pick } from '../../cluster/random.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
-import { checkSessions, drawSessionLimits, sendDuplicates } from '../duplicates.ts';
+import { checkSessions, drawSessionLimits, sendDuplicates, shortSessionTtlMsMax } from '../duplicates.ts';
 import { precedesAuthentication } from '../topology/authentication.ts';
 import type { WorkloadContext, WorkloadType } from '../workload.ts';
 import { type Actor, ClientWorkload, clientWorkload, isDefinite } from './client-workload.ts';
@@ -106,8 +106,9 @@ class ExactlyOnce extends ClientWorkload {
   /** Sometimes disconnects the writer of a value before its response arrives, for longer than a short session TTL. */
   #disconnect(actor: Actor, value: string | undefined): void {
     const isWriter = actor.app.isTarget && actor.process.alive && value?.startsWith(`once ${actor.id}.`) === true;
+    const ttlMs = Math.min(this.context.cluster.config.sessionTtlMs, shortSessionTtlMsMax);
     if (isWriter && this.phase === 'faults' && chance(this.random, 40) && this.#disconnectsLeft-- > 0)
-      this.strike(actor, 'is disconnected', Math.min(4_500, 2 * this.context.cluster.config.sessionTtlMs + 500));
+      this.strike(actor, 'is disconnected', 2 * ttlMs + 500);
   }
 
   /** Until all members have been connected once, writes have no request IDs. */
