@@ -115,6 +115,7 @@ function seededSystem(effects: string[]): System {
     randomUuid: () => randomBytes(16).toString('hex'),
     hostname: () => 'host',
     pid: 1,
+    stackOf: (error) => error.stack,
     warn: (text) => effects.push(`warning ${text}`),
     throwUncaught: (error) => effects.push(`uncaught ${error}`),
   };

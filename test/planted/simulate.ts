@@ -11,6 +11,8 @@ import { reportProgress } from './progress.ts';
 const [first = 0, count = 0] = process.argv.slice(2).map(Number);
 const localReads = process.argv.includes('--local-reads');
 tuneSimulatorHeap();
+// Faults cause thousands of errors, whose stacks nothing reads.
+Error.stackTraceLimit = 0;
 new Worker(new URL('cpu-meter.mjs', import.meta.url)).unref();
 let current: SimCluster | undefined;
 // An unhandled rejection would crash a real member, so it fails the seed.

@@ -66,6 +66,8 @@ const totals = new Map([
 const costs = new Map(seedKinds.map((name) => [name, { count: 0, seconds: 0 }]));
 const sometimes = new SometimesTotals();
 tuneSimulatorHeap();
+// Faults cause thousands of errors, and only the replay of one seed prints a stack.
+if (single === undefined) Error.stackTraceLimit = 0;
 const announce = startHangWatchdog(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
@@ -90,7 +92,7 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
     announce(undefined);
     const smallest = flags['no-shrink'] === true || only !== undefined ? error : await shrinkSeed(error);
     console.log(`\n${smallest.message}\n`);
-    if (single !== undefined) await printStack(smallest);
+    if (single !== undefined) console.log(smallest.cause);
     break;
   }
 }
@@ -102,14 +104,6 @@ for (const violation of sometimes.violations()) {
   process.exitCode = 1;
 }
 tally({ ...Object.fromEntries(totals), 'CPU seconds': Number(cpuSeconds().toFixed(1)) });
-
-/** Repeats a failed run with stack traces, which can change it. */
-async function printStack({ options }: SeedFailure): Promise<void> {
-  await runSeed({ ...options, hasStacks: true }).then(
-    () => console.log('With stack traces, this run passes.'),
-    (error: unknown) => console.log(error instanceof SeedFailure ? error.cause : error),
-  );
-}
 
 function parseFlags() {
   const numbers = {

@@ -16,6 +16,8 @@ export interface System {
   randomUuid(): string;
   hostname(): string;
   readonly pid: number;
+  /** Returns the stack trace to store for `error`. Its frames depend on the host, so a simulation omits them. */
+  stackOf(error: Error): string | undefined;
   /** Emits a process warning. */
   warn(text: string): void;
   /** Throws `error` where no caller can catch it. */
@@ -28,6 +30,7 @@ const nodeSystem: System = {
   randomUuid: randomUUID,
   hostname,
   pid,
+  stackOf: (error) => error.stack,
   warn: (text) => emitWarning(text, 'QuorateWarning'),
   throwUncaught: (error) =>
     nodeClock.soon(() => {

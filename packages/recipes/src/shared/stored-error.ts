@@ -1,5 +1,6 @@
 /** Converts any thrown value into a JSON record of bounded size. */
 import { inspect } from 'node:util';
+import { system } from '@quorate/client/internal';
 
 /** An error as it is stored. Long messages and stacks are truncated. */
 export interface StoredError {
@@ -22,9 +23,11 @@ const listedErrorsMax = 5;
 export function storedError(error: unknown): StoredError {
   try {
     const record = withCauses(error, causeDepthMax);
-    if (!(error instanceof Error) || typeof error.stack !== 'string') return record;
+    if (!(error instanceof Error)) return record;
+    const whole = system().stackOf(error);
+    if (typeof whole !== 'string') return record;
     // The stack starts with the whole message, which would push the frames past the limit.
-    const stack = error.stack.replace(error.message, () => truncate(String(error.message), summaryLengthMax));
+    const stack = whole.replace(error.message, () => truncate(String(error.message), summaryLengthMax));
     return { ...record, stack: truncate(stack, stackLengthMax) };
   } catch {
     return { message: 'the thrown value could not be converted to text' };

@@ -80,6 +80,7 @@ function seededSystem({ scheduler, trace }: SimCluster, random: Random): System 
         .replace(/(.{8})(.{4}).(.{3}).(.{3})/, '$1-$2-4$3-8$4-'),
     hostname: () => 'simulator',
     pid: 1,
+    stackOf: (error) => error.stack?.replace(/\n +at .*/g, ''),
     warn: (text) => trace.add(`warning: ${text}`),
     throwUncaught: (error) => scheduler.fail(error),
   };

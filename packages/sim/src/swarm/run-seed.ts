@@ -25,11 +25,6 @@ export interface SeedOptions extends ForcedSettings {
   readonly workload?: string | undefined;
   /** The workload names and fault numbers to run, as shrinking found them. Default: all. */
   readonly only?: readonly string[] | undefined;
-  /**
-   * Gives errors their stack traces, for debugging. That costs CPU time and can change the run,
-   * because the queue stores the stack of a failed job.
-   */
-  readonly hasStacks?: boolean | undefined;
   /** Receives the cluster before it starts. */
   readonly onCluster?: ((cluster: SimCluster) => void) | undefined;
 }
@@ -90,7 +85,6 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   );
   const settings = { ...all, workloads, plan };
   const run = new SeedRun(seed, settings);
-  if (options.hasStacks !== true) run.cluster.scheduler.whileRunning(omitStacks);
   options.onCluster?.(run.cluster);
   try {
     await run.cluster.simulate(() => run.runPhases());
@@ -222,13 +216,5 @@ class SeedRun {
 
   readonly #tally = (name: string, count = 1): void => {
     this.#tallies.set(name, (this.#tallies.get(name) ?? 0) + count);
-  };
-}
-
-function omitStacks(): () => void {
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 0;
-  return () => {
-    Error.stackTraceLimit = stackTraceLimit;
   };
 }
