@@ -1,5 +1,5 @@
 import { getEventListeners } from 'node:events';
-import { compare, KvError, op, StatusCode, type Transaction } from '@quorate/client';
+import { type Client, compare, KvError, op, StatusCode, type Transaction } from '@quorate/client';
 import type { Fault } from '@quorate/client/testing';
 import { describe, expect, test, vi } from 'vitest';
 import { captureWarnings, collect, QueueCluster } from './queue/testing/queue-cluster.ts';
@@ -30,8 +30,8 @@ function setUp() {
     };
   };
   const loseQuorum = (): void => {
-    const noLeader = { status: StatusCode.UNAVAILABLE, details: 'etcdserver: no leader' };
-    for (const endpoint of db.endpoints) cluster.network.behavior.set(endpoint, noLeader);
+    const failure = { status: StatusCode.UNAVAILABLE, details: 'etcdserver: no leader' };
+    for (const endpoint of db.endpoints) cluster.network.behavior.set(endpoint, failure);
   };
   const ids = async (state: JobState): Promise<string[]> => (await collect(queue.list(state))).map(({ id }) => id);
   return { cluster, clock, db, queue, done, record, failNextWrite, loseQuorum, ids };
@@ -39,6 +39,23 @@ function setUp() {
 
 function fail(): never {
   throw new Error('failed');
+}
+
+/** Makes each transaction and get of one client wait for `before`, or fail if that throws. */
+function intercept({ kv }: Client, before: () => unknown): void {
+  const [txn, get] = [kv.txn.bind(kv), kv.get.bind(kv)];
+  kv.txn = (...args) =>
+    Promise.resolve()
+      .then(before)
+      .then(() => txn(...args));
+  kv.get = (...args) =>
+    Promise.resolve()
+      .then(before)
+      .then(() => get(...args));
+}
+
+function noLeader(): never {
+  throw new KvError('noLeader');
 }
 
 describe('add', () => {
@@ -673,6 +690,58 @@ describe('onCompleted', () => {
     expect(results).toEqual(['returned']);
   });
 
+  test('gets the committed value if the handler returns during an outage that outlasts the lease', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a');
+    const results: unknown[] = [];
+    let isCut = false;
+    const handlerOf = (db: Client) => {
+      intercept(db, () => isCut && noLeader());
+      return async (job: Job<string>): Promise<string> => {
+        await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps('committed') });
+        isCut = true;
+        for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+        await cluster.sleep(12_000);
+        return 'returned';
+      };
+    };
+    cluster.startWorker(handlerOf, { onCompleted: ({ result }) => results.push(result) });
+    await clock.run(25_000);
+    isCut = false;
+    await clock.run(30_000);
+    expect(results).toEqual(['committed']);
+  });
+
+  test('is not called for a claim from a full store whose lease expires during a partition', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { delayMs: 1_000 });
+    const results: unknown[] = [];
+    const onCompleted = ({ result }: { result: unknown }): unknown => results.push(result);
+    let isCut = false;
+    const handlerOf = (db: Client) => {
+      intercept(db, () => isCut && noLeader());
+      return async (job: Job<string>): Promise<void> => {
+        job.finishOps('never sent');
+        await cluster.sleep(10_000);
+        isCut = true;
+        fail();
+      };
+    };
+    const { worker } = cluster.startWorker(handlerOf, { onCompleted });
+    await clock.run(500);
+    cluster.isFull = true;
+    await clock.run(2_000);
+    cluster.isFull = false;
+    await clock.run(10_000);
+    worker.pause();
+    for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    cluster.work(() => 'second run', { onCompleted });
+    await clock.run(150_000);
+    isCut = false;
+    await clock.run(20_000);
+    expect(results).toEqual(['second run']);
+  });
+
   test.each([
     ['returns', false],
     ['commits', false],
@@ -735,6 +804,23 @@ describe('onCompleted', () => {
 });
 
 describe('close', () => {
+  test('requeues an interrupted job with one slow request, even after a call of finishOps', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { id: 'a', attempts: 1 });
+    let isSlow = false;
+    const { worker } = cluster.startWorker((db) => {
+      intercept(db, () => isSlow && cluster.sleep(400));
+      return (job) => {
+        job.finishOps();
+        return never();
+      };
+    });
+    await clock.run(1_000);
+    isSlow = true;
+    await cluster.settle(worker.close({ timeoutMs: 2_000 }).catch(() => {}));
+    expect(await queue.get('a')).toMatchObject({ state: 'ready' });
+  });
+
   test.each([
     [undefined, 5_000],
     [1_000, 1_100],

@@ -27,9 +27,9 @@ export interface Claim<Data> {
   readonly hasProgress?: boolean;
 }
 
-/** `unknown`: the record is unchanged, or the history is compacted or cannot be read. */
+/** `unchanged`: the record is still as it was claimed. `unknown`: the history is compacted or cannot be read. */
 export type ClaimEnd =
-  | { readonly kind: 'completed' | 'cleared' | 'unknown' }
+  | { readonly kind: 'completed' | 'cleared' | 'unchanged' | 'unknown' }
   /** The job was requeued or moved to the dead-letter queue with this record. */
   | { readonly kind: 'rewritten'; readonly record: string };
 
@@ -59,7 +59,7 @@ export async function readClaimEnd(
   try {
     return await within(db, { timeoutMs: historyTimeoutMs, signal: halted }, async (signal): Promise<ClaimEnd> => {
       const [current] = (await db.kv.get(keys.job(id), { keysOnly: true }, { signal })).kvs;
-      if (current?.modRevision === record.modRevision) return { kind: 'unknown' };
+      if (current?.modRevision === record.modRevision) return { kind: 'unchanged' };
       const revision = await firstChangeAfter(db, keys.job(id), Math.max(token, record.modRevision), signal);
       const markers = [keys.cleared(id), keys.canceled(keys.parseActive(key).worker, id)];
       const success = [keys.job(id), keys.dead(id), ...markers].map((one) => op.get(one, { revision }));

@@ -205,21 +205,20 @@ export class Executor<Data> {
     if (updates !== undefined && requests.finish !== undefined) await updates.deleteProgress();
     const { store } = this.#context;
     const endedMs = this.#context.db.clock.wallMs();
-    const wasCompleted = (): Promise<boolean> => store.wasCompleted(claim, !session.done.aborted);
-    const reportIfCommitted = async (last: Outcome): Promise<boolean> => {
-      if (requests.finish === undefined || !(await wasCompleted())) return false;
-      // The handler committed its job first. Only `onFailed` can show the error that followed.
-      if (last.kind === 'failed') callListener(this.#options.onFailed, { job, error: last.error, isDead: false });
-      this.#reportCompleted(job, requests.finish.value);
-      return true;
-    };
-    // This comes first, because after a write of the worker a missing record may prove nothing. It
-    // is repeated if that write finds the claim ended, because the commit may have been in flight.
-    if (requests.finish !== undefined && (await reportIfCommitted(outcome))) return undefined;
+    const wasCompleted = async (): Promise<boolean> => (await store.findEnd(claim, session.done)) === 'completed';
+    // After a write of the worker, a missing record may no longer show that the handler committed.
+    // An interrupted worker skips this check, because it has only a moment to requeue its jobs.
+    const earlyEnd = requests.finish && !this.#isInterrupted ? await store.findEnd(claim, session.done) : undefined;
+    if (earlyEnd === 'completed') {
+      this.#reportCommitted(job, outcome, requests.finish!.value);
+      return undefined;
+    }
     if (outcome.kind === 'completed') {
       const result = await this.#finish(claim, outcome.value);
-      if (result === 'stale') await reportIfCommitted(outcome);
-      else if (result === 'finished' || (await wasCompleted())) this.#reportCompleted(job, outcome.value);
+      const isOwnWrite = result === 'unknown' && earlyEnd === 'unchanged';
+      if (result === 'finished') this.#reportCompleted(job, outcome.value);
+      else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
+        this.#reportCompleted(job, isOwnWrite ? outcome.value : (requests.finish ?? outcome).value);
       return undefined;
     }
     for (let current = outcome; ; ) {
@@ -228,7 +227,9 @@ export class Executor<Data> {
           current.kind === 'released'
             ? await store.release(claim, current.delayMs)
             : (await this.#fail(claim, job, current.error, endedMs)) !== 'stale';
-        if (!isRecorded) await reportIfCommitted(current);
+        // The handler's commit may have been in flight.
+        if (!isRecorded && requests.finish && (await wasCompleted()))
+          this.#reportCommitted(job, current, requests.finish.value);
         return undefined;
       } catch (error) {
         if (!isNoSpace(error)) throw error;
@@ -363,6 +364,12 @@ export class Executor<Data> {
       },
     };
     return job;
+  }
+
+  /** Reports a job that its handler has committed. Only `onFailed` can show an error that followed. */
+  #reportCommitted(job: Job<Data>, outcome: Outcome, result: unknown): void {
+    if (outcome.kind === 'failed') callListener(this.#options.onFailed, { job, error: outcome.error, isDead: false });
+    this.#reportCompleted(job, result);
   }
 
   #reportCompleted(job: Job<Data>, result: unknown): void {

@@ -18,7 +18,7 @@ import {
   TxnBatcher,
 } from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
-import { type Claim, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
+import { type Claim, type ClaimEnd, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
 import type { KeyedEntry, QueueKeys } from './keys.ts';
 import type { JobError, StoredJob, StoredResult } from './stored-job.ts';
 
@@ -188,11 +188,11 @@ export class JobStore<Data> {
   }
 
   /**
-   * Resolves with true if this claim's own {@link finishOps} are known to have committed. While the
-   * worker is alive and has not requeued its job, only they, `clear` and `cancel` can delete it.
-   * Otherwise, the history decides.
+   * Resolves with `completed` if this claim's own {@link finishOps} are known to have committed.
+   * While the worker is alive and has not requeued its job, only they, `clear` and `cancel` can
+   * delete it. Otherwise, the history decides.
    */
-  async wasCompleted(claim: Claim<Data>, isSessionOpen: boolean): Promise<boolean> {
+  async findEnd(claim: Claim<Data>, sessionDone: AbortSignal): Promise<ClaimEnd['kind']> {
     const keys = this.#keys;
     const { id, key, token, record } = claim;
     const conditions = [
@@ -200,15 +200,19 @@ export class JobStore<Data> {
       compare.version(keys.dead(id), '=', 0),
       compare.modRevision(keys.cleared(id), '<', token),
     ];
-    if (key !== keys.held(id)) {
+    const isTracked = key !== keys.held(id);
+    if (isTracked) {
       const { worker } = keys.parseActive(key);
       // The session may not have noticed yet that its lease has expired.
       conditions.push(compare.version(keys.worker(worker), '>', 0));
       conditions.push(compare.modRevision(keys.canceled(worker, id), '<', token));
     }
-    const isExclusive = isSessionOpen && !this.#mayBeRequeued.has(claim.guard);
-    if (isExclusive && (await this.#write(id, { compare: conditions, success: [] })).succeeded) return true;
-    return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind === 'completed';
+    if (!sessionDone.aborted && !this.#mayBeRequeued.has(claim.guard)) {
+      const { succeeded } = await this.#write(id, { compare: conditions, success: [] });
+      // The request may have outlasted the session, which no condition shows for an untracked claim.
+      if (succeeded && (isTracked || !sessionDone.aborted)) return 'completed';
+    }
+    return (await readClaimEnd(this.#db, keys, claim, this.#signal)).kind;
   }
 
   /** Records a failed attempt: schedules a retry, or moves the job to the dead-letter queue. */
