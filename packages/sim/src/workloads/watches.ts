@@ -276,7 +276,8 @@ class WatchClient {
     const { key, modRevision } = kv!;
     const before = this.#context.cluster.truth.at(key.toString('latin1'), modRevision - 1);
     if (prevKv === undefined) {
-      const isCompacted = member.state.store.compactRevision >= modRevision;
+      // A response that waited for memory can arrive while a snapshot replaces the store.
+      const isCompacted = !member.isServing || member.state.store.compactRevision >= modRevision;
       if (before !== undefined && !isCompacted) this.#fail(`received no previous value for ${key}@${modRevision}`);
     } else if (prevKv.value.toString('latin1') !== before?.value || prevKv.modRevision !== before.modRevision) {
       this.#fail(`received the wrong previous value ${prevKv.value}@${prevKv.modRevision} for ${key}@${modRevision}`);
