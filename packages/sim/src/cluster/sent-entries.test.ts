@@ -32,6 +32,22 @@ test('allows one resend for a whole run of rejections', () => {
   expect(sent.bytes.get(2n)).toEqual({ lacked: size, justified: size, repeated: 2 * size });
 });
 
+test.each([
+  { index: 5, term: 1, repeated: 0 },
+  { index: 6, term: 1, repeated: size },
+  { index: 5, term: 2, repeated: size },
+])('allows a resend per rejection only of an entry that was accepted in that term: %o', ({ index, term, repeated }) => {
+  const sent = new SentEntries();
+  const response = { type: MessageType.MSG_APP_RESP, from: 2n, to: 1n };
+  sent.delivered(Message.create({ ...response, term: 1, index: 5 }));
+  sent.sent(append([7], { term }));
+  for (let i = 0; i < 2; i++) {
+    sent.delivered(Message.create({ ...response, term, index, reject: true }));
+    sent.sent(append([7], { term }));
+  }
+  expect(sent.bytes.get(2n)).toMatchObject({ repeated });
+});
+
 test('reports a member that is sent more than twice what it is missing', () => {
   const sent = new SentEntries();
   sent.sent(append([1]));

@@ -34,6 +34,8 @@ interface Receiver {
   disturbances: number;
   /** Whether its last response that reached a leader was a rejection. */
   isRejecting: boolean;
+  /** Its last acceptance that reached a leader. */
+  accepted?: Pick<Message, 'term' | 'index'>;
 }
 
 export class SentEntries {
@@ -54,12 +56,15 @@ export class SentEntries {
 
   /**
    * Records an incoming message. The first rejection after an acceptance reports a gap. It may be
-   * outdated, but the leader cannot tell.
+   * outdated, but the leader cannot tell. A member whose disk was rolled back rejects entries that
+   * it has accepted. The leader never goes back that far, so it resends after each such rejection.
    */
-  delivered({ type, from, reject }: Message): void {
+  delivered({ type, from, term, index, reject }: Message): void {
     if (type !== MessageType.MSG_APP_RESP) return;
     const receiver = this.#receiver(from);
-    if (reject && !receiver.isRejecting) receiver.disturbances++;
+    const isRolledBack = receiver.accepted?.term === term && index <= receiver.accepted.index;
+    if (!reject) receiver.accepted = { term, index };
+    else if (!receiver.isRejecting || isRolledBack) receiver.disturbances++;
     receiver.isRejecting = reject;
   }
 
