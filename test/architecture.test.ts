@@ -250,6 +250,25 @@ describe('purity', () => {
   });
 });
 
+describe('worker threads', () => {
+  const shipped = sources
+    .filter(({ isTest }) => !isTest)
+    .map(({ path, text }) => ({ path, code: withoutComments(text) }));
+  const usersOf = (pattern: RegExp): string[] =>
+    shipped.filter(({ code }) => pattern.test(code)).map(({ path }) => path);
+
+  test('are started by one function', () => {
+    // Other files may import single names, but not the class.
+    const importsWorker =
+      /(?<!import \{(?:(?!\bWorker\b)[^}])*\} from )['"](?:node:)?worker_threads['"](?!\)\.workerData)/;
+    expect(usersOf(importsWorker)).toEqual(['packages/runtime/src/worker-thread.ts']);
+  });
+
+  test('never use the parent port, which Node.js also posts to', () => {
+    expect(usersOf(/\bparentPort\b/)).toEqual([]);
+  });
+});
+
 describe('private APIs', () => {
   // Members with a leading underscore, except in SRV names, and undocumented APIs without one.
   const privateApi =

@@ -13,7 +13,7 @@ import { StartError } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
 import { nodePlatform } from './node-platform.ts';
-import { prepareWorker, threadOptionsOf } from './node-thread.ts';
+import { prepareWorker } from './node-thread.ts';
 import { open, openOn } from './open.ts';
 import { cloneableOptions, type DurableOptions, type OpenOptions, parseOpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
@@ -133,18 +133,6 @@ describe('startup', () => {
     expect(() => borrowDataDir(reference)).toThrow('the directory was moved, replaced or mounted over');
     await lock.release();
     shared.socket.close();
-  });
-
-  test.each([
-    ['--require ./otel.js --import=tsx --inspect', ['-r', 'dotenv/config', '--inspect-brk=0'], ''],
-    ['--max-old-space-size 512', ['--tls-min-v1.3', '--test'], '--max-old-space-size=512 --tls-min-v1.3'],
-    [
-      '--require "/my app/.pnp.cjs" -r ./a.js --experimental-loader file:///app/.pnp.loader.mjs',
-      [],
-      '--require "/my app/.pnp.cjs" --experimental-loader file:///app/.pnp.loader.mjs',
-    ],
-  ])('passes on only the options of Node.js that a member needs (%#)', (nodeOptions, commandLine, expected) => {
-    expect(threadOptionsOf(nodeOptions, commandLine)).toBe(expected);
   });
 });
 

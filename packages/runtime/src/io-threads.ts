@@ -8,9 +8,9 @@
  */
 import { constants } from 'node:fs';
 import { platform } from 'node:os';
-import { Worker } from 'node:worker_threads';
 import { Fifo } from '@quorate/base';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
+import { startWorkerThread, type WorkerThread } from './worker-thread.ts';
 
 /** Bounds the copy that one read or write needs. Callers continue after a short transfer. */
 const transferBytesMax = 4 * 1024 * 1024;
@@ -19,10 +19,10 @@ const transferBytesMax = 4 * 1024 * 1024;
  * The threads' source is inline, so that starting them reads no file. A write takes its bytes from
  * the thread's shared buffer, and a read moves its own buffer to the thread and back.
  */
-const program = `
+const source = `
 const fs = require('node:fs');
-const { parentPort, workerData: staged } = require('node:worker_threads');
-parentPort.on('message', ({ name, args, bytes }) => {
+const staged = parent.data;
+parent.listen(({ name, args, bytes }) => {
   const response = { bytes };
   try {
     if (name === 'write') args.splice(1, 0, staged);
@@ -30,7 +30,7 @@ parentPort.on('message', ({ name, args, bytes }) => {
   } catch (error) {
     response.error = { ...error, message: error.message };
   }
-  parentPort.postMessage(response, bytes === undefined ? [] : [bytes.buffer]);
+  parent.post(response, bytes === undefined ? [] : [bytes.buffer]);
 });`;
 
 interface Request {
@@ -149,7 +149,7 @@ function responseTo<Result>(prepare: Prepare, submit: (call: Call) => void): Pro
 }
 
 class IoThread {
-  readonly #worker: Worker;
+  readonly #worker: WorkerThread<Request>;
   readonly #onIdle: () => void;
   /** Holds the bytes of the current write. It is reused, so that writes leave no garbage. */
   readonly #staged = new Uint8Array(new SharedArrayBuffer(transferBytesMax));
@@ -159,19 +159,13 @@ class IoThread {
 
   constructor(onIdle: () => void) {
     this.#onIdle = onIdle;
-    this.#worker = new Worker(program, {
-      eval: true,
+    this.#worker = startWorkerThread({
       name: 'disk',
-      workerData: this.#staged,
-      // Without flags and NODE_OPTIONS, it preloads none of the application's modules.
-      execArgv: [],
-      env: {},
-      // Otherwise its exit would close descriptors that the other thread may be about to write to.
-      trackUnmanagedFds: false,
-      resourceLimits: { maxYoungGenerationSizeMb: 1 },
+      program: { source },
+      data: this.#staged,
+      receive: (response: Response) => this.#onResponse(response),
+      exited: (cause) => this.#fail(cause),
     });
-    this.#worker.on('message', (response: Response) => this.#onResponse(response));
-    this.#worker.on('error', (error: Error) => this.#fail(error));
     this.#worker.unref();
   }
 
@@ -185,7 +179,7 @@ class IoThread {
       return;
     }
     const request = call.prepare(this.#staged);
-    this.#worker.postMessage(request, request.bytes === undefined ? [] : [request.bytes.buffer as ArrayBuffer]);
+    this.#worker.post(request, request.bytes === undefined ? [] : [request.bytes.buffer as ArrayBuffer]);
     if (this.isIdle) this.#worker.ref();
     this.#pending.push(call);
   }

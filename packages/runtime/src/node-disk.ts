@@ -20,11 +20,11 @@
 import { constants } from 'node:fs';
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
-import { Worker } from 'node:worker_threads';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
+import { startWorkerThread } from './worker-thread.ts';
 
 /**
  * Larger reads check the file size first, so that a corrupt length cannot cause a huge allocation.
@@ -271,7 +271,7 @@ async function unlessAbsent<T>(promise: Promise<T>): Promise<T | undefined> {
 const hashWorkerSource = `
 const { createHash } = require('node:crypto');
 const { readSync } = require('node:fs');
-const { parentPort, workerData: { descriptor, length } } = require('node:worker_threads');
+const { descriptor, length } = parent.data;
 const hash = createHash('sha256');
 const piece = Buffer.allocUnsafeSlow(1024 * 1024);
 for (let at = 0; at < length; ) {
@@ -280,13 +280,17 @@ for (let at = 0; at < length; ) {
   hash.update(piece.subarray(0, count));
   at += count;
 }
-parentPort.postMessage(hash.digest());`;
+parent.post(hash.digest());`;
 
 /** Hashes the first `length` bytes of a file on a worker thread. The file must stay open. */
 function sha256InThread(descriptor: number, length: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const worker = new Worker(hashWorkerSource, { eval: true, execArgv: [], workerData: { descriptor, length } });
-    worker.once('message', (digest: Uint8Array) => resolve(Buffer.from(digest)));
-    worker.once('error', reject);
+    startWorkerThread({
+      name: 'checksum',
+      program: { source: hashWorkerSource },
+      data: { descriptor, length },
+      receive: (digest: Uint8Array) => resolve(Buffer.from(digest)),
+      exited: reject,
+    });
   });
 }

@@ -1,7 +1,8 @@
-import { readdirSync } from 'node:fs';
-import { getPriority, platform } from 'node:os';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { getPriority, platform, tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { ThreadedPasswords } from './passwords.ts';
 
 describe.each<[string, (() => string) | undefined]>([
@@ -32,6 +33,17 @@ describe.each<[string, (() => string) | undefined]>([
     const responses = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
     expect(responses).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
   });
+});
+
+test('only true is a match, and only a string is a hash', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-passwords-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const library = join(directory, 'bcrypt.cjs');
+  writeFileSync(library, 'exports.compareSync = exports.hashSync = (password) => JSON.parse(password);');
+  const passwords = new ThreadedPasswords(() => library);
+  const results = ['{}', '1', '"true"', 'true'].map((result) => passwords.matches(result, 'hash'));
+  expect(await Promise.all(results)).toEqual([false, false, false, true]);
+  await expect(passwords.hash('{}', 4)).rejects.toThrow('cannot hash the password');
 });
 
 test('a flood of logins uses one thread of normal priority', needs('Linux', platform() === 'linux'), async () => {

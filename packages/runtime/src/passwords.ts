@@ -10,16 +10,15 @@
  */
 import { createHmac, randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { Worker } from 'node:worker_threads';
 import { KvError } from '@quorate/proto';
 import type { PasswordHasher } from '@quorate/server';
+import { startWorkerThread, type WorkerThread } from './worker-thread.ts';
 
 /** The worker's source is inline, so that it also works in a bundle. */
-const program = `
-const { parentPort, workerData } = require('node:worker_threads');
-const bcrypt = require(workerData.library);
-parentPort.on('message', ({ password, hash, cost }) => {
-  parentPort.postMessage(hash === undefined ? bcrypt.hashSync(password, cost) : matches(password, hash));
+const source = `
+const bcrypt = require(parent.data.library);
+parent.listen(({ password, hash, cost }) => {
+  parent.post(hash === undefined ? bcrypt.hashSync(password, cost) : matches(password, hash));
 });
 function matches(password, hash) {
   try {
@@ -38,7 +37,7 @@ type HashRequest = { readonly password: string } & ({ readonly hash: string } | 
 
 interface Waiting {
   readonly request: HashRequest;
-  readonly resolve: (result: string | boolean) => void;
+  readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -47,7 +46,7 @@ const findBcrypt = (): string => createRequire(import.meta.url).resolve('bcryptj
 export class ThreadedPasswords implements PasswordHasher {
   /** Pending requests. The worker responds in this order. */
   #waiting: Waiting[] = [];
-  #worker: Worker | undefined;
+  #worker: WorkerThread<HashRequest> | undefined;
   #isOnMainThread = false;
   readonly #findLibrary: () => string;
   readonly #digestKey = randomBytes(32);
@@ -62,7 +61,9 @@ export class ThreadedPasswords implements PasswordHasher {
   }
 
   async hash(password: string, cost: number): Promise<string> {
-    return (await this.#submit({ password, cost })) as string;
+    const hash = await this.#submit({ password, cost });
+    if (typeof hash !== 'string') throw new Error('cannot hash the password: bcrypt did not return a string');
+    return hash;
   }
 
   matches(password: string, hash: string): Promise<boolean> {
@@ -79,15 +80,14 @@ export class ThreadedPasswords implements PasswordHasher {
   async #compare(password: string, hash: string, digest: string): Promise<boolean> {
     // Go, and therefore etcd, treats all minor versions of bcrypt 2 as equivalent.
     const sameVersion = hash.replace(/^\$2[^$]?\$/, '$2b$');
-    const isMatch = (await this.#submit({ password, hash: sameVersion })) as boolean;
-    if (!isMatch) return false;
+    if ((await this.#submit({ password, hash: sameVersion })) !== true) return false;
     this.#verified.set(hash, digest);
     const [oldest] = this.#verified.keys();
     if (this.#verified.size > cachedMax) this.#verified.delete(oldest!);
     return true;
   }
 
-  #submit(request: HashRequest): Promise<string | boolean> {
+  #submit(request: HashRequest): Promise<unknown> {
     if (this.#waiting.length >= waitingMax) return Promise.reject(new KvError('tooManyRequests'));
     return new Promise((resolve, reject) => {
       this.#waiting.push({ request, resolve, reject });
@@ -99,25 +99,28 @@ export class ThreadedPasswords implements PasswordHasher {
   #post(request: HashRequest): void {
     try {
       this.#worker ??= this.#startWorker();
-      this.#worker.postMessage(request);
+      this.#worker.post(request);
     } catch {
       this.#fallBack();
     }
   }
 
   /** Starts the worker on the first request. It does not keep the process alive. */
-  #startWorker(): Worker {
-    const workerData = { library: this.#findLibrary() };
-    const worker = new Worker(program, { eval: true, execArgv: [], workerData });
+  #startWorker(): WorkerThread<HashRequest> {
     let hasWorked = false;
-    worker.on('message', (result: string | boolean) => {
-      hasWorked = true;
-      this.#waiting.shift()!.resolve(result);
-    });
-    worker.on('error', (error) => {
-      this.#worker = undefined;
-      if (hasWorked) for (const { reject } of this.#waiting.splice(0)) reject(error);
-      else this.#fallBack();
+    const worker = startWorkerThread<HashRequest, unknown>({
+      name: 'passwords',
+      program: { source, loadsPackages: true },
+      data: { library: this.#findLibrary() },
+      receive: (result) => {
+        hasWorked = true;
+        this.#waiting.shift()!.resolve(result);
+      },
+      exited: (cause) => {
+        this.#worker = undefined;
+        if (hasWorked) for (const { reject } of this.#waiting.splice(0)) reject(cause);
+        else this.#fallBack();
+      },
     });
     worker.unref();
     return worker;
@@ -137,7 +140,7 @@ export class ThreadedPasswords implements PasswordHasher {
   }
 }
 
-/** The main-thread equivalent of {@link program}, with an import that bundlers can follow. */
+/** The main-thread equivalent of {@link source}, with an import that bundlers can follow. */
 async function compute(request: HashRequest): Promise<string | boolean> {
   const bcrypt = await import('bcryptjs');
   if ('cost' in request) return bcrypt.hash(request.password, request.cost);

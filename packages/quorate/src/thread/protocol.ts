@@ -8,7 +8,7 @@ import type { ErrorCopy } from './error-copy.ts';
  * Increase it with any incompatible change. A takeover starts the thread from the files that are
  * installed at that time, which may be newer than the running application.
  */
-export const threadProtocolVersion = 1;
+export const threadProtocolVersion = 2;
 
 /** What the application has to know synchronously. */
 export interface ReplicaState {

@@ -48,7 +48,6 @@ export class ThreadHost {
   readonly #starting: Promise<void>;
   #replica: Replica | undefined;
   #calls: CallRelay | undefined;
-  #received: Batch[] = [];
   #obstacle: ReplicaState['obstacle'];
   #published: { readonly state: ReplicaState; readonly atMs: number } | undefined;
   /** When the oldest state that the application has not acknowledged was sent. */
@@ -66,21 +65,12 @@ export class ThreadHost {
     this.#starting = this.#start();
   }
 
-  /** Queues a batch. Node.js delivers messages for as long as they arrive, which could starve Raft's timers. */
   receive(batch: Batch): void {
-    if (this.#received.push(batch) === 1) this.#options.clock.soon(this.#readBatches);
-  }
-
-  readonly #readBatches = (): void => {
-    const batches = this.#received;
-    this.#received = [];
-    for (const batch of batches) {
-      for (const frame = new FrameReader(batch); frame.next(); ) {
-        if (frame.kind === FrameKind.event) this.#handle(frame.value as ApplicationEvent);
-        else this.#calls!.receive(frame);
-      }
+    for (const frame = new FrameReader(batch); frame.next(); ) {
+      if (frame.kind === FrameKind.event) this.#handle(frame.value as ApplicationEvent);
+      else this.#calls!.receive(frame);
     }
-  };
+  }
 
   #handle(event: ApplicationEvent): void {
     if (event === 'logRead') this.#logs.acknowledge();

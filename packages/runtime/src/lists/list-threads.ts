@@ -6,12 +6,12 @@
  */
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
-import { Worker } from 'node:worker_threads';
 import type { PinnedRows } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
+import { startWorkerThread, type WorkerThread } from '../worker-thread.ts';
 import type { ListRequest, ListResponse } from './messages.ts';
 
 /** Leaves one core for the main thread, which can keep about four workers busy. */
@@ -33,7 +33,7 @@ interface PendingRead {
 }
 
 interface Thread {
-  readonly worker: Worker;
+  readonly worker: WorkerThread<ListRequest>;
   /** Requests in flight, in the order of their responses. */
   readonly pending: PendingRead[];
 }
@@ -43,7 +43,7 @@ export class NodeListThreads implements ListThreads {
   readonly #waiting = new Fifo<Job>();
   #threads: Thread[] = [];
   /** The worker that is starting. Only one starts at a time. */
-  #starting: Worker | undefined;
+  #starting: Thread['worker'] | undefined;
   #isClosed = false;
 
   constructor(logger: Logger) {
@@ -90,28 +90,30 @@ export class NodeListThreads implements ListThreads {
     pending.push(read);
     const columns = Float64Array.from(revisions);
     const message: ListRequest = { source: read.file.source, revisions: columns, sizeBytes, keysOnly };
-    worker.postMessage(message, [columns.buffer]);
+    worker.post(message, [columns.buffer]);
   }
 
   /** Starts another worker if the pool is not full. */
   #start(): void {
     if (this.#isClosed || this.#starting !== undefined || this.#threads.length >= threadsMax) return;
     try {
-      const worker = new Worker(findProgram(), { execArgv: [], name: 'lists' });
+      const worker = startWorkerThread<ListRequest, ListResponse | 'ready'>({
+        name: 'lists',
+        program: { file: findProgram() },
+        receive: (message) => (message === 'ready' ? this.#started(thread) : this.#onResponse(thread, message)),
+        exited: (cause) => this.#fail(cause),
+      });
+      const thread: Thread = { worker, pending: [] };
       this.#starting = worker;
       worker.unref();
-      worker.on('error', (error) => this.#fail(error));
-      worker.once('message', () => this.#started(worker));
     } catch (error) {
       this.#fail(error);
     }
   }
 
-  #started(worker: Worker): void {
+  #started(thread: Thread): void {
     this.#starting = undefined;
     if (this.#isClosed) return;
-    const thread: Thread = { worker, pending: [] };
-    worker.on('message', (response: ListResponse) => this.#onResponse(thread, response));
     this.#threads.push(thread);
     this.#dispatch();
   }

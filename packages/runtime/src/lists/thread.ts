@@ -1,9 +1,9 @@
 /** Entry point of the worker threads that read and encode the rows of large ranges. */
 import { constants, getPriority, platform, setPriority } from 'node:os';
-import { parentPort } from 'node:worker_threads';
 import { type RowFinder, rowFinder } from '@quorate/backend';
 import { type RowList, RowListEncoder } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
+import { parentThread } from '../thread-port.ts';
 import type { ListRequest, ListResponse } from './messages.ts';
 
 /** Added to the process's nice value, so that writes take priority when CPU is scarce. */
@@ -38,9 +38,9 @@ function lowerPriority(): void {
 }
 
 lowerPriority();
-const port = parentPort!;
-port.postMessage('ready');
-port.on('message', (request: ListRequest) => {
-  const list: ListResponse = respond(request);
-  port.postMessage(list, list === undefined ? [] : [list.bytes.buffer as ArrayBuffer]);
+const parent = parentThread<undefined, ListRequest, ListResponse | 'ready'>();
+parent.post('ready');
+parent.listen((request) => {
+  const list = respond(request);
+  parent.post(list, list === undefined ? [] : [list.bytes.buffer as ArrayBuffer]);
 });
