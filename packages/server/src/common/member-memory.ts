@@ -17,6 +17,11 @@ export interface MemorySizes extends BudgetSizes {
   readonly backlogBytes: number;
   /** What applying one write may take beyond its request, such as the tombstones of a delete. */
   readonly writeBytes: number;
+  /**
+   * What revoking one lease may take. An expiry happens later, often after a restart, so a shortage
+   * of free memory does not lower this below what an otherwise idle member could delete.
+   */
+  readonly leaseBytes: number;
 }
 
 export interface MemoryLimit {
@@ -116,10 +121,11 @@ export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: nu
   const freeBytes = Math.min(Math.max(limitBytes - restingBytes, 0), unusedBytes);
   const shareBytes = Math.min(freeBytes + idleBytes, limitBytes);
   const callBytes = Math.max(shareBytes, callLimitBytesMin);
-  const smallBytes = Math.min(callBytes, smallLimitBytes);
-  const spareBytes = callBytes - smallBytes;
+  const spareBytes = Math.max(callBytes - smallLimitBytes, 0);
   // One list can follow another before that is collected, but the resting memory includes garbage.
   const listBytes = Math.min(unusedBytes / 2, 0.7 * freeBytes);
+  const writeBytes =
+    usedBytes === undefined ? writeShareOf(callBytes) : Math.max(0.9 * (limitBytes - usedBytes), callBytes / 8);
   return {
     freeBytes,
     logWindowBytes: shareBytes / 16,
@@ -132,9 +138,13 @@ export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: nu
     largeResponseBytes: Math.max(Math.min(unusedBytes / 2, 0.45 * freeBytes), callBytes / 8),
     responseBytesMax: Math.max((2 / 3) * listBytes, callBytes / 8),
     listBytesMax: Math.max(listBytes, callBytes / 8),
-    writeBytes:
-      usedBytes === undefined
-        ? smallBytes / 3 + (2 / 3) * spareBytes
-        : Math.max(0.9 * (limitBytes - usedBytes), callBytes / 8),
+    writeBytes,
+    leaseBytes: Math.max(writeShareOf(Math.max(limitBytes, callLimitBytesMin)), writeBytes),
   };
+}
+
+/** Returns what one write may take in a member that has `sizeBytes` to itself. */
+function writeShareOf(sizeBytes: number): number {
+  const smallBytes = Math.min(sizeBytes, smallLimitBytes);
+  return smallBytes / 3 + (2 / 3) * (sizeBytes - smallBytes);
 }

@@ -77,7 +77,7 @@ async function putValues(prefix: string, count: number): Promise<void> {
   await host.until(Promise.all(Array.from({ length: count }, (_, i) => put(prefix + i, { value: Buffer.alloc(mib) }))));
 }
 
-/** Starts transactions of 10 keys that each cost 70 KB to delete, so that 11 of them fit. */
+/** Starts transactions of 10 keys that each cost 70 KB to delete, so that 11 fit in a write and 31 in a lease. */
 function putLongKeys(prefix: string, transactions: number, lease = 0n): Promise<Buffer>[] {
   return Array.from({ length: transactions }, (_, i) => {
     const keys = Array.from({ length: 10 }, (_, j) => Buffer.from(`${prefix}${i}/${j}`.padEnd(16_500, '.')));
@@ -113,12 +113,12 @@ test('checks a delete again after the puts in flight that it does not fit with',
   await Promise.all(puts);
 });
 
-test('rejects the concurrent puts that would overfill a lease, but not updates or its revocation', async () => {
+test('bounds a lease by the limit instead of the free memory, and still allows updates and its revocation', async () => {
   const id = 7n;
   await host.until(send((reply, call) => member.leases.grant(LeaseGrantRequest.create({ id, ttl: 600 }), reply, call)));
-  const outcomes = await host.until(Promise.allSettled(putLongKeys('leased/', 14, id)));
+  const outcomes = await host.until(Promise.allSettled(putLongKeys('leased/', 34, id)));
   const rejected = { status: 'rejected', reason: exhausted('the lease has too many keys') };
-  expect(outcomes).toMatchObject([...Array(11).fill({ status: 'fulfilled' }), ...Array(3).fill(rejected)]);
+  expect(outcomes).toMatchObject([...Array(31).fill({ status: 'fulfilled' }), ...Array(3).fill(rejected)]);
   await host.until(Promise.all(putLongKeys('leased/', 1, id)));
   await host.until(send((reply, call) => member.leases.revoke(LeaseRevokeRequest.create({ id }), reply, call)));
   expect(countOf('leased/')).toBe(0);

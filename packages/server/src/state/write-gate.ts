@@ -105,13 +105,13 @@ export class WriteGate {
 
     if (responseBytes > responseBytesMax) return this.#reject(write, responseAdvice);
     if (applyBytes > writeBytes) return this.#reject(write, writeAdvice);
-    if (cost.leaseBytes > writeBytes) return this.#reject(write, leaseAdvice);
+    if (cost.leaseBytes > sizes.leaseBytes) return this.#reject(write, leaseAdvice);
     if (responseBytes > sizes.lightBytes && call?.memory?.tryReserve(responseBytes) === false) {
       call.memory.reserve(responseBytes, () => this.#resume(write, false));
       return false;
     }
-    const ownBytes = Math.max(applyBytes + cost.addedBytes, cost.leaseBytes);
-    return this.#proposeInTurn(write, cost, hasTurn, Math.max(writeBytes - ownBytes, 0));
+    const leftBytes = Math.min(writeBytes - applyBytes - cost.addedBytes, sizes.leaseBytes - cost.leaseBytes);
+    return this.#proposeInTurn(write, cost, hasTurn, Math.max(leftBytes, 0));
   }
 
   /** Proposes `write` unless the writes in flight take more than `bytesMax`, or it would overtake. */
