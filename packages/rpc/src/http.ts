@@ -6,6 +6,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex, Readable, Writable } from 'node:stream';
 import { plainAddress } from '@quorate/base';
+import type { CallGroup } from './calls/call-group.ts';
 
 /** An HTTP request. Its body must be consumed or resumed. */
 export interface HttpRequest extends Readable {
@@ -15,6 +16,8 @@ export interface HttpRequest extends Readable {
   readonly headers: IncomingHttpHeaders;
   /** Identifies the connection and its peer. Do not read from or write to it. */
   readonly socket: Socket;
+  /** The calls of its connection, if that is an HTTP/2 connection, which may also carry gRPC calls. */
+  readonly group?: CallGroup | undefined;
 }
 
 /** An HTTP response. Its headers are sent with the first write. */

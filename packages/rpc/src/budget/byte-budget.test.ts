@@ -277,7 +277,7 @@ describe('over HTTP/2', () => {
     await eventually(() => expect(listener.onEnd.mock.calls[0]?.[0].code).toBe(Status.UNAVAILABLE));
   });
 
-  test.for(['another client waits', 'its client is active'])('a stalled upload is reset only if %s', async (when) => {
+  test('the stalled upload of a paused client is reset only once another client waits', async () => {
     const { clock, budget, served } = await setUp();
     const client = await RawClient.open(served.port);
     onTestFinished(() => client.close());
@@ -285,14 +285,10 @@ describe('over HTTP/2', () => {
     for (const id of [1, 3]) client.send(headersFrame(id, grpcFields('/t/Hold')), dataFrame(id, prefix));
     await client.settle();
     for (let i = 0; i < 10; i++) clock.advance(stallCheckMs);
-    expect(budget.requests.waiterCount).toBe(1);
-    if (when === 'its client is active') {
-      await client.settle();
-    } else {
-      callOn(open(budget)).acceptRequest(3 * mib);
-      callOn(open(budget)).waitForRequest(mib, 0, () => {});
-    }
-    for (let i = 0; i < 2; i++) clock.advance(stallCheckMs);
+    expect([budget.requests.waiterCount, budget.parked.usedBytes]).toEqual([1, 0]);
+    callOn(open(budget)).acceptRequest(3 * mib);
+    callOn(open(budget)).waitForRequest(mib, 0, () => {});
+    for (let i = 0; i < 3; i++) clock.advance(stallCheckMs);
     expect(await client.resetCode(1)).toBe(ErrorCode.internalError);
   });
 

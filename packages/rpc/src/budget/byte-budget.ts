@@ -25,7 +25,7 @@ export interface BudgetSizes {
 
 export class ByteBudget {
   readonly requests: Pool;
-  /** The requests of calls that wait for other clients, such as for a lock. */
+  /** The requests of calls that wait for a client: for a lock, or for the rest of a stalled upload. */
   readonly parked: Pool;
   readonly responses: Pool;
   /** Kept apart, so that a slow download delays no ordinary response. */

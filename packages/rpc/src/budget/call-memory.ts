@@ -57,6 +57,14 @@ export class CallMemory implements ResponseMemory {
     return this.request.bytes;
   }
 
+  get isWaiting(): boolean {
+    return this.waiting !== undefined;
+  }
+
+  get isParked(): boolean {
+    return this.request.bytesIn(this.account.parked) > 0;
+  }
+
   get unsentBytes(): number {
     return this.unsent?.bytes ?? 0;
   }
@@ -104,11 +112,13 @@ export class CallMemory implements ResponseMemory {
     return fits;
   }
 
-  /** Moves the request to the pool of parked calls. Throws KvError tooManyRequests. */
-  park(): void {
+  /** Moves the request to the pool for which nothing waits. Returns false if it does not fit. */
+  tryPark(): boolean {
     const { account, request } = this;
-    if (account.isOverloaded(account.parked, request.bytes)) throw new KvError('tooManyRequests');
+    if (this.isParked) return true;
+    if (account.isOverloaded(account.parked, request.bytes)) return false;
     request.resize(request.bytes, account.parked);
+    return true;
   }
 
   releaseRequest(): void {

@@ -3,13 +3,19 @@ import type { Clock, Logger, Timer } from '@quorate/base';
 import { Account, type ByteBudget } from '../budget/byte-budget.ts';
 import type { Pool } from '../budget/pool.ts';
 
+/** Whether an incomplete request waits for its connection's share of the requests, holds part of it, or neither. */
+export type RequestState = 'waiting' | 'uploading' | 'none';
+
 /** The part of a call that its group uses. */
 export interface GroupedCall {
   /** Links in the group's list of open calls. */
   previous: GroupedCall | undefined;
   next: GroupedCall | undefined;
   readonly isUploading: boolean;
+  readonly requestState: RequestState;
   readonly unsentBytes: number;
+  tryPark(): boolean;
+  abort(error: unknown): void;
   clientProgress(): number;
   evict(othersWait: boolean): void;
   expire(): void;
@@ -68,14 +74,17 @@ export class CallGroup {
     return this.#clock.after(timeoutMs, call.expire.bind(call));
   }
 
-  /** For the call itself. */
+  /** Called when a request starts to wait for memory. Only a multiplexing transport has to act on that. */
+  requestWaits(): void {}
+
+  /** Adds a call to the list. Only its constructor calls this. */
   add(call: GroupedCall): void {
     call.previous = this.#last;
     if (this.#last !== undefined) this.#last.next = call;
     this.#last = call;
   }
 
-  /** For the call itself. */
+  /** Removes a call from the list. Only its `close` calls this. */
   delete(call: GroupedCall): void {
     const { previous, next } = call;
     if (previous !== undefined) previous.next = next;

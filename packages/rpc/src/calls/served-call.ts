@@ -9,11 +9,11 @@
  * or twice cannot affect another call. See docs/internals/calls.md for the invariants.
  */
 import type { Timer } from '@quorate/base';
-import { parkedPaths, Status } from '@quorate/proto';
+import { KvError, parkedPaths, Status } from '@quorate/proto';
 import { CallMemory, type ResponseMemory } from '../budget/call-memory.ts';
 import { type RpcStatus, StatusError, toStatus } from '../error-status.ts';
 import type { Metadata, ServerCall, ServiceMethod } from '../service.ts';
-import type { CallGroup, GroupedCall } from './call-group.ts';
+import type { CallGroup, GroupedCall, RequestState } from './call-group.ts';
 import { cancelCall, listenForCancel } from './cancellation.ts';
 
 /** Uses `private` because `#` fields slow down construction. */
@@ -77,6 +77,13 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
     return this.isReceiving && (this.reserved?.requestBytes ?? 0) > 0;
   }
 
+  get requestState(): RequestState {
+    const { reserved } = this;
+    if (reserved === undefined || !this.isReceiving) return 'none';
+    if (reserved.isWaiting) return 'waiting';
+    return this.isUploading && !reserved.isParked ? 'uploading' : 'none';
+  }
+
   get unsentBytes(): number {
     return this.reserved?.unsentBytes ?? 0;
   }
@@ -89,8 +96,17 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   admit(sizeBytes: number, bufferedBytes: number, start: () => void): void {
     const { reserved } = this;
     if (!this.isReceiving) return;
-    if (reserved === undefined || reserved.tryAdmit(sizeBytes)) start();
-    else this.guard(() => reserved.waitForRequest(sizeBytes, bufferedBytes, start));
+    if (reserved === undefined || reserved.tryAdmit(sizeBytes)) {
+      start();
+      return;
+    }
+    this.guard(() => reserved.waitForRequest(sizeBytes, bufferedBytes, start));
+    this.group.requestWaits();
+  }
+
+  /** Moves its request out of the way of those that wait for memory. Returns false if that does not fit. */
+  tryPark(): boolean {
+    return this.reserved?.tryPark() ?? true;
   }
 
   /**
@@ -100,7 +116,8 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   run(input: unknown): void {
     if (this.state !== 'receiving') return;
     try {
-      if (this.reserved !== undefined && parkedPaths.has(this.path)) this.reserved.park();
+      if (this.reserved !== undefined && parkedPaths.has(this.path) && !this.tryPark())
+        throw new KvError('tooManyRequests');
       this.state = 'running';
       (this.method.handler as (input: unknown, call: ServerCall, out: unknown) => void)(input, this, this);
     } catch (error) {

@@ -57,15 +57,15 @@ export class Gateway {
     else if (request.method !== 'POST') {
       reject(request, response, new StatusError(Status.UNIMPLEMENTED, 'Method Not Allowed'));
     } else {
-      this.#begin({ method, request, response, readText, group: this.#groupOf(request.socket) });
+      this.#begin({ method, request, response, readText, group: request.group ?? this.#groupOf(request.socket) });
     }
   }
 
   #begin(exchange: Exchange): void {
     try {
       const call = new (exchange.method.kind === 'unary' ? UnaryCall : StreamCall)(exchange, this.#context);
-      // The connection can close before its request gets here, for example while this module loads.
-      if (exchange.request.socket.destroyed) call.close();
+      // The connection or stream can close before its request gets here, for example while this module loads.
+      if (exchange.request.socket.destroyed || exchange.response.destroyed) call.close();
       else call.begin();
     } catch (error) {
       if (!(error instanceof StatusError)) throw error;

@@ -17,6 +17,8 @@ export class CallStream extends RequestStream {
   private readonly call: Call;
   /** The size of the request that waits for the byte budget, or -1. */
   private heldBackBytes = -1;
+  /** Whether its request exceeds the stream window. */
+  private isLarge = false;
 
   /** `method` is the method that `head` requests. */
   constructor(id: number, head: RequestHead, method: ServiceMethod, host: StreamHost) {
@@ -41,11 +43,9 @@ export class CallStream extends RequestStream {
   }
 
   override onData(bytes: Buffer, start: number, end: number, flowBytes: number): void {
-    const { calls } = this.host;
     if (this.call.memory !== undefined && this.call.isReceiving && end > start) {
-      if (this.bodyBytes > 0) calls.uploadedBytes += end - start;
-      else if (end - start >= messagePrefixBytes) this.admit(bytes.readUInt32BE(start + 1));
-      else this.admit(Math.min(this.receiveBytesMax, Math.floor(calls.account!.budget.sizes.requestBytes / 2)));
+      if (this.bodyBytes === 0) this.admit(this.announcedBytes(bytes, start, end));
+      if (this.isLarge && this.call.isReceiving) this.host.calls.uploadedBytes += end - start;
     }
     super.onData(bytes, start, end, flowBytes);
     if (this.heldBackBytes === -1 || this.bodyBytes < this.heldBackBytes + messagePrefixBytes) return;
@@ -80,6 +80,12 @@ export class CallStream extends RequestStream {
     return this.call.isOver;
   }
 
+  /** Returns the request's size from its first frame, or an estimate if that frame splits the length prefix. */
+  private announcedBytes(bytes: Buffer, start: number, end: number): number {
+    if (end - start >= messagePrefixBytes) return bytes.readUInt32BE(start + 1);
+    return Math.min(this.receiveBytesMax, Math.floor(this.host.calls.account!.budget.sizes.requestBytes / 2));
+  }
+
   /**
    * Admits a single request of `sizeBytes`. One that exceeds the stream window gets more of it only
    * when it fits the budget. A smaller one cannot be held back, so it slows down the connection.
@@ -91,6 +97,7 @@ export class CallStream extends RequestStream {
       this.call.accept(sizeBytes);
       return;
     }
+    this.isLarge = true;
     this.heldBackBytes = sizeBytes;
     this.pause();
     this.call.admitLarge(sizeBytes, windowBytes, () => {

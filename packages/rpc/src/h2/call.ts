@@ -87,7 +87,7 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
 
   override clientProgress(): number {
     const { calls } = this.host;
-    if (this.isUploading) return calls.uploadedBytes;
+    if (this.isUploading) return calls.uploadedBytes + this.stream.bodyBytes;
     // A stream with an open window only waits for its turn on the socket.
     return this.isWindowClosed ? this.stream.dequeuedBytes : calls.flushedBytes;
   }
@@ -97,7 +97,7 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
     // An embedded caller never pauses a unary call, so its whole process is frozen. It retries the
     // calls of a lost connection, but not a call that was reset.
     const isEmbedded = host.options.isEmbedded === true && this.method.kind === 'unary';
-    if (isEmbedded) host.calls.disconnectFrozen(othersWait || this.isUploading);
+    if (isEmbedded) host.calls.disconnectFrozen(othersWait);
     else if (this.isUploading || this.isWindowClosed) host.resetStream(this.stream.id);
     else host.calls.disconnectFrozen(othersWait);
   }

@@ -5,9 +5,10 @@ import { type Pool, Reservation } from '../budget/pool.ts';
 import { CallGroup, type GroupedCall } from '../calls/call-group.ts';
 import type { ServeOptions } from '../server-options.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
+import { type ProbeHost, UploadProbe } from './upload-probe.ts';
 
 /** The connection interface that its group of calls uses. */
-export interface GroupHost {
+export interface GroupHost extends ProbeHost {
   readonly options: ServeOptions;
   readonly socket: Socket;
   readonly wheel: DeadlineWheel;
@@ -19,7 +20,7 @@ export interface GroupHost {
 
 export class ConnectionCalls extends CallGroup {
   /**
-   * Bytes received of requests that did not arrive in one frame. A client may send those one after
+   * Bytes received of requests that exceed the stream window. A client may send those one after
    * another, so any of them counts as progress for all.
    */
   uploadedBytes = 0;
@@ -27,7 +28,8 @@ export class ConnectionCalls extends CallGroup {
   #output: Reservation | undefined;
   /** The progress of the socket at the previous check for stalls. */
   #checkedBytes = -1;
-  #checkedReadBytes = -1;
+  /** Created when the first request waits for memory. */
+  #probe: UploadProbe | undefined;
 
   constructor(host: GroupHost) {
     super(host.options);
@@ -55,8 +57,18 @@ export class ConnectionCalls extends CallGroup {
     return this.#host.wheel.set(call, this.#host.nowMs, timeoutMs);
   }
 
+  override requestWaits(): void {
+    this.#probe ??= new UploadProbe(this.#host, this);
+    this.#probe.start();
+  }
+
+  uploaderResponded(): void {
+    this.#probe?.acknowledged();
+  }
+
   override close(): void {
     super.close();
+    this.#probe?.stop();
     this.#output?.resize(0);
   }
 
@@ -67,12 +79,8 @@ export class ConnectionCalls extends CallGroup {
   }
 
   protected override evictStalled(pool: Pool, othersWait: boolean): void {
-    if (pool === this.account!.requests.pool) {
-      const { bytesRead } = this.#host.socket;
-      // A paused process delays only itself, and would retry its evicted writes out of order.
-      if (!othersWait && bytesRead === this.#checkedReadBytes) return;
-      this.#checkedReadBytes = bytesRead;
-    }
+    // A paused process delays only itself, and would retry its evicted writes out of order.
+    if (pool === this.account!.requests.pool && !othersWait) return;
     super.evictStalled(pool, othersWait);
     if (pool !== this.account!.responses.pool) return;
     const { flushedBytes } = this;

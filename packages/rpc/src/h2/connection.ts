@@ -54,6 +54,7 @@ export interface ConnectionContext {
 const closeGraceMs = 1_000;
 const drainPing = Buffer.from('draining');
 const keepalivePing = Buffer.from('is there');
+const uploadPing = Buffer.from('uploads?');
 
 export class Connection implements ServerFrameHost {
   readonly options: ServeOptions;
@@ -197,10 +198,14 @@ export class Connection implements ServerFrameHost {
     this.handshake.cancel();
   }
 
+  pingUploader(): void {
+    this.ping(uploadPing);
+  }
+
   pingAcknowledged(payload: Buffer, start: number): void {
-    if (this.draining && payload.compare(drainPing, 0, drainPing.length, start, start + drainPing.length) === 0) {
-      this.refuseNewStreams();
-    }
+    const ping = payload.subarray(start, start + drainPing.length);
+    if (ping.equals(uploadPing)) this.calls.uploaderResponded();
+    else if (this.draining && ping.equals(drainPing)) this.refuseNewStreams();
   }
 
   callEnded(call: ServedStream): void {

@@ -7,6 +7,7 @@ import type { Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
 import type { Clock } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse } from '../http.ts';
+import type { ConnectionCalls } from './connection-calls.ts';
 import { type H2Limits, initialWindowOf } from './connection-limits.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
@@ -26,6 +27,7 @@ export interface HttpHost {
   readonly limits: Pick<H2Limits, 'streamWindowBytes' | 'announcedWindowBytes'>;
   readonly sender: Sender;
   readonly socket: Socket;
+  readonly calls: ConnectionCalls;
   flushLater(): void;
   sendWindowUpdate(id: number, bytes: number): void;
   /** Called when the exchange has sent its last frame. */
@@ -49,7 +51,7 @@ export class HttpExchange extends Stream {
     super(id, host.sender.streamWindow);
     this.host = host;
     this.contentBytes = head.contentBytes;
-    this.request = new RequestStream(head, host.socket, () => this.credit());
+    this.request = new RequestStream(head, host, () => this.credit());
     this.response = new ResponseStream(this, this.request.method === 'HEAD');
   }
 
@@ -69,6 +71,8 @@ export class HttpExchange extends Stream {
       throw new StreamError(this.id, ErrorCode.flowControlError, 'flow-control window exceeded');
     }
     if (this.contentBytes !== -1 && this.bodyBytes > this.contentBytes) throw this.wrongContentLength();
+    if (Math.max(this.contentBytes, this.bodyBytes) >= initialWindowOf(this.host.limits) && !this.localClosed)
+      this.host.calls.uploadedBytes += end - start;
     if (end > start && !this.request.destroyed) this.request.push(bytes.subarray(start, end));
     this.credit();
   }
@@ -143,20 +147,27 @@ class RequestStream extends Readable implements HttpRequest {
   readonly url: string;
   readonly headers: IncomingHttpHeaders;
   readonly socket: Socket;
+  readonly group: ConnectionCalls;
   readonly #onRead: () => void;
 
-  constructor({ fields, path }: RequestHead, socket: Socket, onRead: () => void) {
+  constructor({ fields, path }: RequestHead, { socket, calls }: HttpHost, onRead: () => void) {
     super();
     this.method = fields.find(({ name }) => name === ':method')?.value ?? '';
     this.url = path;
     this.headers = headersOf(fields);
     this.socket = socket;
+    this.group = calls;
     this.#onRead = onRead;
   }
 
-  override _read(): void {
+  /** Reports consumption here, because `_read` is called before the data is consumed, and not again until a push. */
+  override read(size?: number): unknown {
+    const chunk: unknown = super.read(size);
     this.#onRead();
+    return chunk;
   }
+
+  override _read(): void {}
 }
 
 class ResponseStream extends Writable implements HttpResponse {

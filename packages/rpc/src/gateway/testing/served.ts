@@ -1,8 +1,8 @@
 /** Test support: a gateway that serves test handlers on a local port. */
 
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
-import { silentLogger } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { type Clock, silentLogger } from '@quorate/base';
+import { realClock } from '@quorate/base/testing';
 import type { ByteBudget } from '../../budget/byte-budget.ts';
 import { serveH2 } from '../../h2/grpc-server.ts';
 import { Port } from '../../port.ts';
@@ -32,11 +32,12 @@ export async function serveGateway(
   methods: readonly ServiceMethod[],
   receiveBytesMax = 10_000,
   budget?: ByteBudget,
+  clock: Clock = realClock,
 ): Promise<Served> {
   const options = { clock, logger: silentLogger };
   const gateway = new Gateway(methods, { ...options, receiveBytesMax, budget });
-  const port = await Port.listen({ ...options, host: '127.0.0.1', port: 0 });
-  const rpc = serveH2(methods, { ...serveDefaults, ...options });
+  const port = await Port.listen({ ...options, clock: realClock, host: '127.0.0.1', port: 0 });
+  const rpc = serveH2(methods, { ...serveDefaults, ...options, budget });
   port.serve({
     rpc,
     http: (request, response) => gateway.serve(request, response),
