@@ -83,7 +83,7 @@ describe('settings', () => {
       ...['--initial-cluster', 'm=http://1.1.1.1:1,n=http://1.1.1.2:1,m=http://1.1.1.1:2'],
       ...['--heartbeat-interval', '11', '--election-timeout', '77', '--pre-vote=false'],
       ...['--initial-election-tick-advance=false', '--snapshot-count', '12', '--snapshot-catchup-entries', '13'],
-      ...['--quota-backend-bytes', '-1', '--max-txn-ops', '14', '--max-request-bytes', '15'],
+      ...['--quota-backend-bytes', '-1', '--max-txn-ops', '14', '--max-request-bytes', '1500'],
       ...['--backend-batch-interval', '16ms', '--backend-batch-limit', '17', '--compaction-batch-limit', '18'],
       ...['--compaction-sleep-interval', '19ms', '--warning-apply-duration', '20ms', '--metrics', 'extensive'],
       ...['--listen-client-urls', 'http://127.0.0.1:1', '--advertise-client-urls', 'http://c:1'],
@@ -135,7 +135,7 @@ describe('settings', () => {
       snapshotCatchUpEntries: 13,
       quotaBackendBytes: -1,
       maxTxnOps: 14,
-      maxRequestBytes: 15,
+      maxRequestBytes: 1_500,
       backendBatchIntervalMs: 16,
       backendBatchLimit: 17,
       compactionBatchLimit: 18,
@@ -264,9 +264,19 @@ describe('settings', () => {
     expect(errorOf(flag)).toBe(message);
   });
 
-  test('treats 0 as the default for the same flags as etcd', () => {
-    const { member } = config('--snapshot-count=0', '--snapshot-catchup-entries=0', '--backend-batch-limit=0');
-    expect(member).toMatchObject({ snapshotCount: 10_000, snapshotCatchUpEntries: 5_000, backendBatchLimit: 10_000 });
+  test('treats 0 as the default where etcd does, and for the request limit', () => {
+    const flags = `snapshot-count snapshot-catchup-entries backend-batch-limit backend-batch-interval max-request-bytes
+      compaction-batch-limit compaction-sleep-interval watch-progress-notify-interval scrub-rate-bytes auth-token-ttl`;
+    expect(config(...flags.split(/\s+/).map((flag) => `--${flag}=0`)).member).toEqual(config().member);
+  });
+
+  test.each([
+    ['--max-request-bytes=10', '--max-request-bytes must be >=48 (set to 10)'],
+    ['--compact-hash-check-time=0', '--compact-hash-check-time must be >0 (set to 0ms)'],
+    ['--watch-progress-notify-interval=99ms', '--watch-progress-notify-interval must be >=100ms (set to 99ms)'],
+    ['--watch-progress-notify-interval=-1s', '--watch-progress-notify-interval must not be negative (set to -1000ms)'],
+  ])('rejects %s, which is out of range', (flag, message) => {
+    expect(errorOf(flag)).toBe(message);
   });
 
   test('disables client pings if the keepalive interval or timeout is 0', () => {

@@ -5,9 +5,16 @@
 
 import { isIP } from 'node:net';
 import { hostname } from 'node:os';
-import { flagName } from '@quorate/base';
+import { flagName, unreachable } from '@quorate/base';
 import type { HostUrl, ServingConfig } from '@quorate/runtime/serving';
-import { type AutoCompaction, type MemberConfig, memberDefaults, type PeerSecretOptions } from '@quorate/server';
+import {
+  type AutoCompaction,
+  type MemberConfig,
+  memberDefaults,
+  type PeerSecretOptions,
+  resolveSettings,
+  type SettingProblem,
+} from '@quorate/server';
 import type { AuditFileOptions } from './audit-file.ts';
 import { bootstrapProblemsOf, bootstrapSettingsOf, withHostDefaults } from './bootstrap-flags.ts';
 import { ConfigError } from './config-error.ts';
@@ -57,12 +64,6 @@ export interface LogConfig {
 }
 
 const hourMs = 3_600_000;
-/** Maximum election timeout, as in etcd. */
-const electionMsMax = 50_000;
-/** Minimum interval between progress notifications, as in etcd. */
-const watchProgressMsMin = 100;
-/** A segment must fit its header, a few record groups and its seal. */
-const walSegmentBytesMin = 64 * 1024;
 
 /** Extracts the logging settings. Throws FlagError. */
 export function logConfigOf({ values }: ParsedFlags): LogConfig {
@@ -73,7 +74,10 @@ export function logConfigOf({ values }: ParsedFlags): LogConfig {
 export function daemonConfigOf(given: ParsedFlags, hostName: string = hostname()): DaemonConfig {
   const flags = withHostDefaults(given, hostName);
   const { values } = flags;
-  const problems = [...problemsOf(flags)];
+  const { settings, problems: outOfRange } = resolveSettings(memberSettingsOf(values), 'flags');
+  // A negative duration has its own error.
+  const rangeErrors = outOfRange.filter(({ value }) => value >= 0).map((problem) => rangeErrorOf(problem, values));
+  const problems = [...problemsOf(flags), ...rangeErrors];
   const attempt = <T>(make: () => T): T | undefined => {
     try {
       return make();
@@ -83,7 +87,7 @@ export function daemonConfigOf(given: ParsedFlags, hostName: string = hostname()
       return undefined;
     }
   };
-  const member = attempt(() => memberConfigOf(values));
+  const member = attempt(() => memberConfigOf(values, settings));
   const clientTls = attempt(() => clientTlsOf(values));
   const peerTls = attempt(() => peerTlsOf(values));
   if (problems.length > 0 || member === undefined || clientTls === undefined || peerTls === undefined) {
@@ -154,17 +158,44 @@ function messageOf(problems: readonly ConfigError[], { locations }: ParsedFlags)
   return [...new Set(messages)].join('; ');
 }
 
-/**
- * Builds the member config from directly mapped flags and from settings that combine several flags.
- */
-function memberConfigOf(values: FlagValues): MemberConfig {
-  const mappedFields = fields.flatMap((field) => {
+/** Returns the member settings that have a flag of their own. */
+function memberSettingsOf(values: FlagValues): Partial<MemberConfig> {
+  const entries = fields.flatMap((field) => {
     const { member } = specOf(field);
     return member === undefined ? [] : [[member, values[field]]];
   });
+  return Object.fromEntries(entries);
+}
+
+/** Words the problem as etcd does. */
+function rangeErrorOf({ name, value, bound, limit }: SettingProblem, values: FlagValues): ConfigError {
+  const field = fields.find((one) => specOf(one).member === name)!;
+  const flag = `--${flagName(field)}`;
+  const unit = name.endsWith('Ms') ? 'ms' : '';
+  const actual = `${value}${unit}`;
+  const error = (problem: string): ConfigError => new ConfigError(flag + problem, field);
+  switch (bound) {
+    case 'above':
+      return error(` must be >${limit} (set to ${actual})`);
+    case 'min':
+      return error(` must be >=${limit}${unit} (set to ${actual})`);
+    case 'heartbeatsMin':
+      return error(
+        `[${actual}] should be at least as ${limit} times as --heartbeat-interval[${values.heartbeatInterval}ms]`,
+      );
+    case 'max':
+      return error(`[${actual}] is too long, and should be set less than ${limit}${unit}`);
+    default:
+      return unreachable(bound);
+  }
+}
+
+/** Adds the defaults, and the settings that combine several flags. */
+function memberConfigOf(values: FlagValues, settings: Partial<MemberConfig>): MemberConfig {
   return {
     ...memberDefaults,
-    ...(Object.fromEntries(mappedFields) as Pick<MemberConfig, 'name'>),
+    ...settings,
+    name: values.name,
     initialCluster:
       values.initialCluster === ''
         ? [{ name: values.name, peerUrls: values.initialAdvertisePeerUrls.map((url) => url.text) }]
@@ -262,12 +293,7 @@ function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
   if (given.has('peerSecretRequired') && values.peerSecretFile === '') {
     yield new ConfigError('--peer-secret-required requires --peer-secret-file', 'peerSecretRequired');
   }
-  if (values.walSegmentBytes < walSegmentBytesMin) {
-    const problem = `--wal-segment-bytes must be >=${walSegmentBytesMin} (set to ${values.walSegmentBytes})`;
-    yield new ConfigError(problem, 'walSegmentBytes');
-  }
   yield* bootstrapProblemsOf(flags);
-  yield* electionProblemsOf(values);
   yield* durationProblemsOf(values);
 }
 
@@ -276,33 +302,8 @@ function isAddress(host: string): boolean {
   return host === 'localhost' || /^\d{1,3}(?:\.\d{1,3}){3}$/.test(host) || /^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$/.test(host);
 }
 
-function* electionProblemsOf({ heartbeatInterval, electionTimeout }: FlagValues): Generator<ConfigError> {
-  if (heartbeatInterval === 0)
-    yield new ConfigError('--heartbeat-interval must be >0 (set to 0ms)', 'heartbeatInterval');
-  if (electionTimeout === 0) yield new ConfigError('--election-timeout must be >0 (set to 0ms)', 'electionTimeout');
-  else if (5 * heartbeatInterval > electionTimeout) {
-    const problem =
-      `--election-timeout[${electionTimeout}ms] should be at least as 5 times as ` +
-      `--heartbeat-interval[${heartbeatInterval}ms]`;
-    yield new ConfigError(problem, 'electionTimeout');
-  } else if (electionTimeout > electionMsMax) {
-    const problem = `--election-timeout[${electionTimeout}ms] is too long, and should be set less than ${electionMsMax}ms`;
-    yield new ConfigError(problem, 'electionTimeout');
-  }
-}
-
 function* durationProblemsOf(values: FlagValues): Generator<ConfigError> {
-  const { compactHashCheckTime, watchProgressNotifyInterval: progressMs } = values;
-  if (compactHashCheckTime <= 0) {
-    const problem = `--compact-hash-check-time must be >0 (set to ${compactHashCheckTime}ms)`;
-    yield new ConfigError(problem, 'compactHashCheckTime');
-  }
-  if (progressMs < watchProgressMsMin) {
-    const problem = `--watch-progress-notify-interval must be at least ${watchProgressMsMin}ms (set to ${progressMs}ms)`;
-    yield new ConfigError(problem, 'watchProgressNotifyInterval');
-  }
-  const others = fields.filter((field) => field !== 'compactHashCheckTime' && field !== 'watchProgressNotifyInterval');
-  for (const field of others) {
+  for (const field of fields) {
     const ms = values[field];
     if (specOf(field).isDuration !== true || (ms as number) >= 0) continue;
     yield new ConfigError(`--${flagName(field)} must not be negative (set to ${ms}ms)`, field);

@@ -2,14 +2,16 @@
  * The options of `open`: their defaults, their validation, and the resulting member configuration.
  */
 import type { Clock, Logger, Meter, NestLogger } from '@quorate/base';
-import { normalizeOptions, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
+import { laterOptionNames, normalizeOptions, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
 import {
   type AutoCompaction,
   type InitialMember,
   type MemberConfig,
   memberDefaults,
   type PeerSecretOptions,
+  resolveSettings,
   type SettingNames,
+  type SettingProblem,
   standalonePeerUrl,
 } from '@quorate/server';
 import { type ClusterOptions, checkDiscovery, clusterNames, discoverySettingsOf } from './cluster-options.ts';
@@ -184,27 +186,26 @@ export function parseOpenOptions(given: OpenOptions): OpenOptions {
 /** Parses the options of one nesting level. Lists are copied, because startup reads them later. */
 function parseLevel<Options extends object>(level: keyof typeof levels, given: Options): Options {
   checkNesting(level, given);
-  const entries = Object.entries(levels[level]);
-  const strict = Object.fromEntries(entries.filter(([name]) => !lenientNames.has(name)));
-  const lenient = Object.fromEntries(entries.filter(([name]) => lenientNames.has(name)));
-  return withOwnLists(parseOptions(level, given, strict, undefined, lenient));
+  return withOwnLists(parseOptions(level, given, levels[level]));
 }
 
 function parseTuning(given: Tuning): Tuning {
-  const tuning = withoutBooleanLimits(parseLevel('tuning', given));
-  if (!tuning.autoCompaction) return tuning;
-  return { ...tuning, autoCompaction: normalizeOptions(tuning.autoCompaction, autoCompactionNames) };
+  const { settings: tuning, problems } = resolveSettings(parseLevel('tuning', given), 'options');
+  if (problems[0] !== undefined) throw new TypeError(rangeProblemText(problems[0], tuning));
+  if (tuning.autoCompaction === undefined || tuning.autoCompaction === false) return tuning;
+  const autoCompaction = normalizeOptions(tuning.autoCompaction, autoCompactionNames);
+  checkAutoCompaction(autoCompaction);
+  return { ...tuning, autoCompaction };
 }
 
-/** The `false` of `isProduction && size` would be a limit of zero bytes. */
-function withoutBooleanLimits(given: Tuning): Tuning {
-  const tuning = { ...given };
-  for (const name of ['quotaBackendBytes', 'memoryBudgetBytes'] as const) {
-    if (typeof tuning[name] !== 'boolean') continue;
-    warnOnce(`${name} must be a number, not ${tuning[name]}; using the default`);
-    delete tuning[name];
+function rangeProblemText({ name, value, bound, limit }: SettingProblem, tuning: Tuning): string {
+  if (bound === 'heartbeatsMin') {
+    const { heartbeatMs = memberDefaults.heartbeatMs } = tuning;
+    const times = limit === 2 ? 'twice' : `${limit} times`;
+    return `${name} (${value}) must be at least ${times} heartbeatMs (${heartbeatMs}); ten times is recommended`;
   }
-  return tuning;
+  const relation = { above: 'above', min: 'at least', max: 'at most' }[bound];
+  return `${name} must be ${relation} ${limit}, not ${value}`;
 }
 
 function parseCluster(given: ClusterOptions): ClusterOptions {
@@ -218,7 +219,7 @@ function withOwnLists<Fields extends object>(fields: Fields): Fields {
 }
 
 function checkOptions(options: OpenOptions): void {
-  const { dataDir, inMemory, clock, cluster, timeoutMs, tuning = {} } = options;
+  const { dataDir, inMemory, clock, cluster, timeoutMs } = options;
   if (inMemory !== true && (typeof dataDir !== 'string' || dataDir === '')) {
     throw new TypeError('dataDir must name a directory, unless inMemory is true');
   }
@@ -230,7 +231,6 @@ function checkOptions(options: OpenOptions): void {
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
     throw new TypeError('timeoutMs must be a number of milliseconds');
   checkThread(options);
-  checkTuning(tuning);
   checkListenUrls('listenClientUrls', options.listenClientUrls);
   checkListenUrls('listenMetricsUrls', options.listenMetricsUrls);
   checkUrls('advertiseClientUrls', options.advertiseClientUrls);
@@ -266,7 +266,7 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
 /** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
 function checkNesting(level: keyof typeof levels, given: object): void {
   for (const name of Object.keys(given)) {
-    if (name in levels[level] || lenientNames.has(name)) continue;
+    if (name in levels[level] || laterOptionNames.has(name)) continue;
     const right = Object.entries(levels).find(([, known]) => name in known)?.[0];
     if (right === undefined || (given[name as keyof object] ?? undefined) === undefined) continue;
     const location =
@@ -277,14 +277,7 @@ function checkNesting(level: keyof typeof levels, given: object): void {
   }
 }
 
-function checkTuning(tuning: Tuning): void {
-  const { heartbeatMs = memberDefaults.heartbeatMs, electionMs = memberDefaults.electionMs, autoCompaction } = tuning;
-  if (!(heartbeatMs > 0)) throw new TypeError(`heartbeatMs must be above 0, not ${heartbeatMs}`);
-  if (!(electionMs >= 2 * heartbeatMs))
-    throw new TypeError(
-      `electionMs (${electionMs}) must be at least twice heartbeatMs (${heartbeatMs}); ten times is recommended`,
-    );
-  if (autoCompaction === undefined || autoCompaction === false) return;
+function checkAutoCompaction(autoCompaction: AutoCompaction): void {
   const { mode } = autoCompaction;
   const kept = mode === 'periodic' ? autoCompaction.periodMs : mode === 'revision' ? autoCompaction.revisions : 0;
   if (!(kept > 0))
@@ -317,7 +310,7 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   tuning: true,
   exactlyOnce: 'flag',
   localReads: 'flag',
-  thread: 'flag',
+  thread: true,
   signal: 'signal',
   timeoutMs: true,
   logger: true,
@@ -331,16 +324,16 @@ const tuningNames: OptionTable<Tuning> = {
   snapshotCount: 'number',
   snapshotCatchUpEntries: 'number',
   keptLogBytes: 'number',
-  quotaBackendBytes: 'number',
-  memoryBudgetBytes: 'number',
+  quotaBackendBytes: 'limit',
+  memoryBudgetBytes: 'limit',
   maxTxnOps: 'number',
-  maxRequestBytes: 'number',
+  maxRequestBytes: 'limit',
   backendBatchIntervalMs: 'number',
   backendBatchLimit: 'number',
   compactionBatchLimit: 'number',
   compactionSleepMs: 'number',
   watchProgressIntervalMs: 'number',
-  walSegmentBytes: 'number',
+  walSegmentBytes: 'limit',
   autoCompaction: true,
 };
 
@@ -350,20 +343,35 @@ const autoCompactionNames: OptionTable<
 
 const levels = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
 
-/**
- * Options that 0.11.0 ignored. Programs may pass unrelated settings with these or similar names,
- * such as `threads`, so a wrong spelling, level or type only causes a warning.
- */
-const lenientNames: ReadonlySet<string> = new Set(['thread', 'zone']);
+/** Options of a wrong type that only cause a warning, and their right types. */
+const lenientTypes: Readonly<Record<string, string>> = { thread: 'boolean', zone: 'string' };
+
+/** The names of all options of `open`, with nested ones as in `tuning.heartbeatMs`. */
+export const optionPaths: readonly string[] = Object.entries(levels).flatMap(([level, names]) =>
+  Object.keys(names).map((name) => (level === 'open' ? name : `${level}.${name}`)),
+);
+
+/** Returns parsed options without the application's own settings, which may be anything. */
+export function knownOptions<Options extends OpenOptions>(options: Options): Options {
+  return filterOptions(options, () => false);
+}
 
 /**
  * Returns the options for the member's thread. It leaves out the objects of the application, which
  * cannot be cloned, including those in unknown options.
  */
 export function cloneableOptions({ signal, logger, onFatal, ...options }: OpenOptions): OpenOptions {
+  return filterOptions(options, (value) => Object(value) !== value);
+}
+
+function filterOptions<Options extends OpenOptions>(
+  options: Options,
+  keepsUnknown: (value: unknown) => boolean,
+): Options {
   const filter = <Level extends object>(level: keyof typeof levels, given: Level): Level => {
-    const isChecked = (name: string): boolean => name in levels[level] && !lenientNames.has(name);
-    const entries = Object.entries(given).filter(([name, value]) => isChecked(name) || Object(value) !== value);
+    const isKnown = (name: string, value: unknown): boolean =>
+      Object.hasOwn(levels[level], name) && typeof value === (lenientTypes[name] ?? typeof value);
+    const entries = Object.entries(given).filter(([name, value]) => isKnown(name, value) || keepsUnknown(value));
     return Object.fromEntries(entries) as Level;
   };
   const { tuning, cluster } = options;

@@ -4,7 +4,7 @@
  */
 import { unlessAborted, withSignal } from '@quorate/base';
 import { type CallOptions, ClosedError, KvError } from '@quorate/client';
-import { Calls, deadlineError, limitNames, parseOptions, Services } from '@quorate/client/internal';
+import { Calls, deadlineError, parseOptions, Services, shutdownLimitNames } from '@quorate/client/internal';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
 import { type Replica, SharedReplica } from '@quorate/server';
 import { EmbeddedMember } from './embedded-member.ts';
@@ -134,7 +134,7 @@ export class Quorate extends Services {
    * becomes possible.
    */
   async leave(options: LeaveOptions = {}): Promise<void> {
-    const parsed = parseOptions('leave', options, { ...limitNames, waitForSpare: 'flag' });
+    const parsed = parseOptions('leave', options, { ...shutdownLimitNames, waitForSpare: 'flag' });
     const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
     if (this.#closing !== undefined) throw closedError();

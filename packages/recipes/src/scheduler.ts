@@ -10,11 +10,11 @@ import {
   callListener,
   checkArgumentCount,
   endOfPrefix,
-  limitNames,
   type OptionTable,
   parseOptions,
   parseStrictOptions,
   retryDelayMs,
+  shutdownLimitNames,
   warn,
   within,
 } from '@quorate/client/internal';
@@ -230,7 +230,7 @@ export class Schedule {
    * the run's signal is aborted, another process retries the run, and the call rejects.
    */
   async close(limits: Limits = {}): Promise<void> {
-    const own = parseOptions('close', limits, limitNames);
+    const own = parseOptions('close', limits, shutdownLimitNames);
     this.#stop.abort();
     await this.#ended;
     const unregistered = this.#participant.registration.close();

@@ -1,6 +1,6 @@
 /**
- * Member configuration and its defaults. Each field names the flag that sets it. Flags that etcd
- * also has default to etcd 3.6's values.
+ * Member configuration, with its defaults and ranges. Each field names the flag that sets it. Flags
+ * that etcd also has default to etcd 3.6's values.
  */
 
 import { segmentSizeDefault } from '@quorate/wal';
@@ -78,7 +78,7 @@ export interface MemberConfig {
   readonly advertiseClientUrls: readonly string[];
   /** `--heartbeat-interval` in milliseconds, which is also the Raft tick interval. */
   readonly heartbeatMs: number;
-  /** `--election-timeout` in milliseconds; at least five heartbeats. */
+  /** `--election-timeout` in milliseconds; ten heartbeats are recommended. */
   readonly electionMs: number;
   /** `--pre-vote` */
   readonly preVote: boolean;
@@ -285,6 +285,48 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   walSegmentBytes: segmentSizeDefault,
   indexFileVersionsMin: 10_000,
   requestTimeoutBaseMs: 5_000,
+};
+
+/** The values that a numeric setting accepts. A value beyond one of its bounds is rejected. */
+export interface SettingRange {
+  /** Whether 0 selects the default. Otherwise it is a value like any other. */
+  readonly zeroIsDefault?: boolean;
+  /** Whether a fraction is rounded down, because the setting counts entries or rows. */
+  readonly isCount?: boolean;
+  /** Larger values mean "never", and are lowered to this one. */
+  readonly ceiling?: number;
+  /** Exclusive lower bound. */
+  readonly above?: number;
+  readonly min?: number;
+  /** Lower bound as a multiple of `heartbeatMs`. */
+  readonly heartbeatsMin?: number;
+  readonly max?: number;
+  /** Overrides for kvd, whose flags follow etcd even where a member could run with more values. */
+  readonly flag?: Omit<SettingRange, 'flag'>;
+}
+
+/**
+ * The range of each numeric setting and the meaning of 0, for both kvd and `open`. Without `flag`,
+ * it excludes only the values with which a member cannot run. Other settings accept every number.
+ */
+export const settingRanges: { readonly [Name in keyof typeof memberDefaults]?: SettingRange } = {
+  heartbeatMs: { above: 0 },
+  electionMs: { above: 0, heartbeatsMin: 2, max: Number.MAX_SAFE_INTEGER, flag: { heartbeatsMin: 5, max: 50_000 } },
+  snapshotCount: { flag: { zeroIsDefault: true } },
+  snapshotCatchUpEntries: { isCount: true, flag: { zeroIsDefault: true } },
+  // A new member must be able to propose its own attributes.
+  maxRequestBytes: { zeroIsDefault: true, min: 48 },
+  backendBatchIntervalMs: { flag: { zeroIsDefault: true } },
+  backendBatchLimit: { zeroIsDefault: true, above: 0 },
+  compactionBatchLimit: { zeroIsDefault: true, isCount: true, min: 1 },
+  compactionSleepMs: { flag: { zeroIsDefault: true } },
+  // The jitter is a random integer, which has at most 48 bits.
+  watchProgressIntervalMs: { ceiling: 2 ** 48, flag: { zeroIsDefault: true, min: 100 } },
+  compactHashCheckMs: { flag: { above: 0 } },
+  scrubBytesPerSecond: { flag: { zeroIsDefault: true } },
+  authTokenTtlSeconds: { flag: { zeroIsDefault: true } },
+  // A segment is filled with zeros before it is used.
+  walSegmentBytes: { max: 2 ** 40, flag: { min: 64 * 1024 } },
 };
 
 /**

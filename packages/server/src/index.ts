@@ -58,6 +58,7 @@ export {
   type SharedDirectory,
   SharedReplica,
 } from './replica/shared-replica.ts';
+export { resolveSettings, type SettingProblem } from './resolve-settings.ts';
 export type { ListThreads, PasswordHasher, PersistentText, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export type { Relay, RelayedCall } from './services/channel-calls.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';

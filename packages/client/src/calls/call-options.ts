@@ -21,7 +21,7 @@ export interface CallOptions {
 }
 
 export const callNames: OptionTable<CallOptions> = {
-  timeoutMs: 'number',
+  timeoutMs: 'limit',
   signal: 'signal',
   retry: ['safe', 'always', 'never'],
   endpoint: true,

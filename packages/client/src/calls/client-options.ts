@@ -66,9 +66,9 @@ export function parseClientOptions(given: Partial<ClientOptions>): ClientOptions
 const clientNames: OptionTable<ClientOptions> = {
   // An unset environment variable must not silently select localhost.
   endpoints: 'verbatim',
-  dialTimeoutMs: 'number',
-  timeoutMs: 'number',
-  requestBytesMax: 'number',
+  dialTimeoutMs: 'limit',
+  timeoutMs: 'limit',
+  requestBytesMax: 'limit',
   ...transportNames,
   username: true,
   password: true,

@@ -1,5 +1,6 @@
 import { LeaseGrantRequest, PutRequest, PutResponse, ResponseHeader, TxnRequest } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
+import { parseCallOptions } from '../calls/call-options.ts';
 import type { ClientOptions } from '../calls/client-options.ts';
 import { Client } from '../client.ts';
 import { type GetOptions, rangeRequest } from '../kv/ranges.ts';
@@ -111,6 +112,26 @@ describe('parseOptions', () => {
     );
     expect(parsed).toStrictEqual([{ color: 'red', timeoutMs: 5 }]);
     expect(warnings).toEqual([expect.stringContaining('a test has no option "color"')]);
+  });
+
+  test('warns of a boolean number, and drops it where 0 would fail every call', async () => {
+    const table = { waitMs: 'limit', pauseMs: 'number' };
+    const parsed: object[] = [];
+    const warnings = await warningsOf(async () =>
+      parsed.push(parseOptions('a test', { waitMs: false, pauseMs: false }, table)),
+    );
+    expect(parsed).toStrictEqual([{ pauseMs: false }]);
+    expect(warnings).toEqual([
+      'waitMs must be a number, not false; using the default',
+      'pauseMs must be a number, not false',
+    ]);
+    await warningsOf(() => expect(parseCallOptions({ timeoutMs: false as never })).toStrictEqual({}));
+  });
+
+  test('only warns of a name that resembles an option of a later release', async () => {
+    const table = { waitForTimedOutHandlers: 'flag' };
+    const warnings = await warningsOf(async () => parseOptions('a test', { wait: true }, table));
+    expect(warnings).toEqual(['a test has no option "wait"; did you mean waitForTimedOutHandlers?']);
   });
 
   test('normalizeOptions rejects nothing', () => {

@@ -14,7 +14,9 @@ import { warnOnce } from './listener.ts';
  * How an option is validated and normalized. All kinds but `verbatim` drop `undefined` and `null`.
  *
  * - `number`: a numeric string or a bigint is converted. A blank string, such as an empty
- *   environment variable, is dropped.
+ *   environment variable, is dropped. A boolean causes a warning.
+ * - `limit`: like `number`, for a timeout or a size with which 0 fails every call. A boolean, such
+ *   as the `false` of `isProduction && 5_000`, is dropped.
  * - `flag`: a boolean.
  * - `signal`: an AbortSignal.
  * - `callback`: a function is bound to the caller's object, so that a method keeps its `this`.
@@ -23,7 +25,7 @@ import { warnOnce } from './listener.ts';
  * - An array lists the allowed strings.
  * - `true`: any value, which the function validates itself.
  */
-type OptionKind = 'number' | 'flag' | 'signal' | 'callback' | 'verbatim' | readonly string[] | true;
+type OptionKind = 'number' | 'limit' | 'flag' | 'signal' | 'callback' | 'verbatim' | readonly string[] | true;
 
 /** Maps each option name to its expected type. */
 export type OptionTable<Options> = Readonly<Record<keyof Options, OptionKind>>;
@@ -44,6 +46,24 @@ const synonyms: Readonly<Record<string, readonly string[]>> = {
   cluster: ['peers', 'nodes', 'hosts', 'endpoints'],
   members: ['peers', 'nodes', 'hosts', 'endpoints'],
 };
+
+/**
+ * Options that were added to a function which used to warn of unknown ones. Programs may pass
+ * unrelated settings with similar names, such as `memory` or `wait`, so those still only warn.
+ */
+export const laterOptionNames: ReadonlySet<string> = new Set([
+  'clockSkewMs',
+  'defaultJobOptions',
+  'embedded',
+  'keepDeadCount',
+  'keepDeadMs',
+  'localReads',
+  'memoryBudgetBytes',
+  'onCompleted',
+  'thread',
+  'waitForTimedOutHandlers',
+  'zone',
+]);
 
 /** The parsed form of an object that sets no option. */
 export const noOptions: Readonly<Record<never, never>> = Object.freeze({});
@@ -96,7 +116,9 @@ export function normalizeOptions<Options extends object>(options: Options, known
 
 /** Throws TypeError if an unknown option is a misspelling, or belongs to another function. */
 function rejectMisplaced(what: string, name: string, known: AnyOptions, elsewhere: AnyOptions | undefined): void {
-  const intended = Object.keys(known).find((one) => isMisspelling(normalize(name), normalize(one)));
+  const intended = Object.keys(known).find(
+    (one) => !laterOptionNames.has(one) && isMisspelling(normalize(name), normalize(one)),
+  );
   if (intended !== undefined)
     throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
   if (elsewhere !== undefined && name in elsewhere)
@@ -110,7 +132,7 @@ function copyOptions(into: Parsed, given: object, table: AnyOptions, validates: 
     const value = (given as AnyOptions)[name];
     if (kind === 'verbatim' && Object.hasOwn(given, name)) parsed = withOption(parsed, name, value);
     else if (!isAbsent(value)) {
-      const normalized = normalizeValue(value, kind, given);
+      const normalized = normalizeValue(name, value, kind, given);
       if (normalized === undefined) continue;
       if (validates) checkValue(name, normalized, kind);
       parsed = withOption(parsed, name, normalized);
@@ -124,17 +146,26 @@ function withOption(parsed: Parsed = {}, name: string, value: unknown): Parsed {
   return parsed;
 }
 
-function normalizeValue(value: unknown, kind: unknown, owner: object): unknown {
+function normalizeValue(name: string, value: unknown, kind: unknown, owner: object): unknown {
   if (kind === 'callback' && typeof value === 'function') return value.bind(owner);
+  if (typeof value === 'number' || !isNumericKind(kind)) return value;
+  if (typeof value === 'boolean') {
+    warnOnce(`${name} must be a number, not ${value}${kind === 'limit' ? '; using the default' : ''}`);
+    return kind === 'limit' ? undefined : value;
+  }
   // Other values that coerce to numbers are left to the function, which may reject a Date.
-  if (kind !== 'number' || (typeof value !== 'string' && typeof value !== 'bigint')) return value;
+  if (typeof value !== 'string' && typeof value !== 'bigint') return value;
   if (String(value).trim() === '') return undefined;
   return Number.isNaN(Number(value)) ? value : Number(value);
 }
 
+function isNumericKind(kind: unknown): boolean {
+  return kind === 'number' || kind === 'limit';
+}
+
 function checkValue(name: string, value: unknown, kind: unknown): void {
   // Infinity disables any limit.
-  if (kind === 'number' && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
+  if (isNumericKind(kind) && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
   else if (kind === 'flag') checkFlag(name, value);
   else if (kind === 'signal') acceptSignal(name, value);
   else if (Array.isArray(kind)) checkEnum(name, value, kind);

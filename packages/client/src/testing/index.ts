@@ -2,3 +2,4 @@
 export { FakeNetwork, type FakeStream } from './fake-network.ts';
 export { type Fault, MiniCluster } from './mini-cluster.ts';
 export { VirtualClock } from './virtual-clock.ts';
+export { warningsOf } from './warnings.ts';

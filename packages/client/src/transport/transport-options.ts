@@ -39,9 +39,9 @@ export interface GrpcOptions {
 }
 
 export const transportNames: OptionTable<GrpcOptions> = {
-  responseBytesMax: 'number',
+  responseBytesMax: 'limit',
   keepaliveTimeMs: 'number',
-  keepaliveTimeoutMs: 'number',
+  keepaliveTimeoutMs: 'limit',
   tls: true,
 };
 

@@ -105,7 +105,7 @@ const watchNames: OptionTable<ValueWatchOptions> = {
 const followNames: OptionTable<LiveMapOptions<unknown>> = {
   exact: 'flag',
   parse: true,
-  timeoutMs: 'number',
+  timeoutMs: 'limit',
   onChange: true,
   onInvalid: true,
   onProblem: true,

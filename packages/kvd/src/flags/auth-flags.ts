@@ -1,5 +1,5 @@
 /** Authentication flags: `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`. */
-import { type FlagSpec, memberFlag, orDefault, uint } from './flag-kinds.ts';
+import { type FlagSpec, memberFlag, uint } from './flag-kinds.ts';
 import { FlagValueError, parseDurationMs, parseUint } from './go-values.ts';
 
 /** The settings in `--auth-token=jwt,…`. */
@@ -30,7 +30,7 @@ export const authFlags = {
   authToken,
   authTokenTtl: memberFlag(
     'authTokenTtlSeconds',
-    orDefault(uint),
+    uint,
     'Security',
     'Seconds after its last use at which a simple token expires.',
   ),

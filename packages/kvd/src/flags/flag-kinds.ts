@@ -43,14 +43,6 @@ export function memberFlag<Field extends keyof MemberDefaults>(
   return { ...kind(group, memberDefaults[member], help), member };
 }
 
-/** Makes a value of 0 select the default, as in etcd. */
-export function orDefault(kind: Kind<number>): Kind<number> {
-  return (group, value, help) => {
-    const spec = kind(group, value, help);
-    return { ...spec, parse: (given) => spec.parse(given) || value };
-  };
-}
-
 export function text(group: Group, value: string, help: string): FlagSpec<string> {
   return { group, help, default: value, parse: (given) => given };
 }

@@ -7,19 +7,7 @@ import type { FlagValues as ValuesOf } from '@quorate/base';
 import { peerFinder } from '@quorate/runtime';
 import { authFlags } from './auth-flags.ts';
 import { parseFeatureGates } from './feature-gates.ts';
-import {
-  bool,
-  choice,
-  duration,
-  type FlagSpec,
-  int64,
-  list,
-  memberFlag,
-  orDefault,
-  text,
-  uint,
-  urls,
-} from './flag-kinds.ts';
+import { bool, choice, duration, type FlagSpec, int64, list, memberFlag, text, uint, urls } from './flag-kinds.ts';
 import { gatewayFlags } from './gateway-flags.ts';
 import { FlagValueError, listParts, parseUint } from './go-values.ts';
 import { securityFlags } from './security-flags.ts';
@@ -31,22 +19,17 @@ export type LogLevel = (typeof logLevels)[number];
 const logLevel = choice('Logging', logLevels, 'Minimum log level: debug, info, warn, error, panic or fatal.', 'info');
 
 export const flagTable = {
-  name: { ...text('Member', 'default', 'Name that identifies this member in member lists and logs.'), member: 'name' },
+  name: text('Member', 'default', 'Name that identifies this member in member lists and logs.'),
   dataDir: text('Member', '', 'Data directory. Defaults to <name>.kvd.'),
   walDir: text(
     'Member',
     '',
     'Separate directory for the write-ahead log. By default, the log is in the data directory.',
   ),
-  snapshotCount: memberFlag(
-    'snapshotCount',
-    orDefault(uint),
-    'Member',
-    'Number of applied entries between Raft log compactions.',
-  ),
+  snapshotCount: memberFlag('snapshotCount', uint, 'Member', 'Number of applied entries between Raft log compactions.'),
   snapshotCatchupEntries: memberFlag(
     'snapshotCatchUpEntries',
-    orDefault(uint),
+    uint,
     'Member',
     'Number of entries retained after a Raft log compaction, so that slow followers can catch up.',
   ),
@@ -98,18 +81,23 @@ export const flagTable = {
   ),
   backendBatchInterval: memberFlag(
     'backendBatchIntervalMs',
-    orDefault(duration),
+    duration,
     'Member',
     'Maximum delay before pending changes are committed to the store.',
   ),
   backendBatchLimit: memberFlag(
     'backendBatchLimit',
-    orDefault(uint),
+    uint,
     'Member',
     'Number of pending changes that triggers a commit to the store.',
   ),
   maxTxnOps: memberFlag('maxTxnOps', uint, 'Member', 'Limit on the number of operations in one transaction.'),
-  maxRequestBytes: memberFlag('maxRequestBytes', uint, 'Member', 'Size limit for a client request, in bytes.'),
+  maxRequestBytes: memberFlag(
+    'maxRequestBytes',
+    uint,
+    'Member',
+    'Size limit for a client request, in bytes. 0 selects the default.',
+  ),
   rpcTransport: choice(
     'Member',
     ['h2', 'grpc-js'],
@@ -306,19 +294,14 @@ export const flagTable = {
   ),
   compactionBatchLimit: memberFlag(
     'compactionBatchLimit',
-    orDefault(uint),
+    uint,
     'Tuning',
     'Limit on the number of revisions deleted per compaction batch.',
   ),
-  compactionSleepInterval: memberFlag(
-    'compactionSleepMs',
-    orDefault(duration),
-    'Tuning',
-    'Delay between compaction batches.',
-  ),
+  compactionSleepInterval: memberFlag('compactionSleepMs', duration, 'Tuning', 'Delay between compaction batches.'),
   watchProgressNotifyInterval: memberFlag(
     'watchProgressIntervalMs',
-    orDefault(duration),
+    duration,
     'Tuning',
     'Interval between progress notifications for idle watches that request them.',
   ),
@@ -366,7 +349,7 @@ export const flagTable = {
   ),
   scrubRateBytes: memberFlag(
     'scrubBytesPerSecond',
-    orDefault(uint),
+    uint,
     'Tuning',
     'Read rate of the background scrub, in bytes per second.',
   ),

@@ -6,9 +6,9 @@ import {
   checkArgumentCount,
   errorText,
   isTransient,
-  limitNames,
   parseOptions,
   retryDelayMs,
+  shutdownLimitNames,
   warn,
   within,
 } from '@quorate/client/internal';
@@ -98,7 +98,7 @@ export class Worker<Data> {
   close(limits?: Limits): Promise<void>;
   async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('close(options)', extra);
-    const limits = parseOptions('close', given, limitNames);
+    const limits = parseOptions('close', given, shutdownLimitNames);
     const { db } = this.#context;
     this.#closing.abort();
     try {

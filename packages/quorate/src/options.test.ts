@@ -1,0 +1,48 @@
+import { warningsOf } from '@quorate/client/testing';
+import { expect, test } from 'vitest';
+import { open } from './open.ts';
+import { memberConfigOf, type OpenOptions, parseOpenOptions, type Tuning } from './options.ts';
+
+function configOf(tuning: object) {
+  return memberConfigOf(parseOpenOptions({ inMemory: true, tuning }));
+}
+
+test.each(['backendBatchLimit', 'compactionBatchLimit', 'maxRequestBytes'])('0 selects the default of %s', (name) => {
+  for (const zero of [0, '0', 0n, false]) expect(configOf({ [name]: zero })).toEqual(configOf({}));
+});
+
+test.each<Tuning>([
+  { snapshotCount: 0, snapshotCatchUpEntries: 0, backendBatchIntervalMs: 0, compactionSleepMs: 0 },
+  { watchProgressIntervalMs: 0, walSegmentBytes: 0, maxTxnOps: 0, keptLogBytes: 0 },
+  { heartbeatMs: 0.5, electionMs: 1, backendBatchLimit: 0.5, quotaBackendBytes: -1, walSegmentBytes: 4_096 },
+  { electionMs: 3_600_000, snapshotCount: Infinity, backendBatchLimit: Infinity, maxRequestBytes: Infinity },
+])('keeps values that a member can run with, even if kvd does not: %o', (tuning) => {
+  expect(configOf(tuning)).toMatchObject(tuning);
+});
+
+test.each<[Tuning, string]>([
+  [{ backendBatchLimit: -1 }, 'backendBatchLimit must be above 0, not -1'],
+  [{ compactionBatchLimit: 0.5 }, 'compactionBatchLimit must be at least 1, not 0.5'],
+  [{ maxRequestBytes: -1 }, 'maxRequestBytes must be at least 48, not -1'],
+  [{ electionMs: Infinity }, 'electionMs must be at most 9007199254740991, not Infinity'],
+  [{ walSegmentBytes: Infinity }, 'walSegmentBytes must be at most 1099511627776, not Infinity'],
+])('rejects %o', (tuning, message) => {
+  expect(() => configOf(tuning)).toThrow(new TypeError(message));
+});
+
+test('runs with a fractional count and an infinite progress interval', async () => {
+  const tuning = { snapshotCatchUpEntries: 2.5, watchProgressIntervalMs: Infinity };
+  await using db = await open({ inMemory: true, tuning });
+  await using watcher = db.watch('key', { progressNotify: true });
+  expect((await watcher.created).revision).toBe(1);
+  expect(configOf(tuning).snapshotCatchUpEntries).toBe(2);
+});
+
+test.each([
+  [{ tuning: { memory: 512 } }, 'tuning has no option "memory"; did you mean memoryBudgetBytes?'],
+  [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"'],
+  [{ local: true }, 'open has no option "local"; did you mean localReads?'],
+])('only warns of %o, which resembles an option of a later release', async (own, warning) => {
+  const warnings = await warningsOf(async () => parseOpenOptions({ inMemory: true, ...own } as OpenOptions));
+  expect(warnings).toEqual([expect.stringContaining(warning)]);
+});
