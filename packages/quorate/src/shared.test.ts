@@ -7,7 +7,7 @@ import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
 import { Share } from '@quorate/rpc';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
-import { Member } from '@quorate/server';
+import { DirectoryOwner, Member } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
 import { open } from './open.ts';
@@ -208,6 +208,24 @@ describe('a handle that cannot share the directory', () => {
     await share(dataDir, { name: 'a', tuning: { maxTxnOps: 5 }, logger: { ...silentLogger, warn } });
     expect(warn.mock.calls).toEqual([
       [expect.stringContaining('only if'), { differences: 'tuning.maxTxnOps is 5 here and not set in the owner' }],
+    ]);
+  });
+
+  test('never shows unknown options or the cluster token, even if an older owner reports them', async () => {
+    const dataDir = newDirectory();
+    const start = DirectoryOwner.start.bind(DirectoryOwner);
+    const older = { smtpPassword: '"secret"', 'cluster.token': '"secret"' };
+    const spy = vi
+      .spyOn(DirectoryOwner, 'start')
+      .mockImplementation((options) => start({ ...options, settings: { ...options.settings, ...older } }));
+    onTestFinished(() => spy.mockRestore());
+    await share(dataDir);
+
+    const warn = vi.fn();
+    const own = { apiKey: 'secret', accountId: 5n, thread: { key: 'secret' }, tuning: { password: 'secret' } };
+    await share(dataDir, { ...(own as object), logger: { ...silentLogger, warn } });
+    expect(warn.mock.calls).toEqual([
+      [expect.stringContaining('only if'), { differences: "cluster.token differs from the owner's" }],
     ]);
   });
 

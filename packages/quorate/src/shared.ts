@@ -2,11 +2,14 @@
 import { geteuid } from 'node:process';
 import { DirectoryOwner, type Replica, type Settings, SharedReplica } from '@quorate/server';
 import type { ReplicaContext } from './embedded-member.ts';
-import { type DurableOptions, memberConfigOf, type OpenOptions } from './options.ts';
+import { type DurableOptions, knownOptions, memberConfigOf, type OpenOptions, optionPaths } from './options.ts';
 import { startReplica } from './start-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
 const requiredSettings = ['name', 'cluster', 'the user id'];
+/** An owner of an older version also reports its unknown options. */
+const comparedSettings = [...requiredSettings, ...optionPaths];
+const secretSettings = ['cluster.token'];
 
 /** Becomes the owner of the directory, or attaches to the process that is. */
 export async function startShared(
@@ -23,7 +26,8 @@ export async function startShared(
     (storage) => (stop, isLeaving) => start({ ...context, storage, stop, isLeaving }),
   );
   const reporting = { logger, notices, broken, onFatal };
-  return SharedReplica.start({ ...reporting, clock: platform.clock, directory, settings, requiredSettings }, stop);
+  const comparison = { settings, comparedSettings, requiredSettings, secretSettings };
+  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
@@ -39,8 +43,9 @@ export function startOwner(options: OpenOptions, settings: Settings, context: Re
   });
 }
 
-/** Lists the options that configure the member rather than one handle. None contains a secret. */
-export function settingsOf(options: DurableOptions): Settings {
+/** Lists the known options that configure the member rather than one handle. */
+export function settingsOf(given: DurableOptions): Settings {
+  const options = knownOptions(given);
   const { dataDir, shared, inMemory, signal, timeoutMs, logger, meter, onFatal, cluster, tuning, ...member } = options;
   const nested = (prefix: string, values: object = {}): [string, unknown][] =>
     Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);

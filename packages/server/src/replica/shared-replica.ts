@@ -45,6 +45,10 @@ export interface SharedReplicaOptions {
   /** Aborted by a fatal error, after which the directory stays locked until the process exits. */
   readonly broken: AbortSignal;
   readonly directory: SharedDirectory;
+  /** Names of the settings that are compared with the owner's. */
+  readonly comparedSettings: readonly string[];
+  /** Names of the settings whose values are never shown. */
+  readonly secretSettings: readonly string[];
   /** Names of the settings that must equal the owner's. Other differences cause a warning. */
   readonly requiredSettings: readonly string[];
   readonly logger: Logger;
@@ -228,10 +232,14 @@ export class SharedReplica implements Replica {
 
   /** Throws StartError during startup if this process could not take over from the owner. */
   #compare(owners: Settings): void {
-    const { settings: own, requiredSettings, notices } = this.#options;
-    const names = Object.keys({ ...owners, ...own }).filter((name) => owners[name] !== own[name]);
+    const { settings: own, comparedSettings, requiredSettings, secretSettings, notices } = this.#options;
+    const names = Object.keys({ ...owners, ...own }).filter(
+      (name) => comparedSettings.includes(name) && owners[name] !== own[name],
+    );
     const describe = (name: string): string =>
-      `${name} is ${own[name] ?? 'not set'} here and ${owners[name] ?? 'not set'} in the owner`;
+      secretSettings.includes(name)
+        ? `${name} differs from the owner's`
+        : `${name} is ${own[name] ?? 'not set'} here and ${owners[name] ?? 'not set'} in the owner`;
     const conflicts = names.filter((name) => requiredSettings.includes(name));
     if (conflicts.length > 0 && !this.#isOpen)
       throw new StartError(
