@@ -35,14 +35,15 @@ export function checkApplies(root: string, mutation: Mutation): void {
   mutated(mutation, readFileSync(join(root, mutation.file), 'utf8'));
 }
 
-export interface MutationPlugin {
+/** A plugin for vite or rolldown that rewrites TypeScript sources. */
+export interface SourcePlugin {
   readonly name: string;
   readonly enforce: 'pre';
   transform(source: string, path: string): string | undefined;
 }
 
-/** Returns a plugin for vite or rolldown that applies the active mutation, if there is one. */
-export function mutationPlugin(root: string, active: () => Mutation | undefined): MutationPlugin {
+/** Returns a plugin that applies the active mutation, if there is one. */
+export function mutationPlugin(root: string, active: () => Mutation | undefined): SourcePlugin {
   return {
     name: 'mutation',
     enforce: 'pre',

@@ -1,5 +1,6 @@
 /** The messages that a simulator process sends to the runner, as JSON lines. */
 import { writeSync } from 'node:fs';
+import type { Target } from '../sim/cpu-shares.ts';
 import { cpuSeconds } from '../support/cpu-time.ts';
 
 export interface Progress {
@@ -7,6 +8,7 @@ export interface Progress {
   readonly cpuSeconds: number;
   /** The seed that starts now. */
   readonly seed?: number;
+  readonly target?: Target;
   /** First line of the current seed's failure. */
   readonly violation?: string;
 }

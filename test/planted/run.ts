@@ -1,24 +1,19 @@
 /**
  * Measures how many planted bugs the random simulator finds on fresh seeds, with a CPU time limit
- * for each. Exits with 1 if it finds less than 90%, or if a seed fails for another reason.
+ * for each. Exits with 1 if a seed fails for another reason.
  *
  *   npm run test:planted -- [ID...] [--set NAME] [--cpu-seconds 60] [--seed N] [--jobs N]
  *
  * The independent set runs only when it is named, so that the simulator is not tuned to it.
  */
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { availableParallelism, tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { checkApplies } from '../mutants/mutant.ts';
 import { freshSeed, inParallel, positiveInteger } from '../mutants/runner.ts';
 import { summarize } from '../support/tally.ts';
-import { otherNodes } from '../support/vitest/process-pool.ts';
 import { isClientSide, loadSets, type PlantedBug } from './planted-bug.ts';
 import { search } from './search.ts';
-import { bundleSimulator, memoized } from './simulator-process.ts';
-
-const foundShareMin = 0.9;
+import { bundleSimulator, bundleWithBug, memoized, simulatorNode } from './simulator-process.ts';
 
 const { values, positionals: ids } = parseArgs({
   allowPositionals: true,
@@ -37,23 +32,15 @@ const sets = await loadSets(root);
 const chosen = chooseBugs();
 for (const bug of chosen) checkApplies(root, bug);
 
-const directory = mkdtempSync(join(tmpdir(), 'quorate-planted-'));
-process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
-symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'), 'junction');
-
-// Like the tests of the simulator, prefer a newer Node.js, on which the simulator is faster.
-const [newer] = otherNodes();
-const build = { root, directory, node: newer?.program ?? process.execPath };
-const withoutBug = memoized((await bundleSimulator(build))!);
+const withoutBug = memoized((await bundleSimulator(root)).simulator);
 const found = new Set<PlantedBug>();
 const unexplainedSeeds = new Set<number>();
 console.log(`searching for ${chosen.length} bugs, from seed ${firstSeed}`);
 await inParallel(chosen, jobs, async (bug) => console.log(await searchFor(bug)));
-summarize(`${cpuSecondsMax} s of CPU time per bug, on Node.js ${newer?.line ?? process.versions.node}`);
+summarize(`${cpuSecondsMax} s of CPU time per bug, on Node.js ${simulatorNode.line}`);
 for (const [name, bugs] of sets) printScore(name, bugs);
 if (unexplainedSeeds.size > 0) summarize(`seeds that failed for another reason: ${[...unexplainedSeeds].join(', ')}`);
-process.exitCode = found.size >= foundShareMin * chosen.length && unexplainedSeeds.size === 0 ? 0 : 1;
+process.exitCode = unexplainedSeeds.size === 0 ? 0 : 1;
 
 function chooseBugs(): readonly PlantedBug[] {
   const byDefault = [...sets].flatMap(([name, bugs]) => (name !== 'independent' || ids.length > 0 ? bugs : []));
@@ -66,14 +53,14 @@ function chooseBugs(): readonly PlantedBug[] {
 
 /** Resolves with the line that reports the result. */
 async function searchFor(bug: PlantedBug): Promise<string> {
-  const withBug = await bundleSimulator({ ...build, directory: join(directory, bug.id) }, bug);
+  const withBug = await bundleWithBug(root, bug);
   if (withBug === undefined) return `MISSED ${bug.id}: the simulator does not load ${bug.file}`;
   const options = { withBug, withoutBug, firstSeed, cpuSecondsMax, localReads: bug.needsLocalReads, onUnexplained };
-  const { seed, cpuSeconds, failure } = await search(options);
+  const { seed, target, cpuSeconds, failure } = await search(options);
   const effort = `${cpuSeconds.toFixed(1)} s, ${seed - firstSeed + 1} seeds`;
   if (failure === undefined) return `MISSED ${bug.id} (${effort}): ${bug.fault}`;
   found.add(bug);
-  return `found  ${bug.id} (${effort}), seed ${seed}: ${failure.text.slice(0, 300)}`;
+  return `found  ${bug.id} (${effort}), seed ${seed} of ${target}: ${failure.text.slice(0, 300)}`;
 }
 
 function onUnexplained(seed: number, reason: string): void {

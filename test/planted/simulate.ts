@@ -1,32 +1,30 @@
 /**
- * Runs the random simulator on the seeds [first, first + count) until one fails. The runner bundles
- * this program from the sources, once for each bug.
+ * Runs the random simulator on the `Seeds` in its argument until one fails. The runner bundles this
+ * program from the sources, once for each bug.
  */
+import { appendFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import { SimulatedCrash } from '@quorate/base';
-import { runSeed, SeedFailure, type SimCluster } from '@quorate/sim';
-import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
+import { takeHits } from '../sim/hits.ts';
+import { SeedRunner } from '../sim/seed-runner.ts';
 import { reportProgress } from './progress.ts';
+import type { Seeds } from './simulator-process.ts';
 
-const [first = 0, count = 0] = process.argv.slice(2).map(Number);
-const localReads = process.argv.includes('--local-reads');
-tuneSimulatorHeap();
+const { first, count, localReads, weights, hitsFile } = JSON.parse(process.argv[2]!) as Seeds;
 // Faults cause thousands of errors, whose stacks nothing reads.
 Error.stackTraceLimit = 0;
+// The meter starts first, because a bug can cause an infinite loop while the modules load.
 new Worker(new URL('cpu-meter.mjs', import.meta.url)).unref();
-let current: SimCluster | undefined;
-// An unhandled rejection would crash a real member, so it fails the seed.
-process.on('unhandledRejection', (error) => {
-  if (!(error instanceof SimulatedCrash)) current?.scheduler.fail(error);
-});
-try {
-  for (let seed = first; seed < first + count; seed++) {
-    reportProgress({ seed });
-    await runSeed({ seed, localReads, onCluster: (cluster) => (current = cluster) });
+const runner = new SeedRunner(await import('@quorate/sim'), first, { localReads });
+takeHits();
+for (let seed = first; seed < first + count; seed++) {
+  const target = runner.shares.next(weights);
+  reportProgress({ seed, target });
+  const result = await runner.run(seed, target);
+  if (hitsFile !== undefined) appendFileSync(hitsFile, `${JSON.stringify([target, takeHits()])}\n`);
+  else if (result instanceof Error) {
+    reportProgress({ violation: result.violation.split('\n')[0]! });
+    break;
   }
-  reportProgress();
-} catch (error) {
-  if (!(error instanceof SeedFailure)) throw error;
-  reportProgress({ violation: error.violation.split('\n')[0]! });
 }
+reportProgress();
 process.exit(0);

@@ -4,8 +4,10 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { build } from 'rolldown';
-import { type Mutation, mutationPlugin } from '../mutants/mutant.ts';
+import { type Mutation, mutationPlugin, type SourcePlugin } from '../mutants/mutant.ts';
+import { bundle } from '../sim/bundle.ts';
+import type { Target, Weights } from '../sim/cpu-shares.ts';
+import { otherNodes } from '../support/vitest/process-pool.ts';
 import { type Progress, progressFd } from './progress.ts';
 
 export interface Seeds {
@@ -17,22 +19,18 @@ export interface Seeds {
   readonly hangSeconds: number;
   /** Turns local reads on in every seed. */
   readonly localReads?: boolean | undefined;
+  /** Default: equal CPU time for all workloads. */
+  readonly weights?: Weights | undefined;
+  /** Receives the target and the hits of each seed as a JSON line. Violations are then ignored. */
+  readonly hitsFile?: string;
 }
 
 export interface Outcome {
   /** The last seed that started. */
   readonly seed: number;
+  readonly target?: Target | undefined;
   readonly cpuSeconds: number;
   readonly failure?: { readonly kind: 'violation' | 'crash' | 'hang'; readonly text: string };
-}
-
-export interface Build {
-  /** The checkout, which is only read. */
-  readonly root: string;
-  /** Output directory, from which third-party libraries must be resolvable. */
-  readonly directory: string;
-  /** The Node.js executable that runs the bundle. */
-  readonly node: string;
 }
 
 /** Runs seeds in a new process, and stops at the first failure. */
@@ -43,23 +41,27 @@ const nodeFlags = ['--max-semi-space-size=32', '--initial-old-space-size=512', '
 const blockedMsMax = 10 * 60_000;
 const stderrLengthMax = 64 * 1024;
 
-/** Resolves with undefined if the simulator does not load the file that `bug` changes. */
+/** Like the tests of the simulator, the searches prefer a newer Node.js, on which it is faster. */
+export const simulatorNode: { readonly line: string | number; readonly program: string } = otherNodes()[0] ?? {
+  line: process.versions.node,
+  program: process.execPath,
+};
+
 export async function bundleSimulator(
-  { root, directory, node }: Build,
-  bug?: Mutation,
-): Promise<Simulator | undefined> {
-  const { output } = await build({
-    input: ['simulate.ts', 'cpu-meter.ts'].map((file) => join(root, 'test', 'planted', file)),
-    platform: 'node',
-    external: /^(?![./\0]|@quorate\/|quorate(?:\/|$))/,
-    resolve: { conditionNames: ['kvsource', 'node', 'import'] },
-    plugins: [mutationPlugin(root, () => bug)],
-    output: { dir: directory, entryFileNames: '[name].mjs', chunkFileNames: '[name].mjs' },
-    logLevel: 'silent',
-  });
-  const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
-  if (bug !== undefined && !modules.includes(join(root, bug.file))) return undefined;
-  return (seeds) => runProgram(node, join(directory, 'simulate.mjs'), seeds);
+  root: string,
+  plugin?: SourcePlugin,
+): Promise<{ readonly simulator: Simulator; readonly sources: readonly string[] }> {
+  const { directory, sources } = await bundle(root, ['test/planted/simulate.ts', 'test/planted/cpu-meter.ts'], plugin);
+  return { simulator: (seeds) => runProgram(simulatorNode.program, join(directory, 'simulate.mjs'), seeds), sources };
+}
+
+/** Resolves with undefined if the simulator does not load the file that `bug` changes. */
+export async function bundleWithBug(root: string, bug: Mutation): Promise<Simulator | undefined> {
+  const { simulator, sources } = await bundleSimulator(
+    root,
+    mutationPlugin(root, () => bug),
+  );
+  return sources.includes(join(root, bug.file)) ? simulator : undefined;
 }
 
 /** Runs each request only once. All searches start at the same seed, so many end at the same one. */
@@ -74,22 +76,27 @@ export function memoized(simulator: Simulator): Simulator {
 
 /** Runs a program that reports its {@link Progress}. Rejects if it exits before its first seed. */
 export async function runProgram(node: string, program: string, limits: Seeds): Promise<Outcome> {
-  const flags = limits.localReads === true ? ['--local-reads'] : [];
-  const args = [...nodeFlags, program, String(limits.first), String(limits.count), ...flags];
+  // JSON has no infinity.
+  const seeds = JSON.stringify({ ...limits, count: Math.min(limits.count, Number.MAX_SAFE_INTEGER) });
+  const args = [...nodeFlags, program, seeds];
   const child = spawn(node, args, { stdio: ['ignore', 'ignore', 'pipe', 'pipe'] });
   const closed = once(child, 'close');
   let stderr = '';
   child.stderr!.on('data', (chunk) => {
     stderr = (stderr + chunk).slice(-stderrLengthMax);
   });
-  let current: { readonly seed: number; readonly cpuSeconds: number; readonly startedMs: number } | undefined;
+  let current: (Outcome & { readonly startedMs: number }) | undefined;
   let cpuSeconds = 0;
   for await (const line of createInterface(child.stdio[progressFd] as Readable)) {
     const progress = JSON.parse(line) as Progress;
     cpuSeconds = progress.cpuSeconds;
-    if (progress.seed !== undefined) current = { seed: progress.seed, cpuSeconds, startedMs: Date.now() };
-    if (current === undefined) continue;
-    const outcome = { seed: current.seed, cpuSeconds };
+    const { seed, target } = progress;
+    if (seed !== undefined) current = { seed, target, cpuSeconds, startedMs: Date.now() };
+    if (current === undefined) {
+      if (cpuSeconds > limits.hangSeconds) child.kill('SIGKILL');
+      continue;
+    }
+    const outcome = { seed: current.seed, target: current.target, cpuSeconds };
     const isHung =
       cpuSeconds - current.cpuSeconds > limits.hangSeconds || Date.now() - current.startedMs > blockedMsMax;
     if (progress.violation === undefined && !isHung && cpuSeconds <= limits.cpuSecondsMax) continue;
@@ -101,7 +108,8 @@ export async function runProgram(node: string, program: string, limits: Seeds): 
   }
   const [code, signal] = await closed;
   if (current === undefined) throw new Error(`the simulator exited before its first seed:\n${stderr}`);
-  if (code === 0) return { seed: current.seed, cpuSeconds };
+  const outcome = { seed: current.seed, target: current.target, cpuSeconds };
+  if (code === 0) return outcome;
   const reason = /^(?:\w*Error|FATAL ERROR)\b.*/m.exec(stderr)?.[0] ?? `exit with ${signal ?? code}`;
-  return { seed: current.seed, cpuSeconds, failure: { kind: 'crash', text: `the simulator crashed: ${reason}` } };
+  return { ...outcome, failure: { kind: 'crash', text: `the simulator crashed: ${reason}` } };
 }

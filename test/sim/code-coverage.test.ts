@@ -1,32 +1,30 @@
-import { Session } from 'node:inspector/promises';
 import { runInThisContext } from 'node:vm';
 import { expect, test } from 'vitest';
-import { executedOffsets, unitsOf } from './code-coverage.ts';
+import { unitsOf, withProbes } from './code-coverage.ts';
+import { takeHits } from './hits.ts';
 
-test('tells which functions and blocks ran, including those inside a function that never did', async () => {
-  const text = `{
-    const sign = (n) => { if (n < 0) return 'minus'; return n > 0 ? 'plus' : 'zero'; };
-    const unused = (list) => { return list.map((n) => n ?? 'none'); };
-    sign(1);
-  }`;
-  const session = new Session();
-  session.connect();
-  await session.post('Profiler.enable');
-  await session.post('Profiler.startPreciseCoverage', { callCount: true, detailed: true });
-  runInThisContext(text, 'sample.js');
-  const { result } = await session.post('Profiler.takePreciseCoverage');
-  await session.post('Profiler.stopPreciseCoverage');
-  session.disconnect();
+test('probes tell which units ran, and do not change the result', () => {
+  const text = `const sign = (n) => {
+      if (n < 0) return 'minus';
+      else if (n === 0) return 'zero';
+      switch (n) { case 1: case 2: return n > 1 ? 'two' : 'one'; default: return 'many'; }
+    };
+    const unused = (list) => list.map((n) => ({ n: n ?? 'none' }));
+    return sign(1);`;
+  const source = `(() => {${text}})()`;
 
-  const executed = executedOffsets(result.find(({ url }) => url === 'sample.js')!.functions, text.length);
+  expect(runInThisContext(`{${withProbes('sample.ts', source)}}`)).toBe('one');
 
-  expect(unitsOf(text, 'js').map(({ kind, start }) => [kind, text.slice(start, start + 6), executed[start]])).toEqual([
-    ['function', '{ if (', 1],
-    ['block', 'return', 0],
-    ['block', "'plus'", 1],
-    ['block', "'zero'", 0],
-    ['function', '{ retu', 0],
-    ['function', "n ?? '", 0],
-    ['block', "'none'", 0],
+  const hits = takeHits()['sample.ts']!;
+  const missed = unitsOf(source).filter((_, i) => !hits.includes(i));
+  expect(missed.map(({ kind, line, start, end }) => [kind, line, source.slice(start, end)])).toEqual([
+    ['block', 2, "return 'minus';"],
+    ['block', 3, "return 'zero';"],
+    ['block', 4, "'two'"],
+    ['block', 4, "return 'many';"],
+    ['function', 6, "list.map((n) => ({ n: n ?? 'none' }))"],
+    ['function', 6, "{ n: n ?? 'none' }"],
+    ['block', 6, "'none'"],
   ]);
+  expect(takeHits()['sample.ts']).toEqual([]);
 });

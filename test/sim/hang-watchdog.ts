@@ -10,16 +10,16 @@ import { cpuSeconds } from '../support/cpu-time.ts';
  * Returns a function that announces the seed that starts now, or undefined to suspend the limit.
  * When one seed exceeds `cpuSecondsMax`, the watchdog prints it and kills the process.
  */
-export function startHangWatchdog(cpuSecondsMax: number): (seed: number | undefined) => void {
+export function startHangWatchdog(cpuSecondsMax: number): (seed: string | undefined) => void {
   const worker = new Worker(new URL(import.meta.url), { workerData: cpuSecondsMax });
   worker.unref();
   return (seed) => worker.postMessage(seed);
 }
 
 function watch(cpuSecondsMax: number): void {
-  let seed: number | undefined;
+  let seed: string | undefined;
   let startedSeconds = 0;
-  parentPort!.on('message', (next: number | undefined) => {
+  parentPort!.on('message', (next: string | undefined) => {
     seed = next;
     startedSeconds = cpuSeconds();
   });

@@ -1,22 +1,22 @@
 /** `npm run sim`: runs simulator seeds until one fails, then shrinks it and prints its timeline. */
 import { randomInt } from 'node:crypto';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
-import { SimulatedCrash } from '@quorate/base';
-import {
-  kindsFor,
-  runSeed,
-  SeedFailure,
-  type SimCluster,
-  SometimesTotals,
-  seedKinds,
-  shrinkSeed,
-  workloadTypes,
-} from '@quorate/sim';
+import * as built from '@quorate/sim';
 import { cpuSeconds } from '../support/cpu-time.ts';
-import { tuneSimulatorHeap } from '../support/simulator/simulator-heap.ts';
 import { tally } from '../support/tally.ts';
+import { bundle } from './bundle.ts';
+import { changedLines } from './changed-lines.ts';
+import { probePlugin } from './code-coverage.ts';
+import { changedPoints, coverageTable, packagePoints, type SourcePoint, unreachedLines } from './coverage-reports.ts';
 import { startHangWatchdog } from './hang-watchdog.ts';
+import { takeHits } from './hits.ts';
+import { Reach } from './reach.ts';
+import { SeedRunner, type SimModule } from './seed-runner.ts';
 
+const { kindsFor, seedKinds, workloadTypes } = built;
+const root = process.cwd();
 const hangSeconds = 120;
 const usage = `Usage: npm run sim -- [options]
 
@@ -24,8 +24,12 @@ const usage = `Usage: npm run sim -- [options]
   --cpu-seconds S   run seeds until the process has used this much CPU time
   --first N         start at seed N (default: a random one)
   --seed N          run only seed N
+  --changed REV     favor the workloads that execute the lines changed since REV, or in the range A..B,
+                    and list the changed lines that no seed reached
+  --coverage        print the coverage of the packages
+  --uncovered PATH  with --coverage, also list the lines under PATH that no seed reached
   --kind NAME       run only seeds of this kind: ${seedKinds.join(', ')}
-  --workload NAME   always include this workload: ${workloadTypes.map(({ name }) => name).join(', ')}
+  --workload NAME   make this the main workload of every seed: ${workloadTypes.map(({ name }) => name).join(', ')}
   --local-reads     turn local reads on in every seed, with their workload where it fits
   --tiny-budget     shrink the members' byte budgets in every seed that allows it, so that calls wait
   --only LIST       with --seed, run only these workloads and fault numbers
@@ -50,54 +54,53 @@ if (only !== undefined && single === undefined) reject('--only requires --seed')
 if (flags.workload !== undefined && !workloadTypes.some(({ name }) => name === flags.workload)) {
   reject(`unknown workload ${flags.workload}`);
 }
-const kind = kindsFor(flags.workload).find((name) => name === flags.kind);
-if (kind !== flags.kind) reject(`--kind must be one of ${kindsFor(flags.workload).join(', ')}`);
+const kinds = flags.workload === undefined ? seedKinds : kindsFor(flags.workload);
+const kind = kinds.find((name) => name === flags.kind);
+if (kind !== flags.kind) reject(`--kind must be one of ${kinds.join(', ')}`);
+if (flags.changed !== undefined && flags.coverage === true) reject('--changed cannot be combined with --coverage');
+if (flags.uncovered !== undefined && flags.coverage !== true) reject('--uncovered requires --coverage');
 
-let current: SimCluster | undefined;
-// An unhandled rejection would end a real member, so it fails the seed.
-process.on('unhandledRejection', (error) => {
-  if (!(error instanceof SimulatedCrash)) current?.scheduler.fail(error);
-});
-
+const changed = flags.changed === undefined ? undefined : pointsChangedIn(flags.changed);
+const measured = changed ?? (flags.coverage === true ? packagePoints(root) : undefined);
+const sim = measured === undefined ? built : await loadWithProbes(measured);
+const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget } = flags;
+const runner = new SeedRunner(sim, first, { kind, workload, localReads, tinyBudget, only });
+const reach = new Reach();
+const sometimes = new sim.SometimesTotals();
 const totals = new Map([
   ['clusters', 0],
   ['failures', 0],
 ]);
-const costs = new Map(seedKinds.map((name) => [name, { count: 0, seconds: 0 }]));
-const sometimes = new SometimesTotals();
-tuneSimulatorHeap();
 // Faults cause thousands of errors, and only the replay of one seed prints a stack.
 if (single === undefined) Error.stackTraceLimit = 0;
 const announce = startHangWatchdog(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
+  const next = runner.shares.next(changed && reach.exploringWeightsFor(changed, runner.targets));
+  // A single seed must be the run that its command names.
+  const target = single === undefined ? next : undefined;
+  const label = `${seed} (${sim.replayCommand(runner.optionsOf(seed, target))})`;
   add('clusters', 1);
-  announce(seed);
-  try {
-    const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget } = flags;
-    const options = { seed, kind, workload, localReads, tinyBudget, only };
-    const startSeconds = cpuSeconds();
-    const report = await runSeed({ ...options, onCluster: (one) => (current = one) });
-    const cost = costs.get(report.kind)!;
-    cost.count++;
-    cost.seconds += cpuSeconds() - startSeconds;
-    for (const [name, value] of report.tallies) add(name, value);
-    sometimes.add(report.sometimes);
-  } catch (error) {
-    if (!(error instanceof SeedFailure)) throw error;
-    add('failures', 1);
-    process.exitCode = 1;
-    console.log(`seed ${seed} failed after ${cpuSeconds().toFixed(1)} s of CPU: ${error.violation.split('\n')[0]}`);
-    if (flags['keep-going'] === true) continue;
-    announce(undefined);
-    const smallest = flags['no-shrink'] === true || only !== undefined ? error : await shrinkSeed(error);
-    console.log(`\n${smallest.message}\n`);
-    if (single !== undefined) console.log(smallest.cause);
-    break;
+  announce(label);
+  const result = await runner.run(seed, target);
+  reach.add(next, takeHits());
+  if (!(result instanceof Error)) {
+    for (const [name, value] of result.tallies) add(name, value);
+    sometimes.add(result.sometimes);
+    continue;
   }
+  add('failures', 1);
+  process.exitCode = 1;
+  console.log(`seed ${label} failed: ${result.violation.split('\n')[0]}`);
+  if (flags['keep-going'] === true) continue;
+  announce(undefined);
+  const smallest = flags['no-shrink'] === true || only !== undefined ? result : await sim.shrinkSeed(result);
+  console.log(`\n${smallest.message}\n`);
+  if (single !== undefined) console.log(smallest.cause);
+  break;
 }
-for (const [name, cost] of costs)
-  if (cost.count > 0) console.log(`${name}: ${cost.count} passed in ${cost.seconds.toFixed(1)} s of CPU`);
+if (single === undefined) console.log(`CPU seconds by workload: ${runner.shares.describe()}`);
+if (measured !== undefined) printCoverage(measured);
 if (flags.sometimes === true) console.log(sometimes.describe());
 for (const violation of sometimes.violations()) {
   console.log(violation);
@@ -114,6 +117,9 @@ function parseFlags() {
   } as const;
   const options = {
     ...numbers,
+    changed: { type: 'string' },
+    coverage: { type: 'boolean' },
+    uncovered: { type: 'string' },
     kind: { type: 'string' },
     workload: { type: 'string' },
     only: { type: 'string' },
@@ -138,6 +144,32 @@ function numberOf(name: 'seed' | 'seeds' | 'first' | 'cpu-seconds'): number | un
   const text = flags[name];
   if (text !== undefined && !/^\d{1,15}$/.test(text)) reject(`--${name} must be a non-negative integer, not ${text}`);
   return text === undefined ? undefined : Number(text);
+}
+
+function pointsChangedIn(revisions: string): SourcePoint[] {
+  try {
+    const points = changedPoints(root, changedLines(root, revisions));
+    return points.length > 0 ? points : reject(`--changed ${revisions} finds no changed code in the packages`);
+  } catch (error) {
+    reject(`--changed: ${(error as Error).message}`);
+  }
+}
+
+async function loadWithProbes(points: readonly SourcePoint[]): Promise<SimModule> {
+  const plugin = probePlugin(root, [...new Set(points.map(({ file }) => file))]);
+  const { directory } = await bundle(root, ['packages/sim/src/index.ts'], plugin);
+  return import(pathToFileURL(join(directory, 'index.mjs')).href);
+}
+
+function printCoverage(points: readonly SourcePoint[]): void {
+  if (changed !== undefined) {
+    const lines = unreachedLines(points, reach);
+    const heading = lines.length > 0 ? 'changed lines that no seed reached:' : 'the seeds reached all changed lines';
+    console.log([heading, ...lines].join('\n  '));
+    return;
+  }
+  const listed = points.filter(({ file }) => flags.uncovered !== undefined && file.startsWith(flags.uncovered));
+  console.log([...unreachedLines(listed, reach), coverageTable(points, reach)].join('\n'));
 }
 
 function reject(message: string): never {

@@ -38,7 +38,7 @@ export const steps: readonly Step[] = [
     id: 'planted',
     name: 'planted bugs',
     injects: 'known kinds of bugs, planted in the source one at a time',
-    checks: 'the simulator finds nearly all of them',
+    checks: 'a seed that finds one passes without it',
     condense: totalScore,
     unit: 'seconds of CPU time per bug',
     size: 60,

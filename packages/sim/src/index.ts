@@ -1,3 +1,4 @@
+export { SimulatedCrash } from '@quorate/base';
 export { appsOf } from './apps/sim-apps.ts';
 export { digestStore, replayLog } from './cluster/replay.ts';
 export { SimCluster } from './cluster/sim-cluster.ts';
@@ -5,8 +6,15 @@ export { SimMember } from './cluster/sim-member.ts';
 export { SometimesTotals } from './cluster/sometimes.ts';
 export type { RunContext, SimulateOptions } from './simulate/options.ts';
 export { SimulationError, simulate } from './simulate/simulate.ts';
-export { runSeed, SeedFailure, shrinkSeed } from './swarm/run-seed.ts';
-export { kindsFor, seedKinds } from './swarm/seed-kinds.ts';
+export {
+  replayCommand,
+  runSeed,
+  SeedFailure,
+  type SeedOptions,
+  type SeedReport,
+  shrinkSeed,
+} from './swarm/run-seed.ts';
+export { kindsFor, type SeedKind, seedKinds } from './swarm/seed-kinds.ts';
 export { drawSettings } from './swarm/settings.ts';
 export { operations as drawnOperations, routineOperations } from './workloads/deployer/operations.ts';
 export { Client } from './workloads/kv.ts';

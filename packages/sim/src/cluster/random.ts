@@ -13,32 +13,6 @@ export function chance(random: Random, percent: number): boolean {
   return random.below(100) < percent;
 }
 
-/**
- * Like {@link chance}, but evenly spread over consecutive seeds, so that a short run has its share
- * of every choice. Each `dimension` steps by the square root of another prime, which keeps the
- * choices independent (a Richtmyer sequence).
- */
-export function evenChance(seed: number, dimension: number, percent: number): boolean {
-  return evenFraction(seed, dimension) < percent / 100;
-}
-
-/** Like {@link evenChance}, for a weighted choice from a non-empty list. */
-export function evenPick<T>(seed: number, dimension: number, items: readonly T[], weightOf: (item: T) => number): T {
-  let left = evenFraction(seed, dimension) * items.reduce((sum, item) => sum + weightOf(item), 0);
-  for (const item of items) {
-    left -= weightOf(item);
-    if (left < 0) return item;
-  }
-  return items[0]!;
-}
-
-function evenFraction(seed: number, dimension: number): number {
-  const primes: number[] = [];
-  for (let n = 2; primes.length <= dimension; n++) if (primes.every((prime) => n % prime !== 0)) primes.push(n);
-  const step = Math.floor(Math.sqrt(primes[dimension]!) * 2 ** 32);
-  return (Math.imul(seed + 1, step) >>> 0) / 2 ** 32;
-}
-
 /** Picks one item of a non-empty list. */
 export function pick<T>(random: Random, items: readonly T[]): T {
   return items[random.below(items.length)]!;

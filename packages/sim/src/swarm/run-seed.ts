@@ -16,12 +16,11 @@ import { FaultInjector } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
 import { RecoveryDrills } from './recovery-drills.ts';
-import type { SeedKind } from './seed-kinds.ts';
 import { drawSettings, type ForcedSettings, type SeedSettings } from './settings.ts';
 
 export interface SeedOptions extends ForcedSettings {
   readonly seed: number;
-  /** A workload that runs even if the seed does not draw it. */
+  /** The main workload, to which the seed adds others. Default: a random one. */
   readonly workload?: string | undefined;
   /** The workload names and fault numbers to run, as shrinking found them. Default: all. */
   readonly only?: readonly string[] | undefined;
@@ -30,7 +29,6 @@ export interface SeedOptions extends ForcedSettings {
 }
 
 export interface SeedReport {
-  readonly kind: SeedKind;
   /** Counts of faults, operations and notable events, by name. */
   readonly tallies: ReadonlyMap<string, number>;
   /** Number of injected faults by type. */
@@ -49,28 +47,32 @@ export class SeedFailure extends Error {
   readonly violation: string;
 
   constructor(options: SeedOptions, settings: SeedSettings, cluster: SimCluster, cause: unknown) {
-    const { seed, workload, only } = options;
     const violation = cause instanceof Error ? cause.message : String(cause);
-    const flags = [`--seed ${seed}`];
-    if (options.kind !== undefined) flags.push(`--kind ${options.kind}`);
-    if (workload !== undefined) flags.push(`--workload ${workload}`);
-    if (options.localReads === true) flags.push('--local-reads');
-    if (options.tinyBudget === true) flags.push('--tiny-budget');
-    if (only !== undefined) flags.push(`--only ${only.join() || 'none'}`);
     const lines = [
-      `seed ${seed} failed: ${violation}`,
+      `seed ${options.seed} failed: ${violation}`,
       `members: ${settings.size}; workloads: ${settings.workloads.map(({ name }) => name).join(', ') || 'none'}`,
       ...(settings.tinyBudget === undefined ? [] : [`budget: ${JSON.stringify(settings.tinyBudget)}`]),
       ...(settings.kind === 'remote' ? [`load: ${JSON.stringify(settings.load)}`] : []),
       cluster.trace.timeline(),
       `at ${(cluster.scheduler.nowMs / 1_000).toFixed(3)} s: ${cluster.describe()}`,
-      `replay: npm run sim -- ${flags.join(' ')}`,
+      `replay: ${replayCommand(options)}`,
     ];
     super(lines.join('\n'), { cause });
     this.name = 'SeedFailure';
     this.options = options;
     this.violation = violation;
   }
+}
+
+/** Returns the command that runs a seed with these options. */
+export function replayCommand({ seed, kind, workload, localReads, tinyBudget, only }: SeedOptions): string {
+  const flags = [`--seed ${seed}`];
+  if (kind !== undefined) flags.push(`--kind ${kind}`);
+  if (workload !== undefined) flags.push(`--workload ${workload}`);
+  if (localReads === true) flags.push('--local-reads');
+  if (tinyBudget === true) flags.push('--tiny-budget');
+  if (only !== undefined) flags.push(`--only ${only.join() || 'none'}`);
+  return `npm run sim -- ${flags.join(' ')}`;
 }
 
 /** Runs a seed. Rejects with SeedFailure if it finds a violation. */
@@ -176,8 +178,7 @@ class SeedRun {
     this.#tally('revisions', cluster.truth.lastRevision);
     this.#tally('virtual seconds', Math.round(cluster.scheduler.nowMs / 1_000));
     const { hits, sometimes, trace } = cluster;
-    const { kind } = this.#settings;
-    return { kind, tallies: this.#tallies, faults, hits, sometimes: sometimes.outcomes, digest: trace.digest };
+    return { tallies: this.#tallies, faults, hits, sometimes: sometimes.outcomes, digest: trace.digest };
   }
 
   async #waitForWorkloads(): Promise<void> {

@@ -1,56 +1,48 @@
-/** Draws the kind of a seed and its workloads, evenly spread over consecutive seeds. */
-import { evenChance, evenPick, forkRandom, shuffled } from '../cluster/random.ts';
+/** Draws the workloads that run together with the main workload of a seed. */
+import { chance, forkRandom, shuffled } from '../cluster/random.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
 import { workloadTypes } from '../workloads/workload-types.ts';
 
 /**
- * Each kind's intended share of the CPU time, and the measured cost of one of its seeds relative to
- * a core seed. `npm run sim` prints the actual figures. `core` sends requests straight to the
- * members. `remote` runs one client workload, and the topologies run several. `deployer` and
- * `standby` are workloads that run alone.
+ * `core` sends requests straight to the members, and `remote` runs clients over the network. Every
+ * other kind is named after the workload that builds its topology.
  */
-const kinds = {
-  core: { cpuPercent: 18, cost: 1 },
-  remote: { cpuPercent: 39, cost: 0.7 },
-  embedded: { cpuPercent: 2, cost: 1.3 },
-  'shared-directory': { cpuPercent: 7, cost: 1.3 },
-  fleet: { cpuPercent: 15, cost: 3.8 },
-  deployer: { cpuPercent: 6, cost: 2.2 },
-  standby: { cpuPercent: 13, cost: 3.6 },
-};
+export const seedKinds = ['core', 'remote', 'embedded', 'shared-directory', 'fleet', 'deployer', 'standby'] as const;
 
-export type SeedKind = keyof typeof kinds;
-
-export const seedKinds = Object.keys(kinds) as readonly SeedKind[];
+export type SeedKind = (typeof seedKinds)[number];
 
 const clientKinds: readonly SeedKind[] = ['remote', 'embedded', 'shared-directory', 'fleet'];
 
-/** Returns the kinds of seeds in which the workload `name` can run. Default: all kinds. */
-export function kindsFor(name: string | undefined): readonly SeedKind[] {
-  if (name === undefined) return seedKinds;
+/** Returns the kinds of seeds in which the workload `name` can run. The first is its default. */
+export function kindsFor(name: string): readonly SeedKind[] {
   const type = workloadTypes.find((one) => one.name === name);
   if (type === undefined)
     throw new Error(`unknown workload ${name}; use one of ${workloadTypes.map((one) => one.name).join(', ')}`);
-  if (name in kinds) return [name as SeedKind];
+  const ownKind = seedKinds.find((kind) => kind === name);
+  if (ownKind !== undefined) return [ownKind];
   return type.testsClient === true ? clientKinds.filter((kind) => !type.excludes?.includes(kind)) : ['core'];
 }
 
-export function drawKind(seed: number, among: readonly SeedKind[]): SeedKind {
-  return evenPick(seed, 0, among, (kind) => kinds[kind].cpuPercent / kinds[kind].cost);
-}
-
-/** The workloads named `required` run even if the seed does not draw them. */
-export function drawWorkloads(seed: number, kind: SeedKind, required: readonly (string | undefined)[]): WorkloadType[] {
+/** Returns the workloads named `required`, and a random selection of those that can run with them. */
+export function drawWorkloads(seed: number, kind: SeedKind, required: readonly string[]): WorkloadType[] {
+  const random = forkRandom(seed, 'workloads');
   const candidates = workloadTypes.filter(({ name }) => kindsFor(name).includes(kind));
   const chosen = candidates.filter(({ name }) => name === kind || required.includes(name));
-  const isMain = (type: WorkloadType): boolean => kind === 'remote' && type.isModifier !== true;
-  const fits = (type: WorkloadType): boolean => chosen.every((other) => areCompatible(type, other));
-  if (kind === 'remote' && !chosen.some(isMain))
-    chosen.push(evenPick(seed, 1, candidates.filter(isMain).filter(fits), ({ percent }) => percent));
-  const drawn = candidates.filter(
-    (type) => !isMain(type) && evenChance(seed, workloadTypes.indexOf(type) + 1, type.percent),
-  );
-  for (const type of shuffled(forkRandom(seed, 'workloads'), drawn)) if (fits(type)) chosen.push(type);
+  const add = (count: number, isWanted: (type: WorkloadType) => boolean): void => {
+    const sizeMax = chosen.length + count;
+    for (const type of shuffled(random, candidates.filter(isWanted)))
+      if (chosen.length < sizeMax && chosen.every((other) => areCompatible(type, other))) chosen.push(type);
+  };
+  const isLoad = (type: WorkloadType): boolean => type.name !== kind && type.isModifier !== true;
+  if (kind === 'core') {
+    // Most faults need writes to do harm, but writes also wake up a cluster that would stay stuck.
+    if (chance(random, 90)) add(1, ({ name }) => name === 'kv');
+    add(random.below(4), isLoad);
+  } else if (!chosen.some(isLoad)) {
+    // Workloads interact only if they share the handles of an embedded topology.
+    add(kind === 'remote' ? 1 : 1 + random.below(3), isLoad);
+  }
+  add(candidates.length, ({ isModifier }) => isModifier === true && chance(random, 25));
   return workloadTypes.filter((type) => chosen.includes(type));
 }
 

@@ -14,7 +14,8 @@ import { addClientTriggers, drawFaultTypes, planFaults, planReactions } from '..
 import { drawLoadShape, type LoadShape, steadyLoad } from '../workloads/client/load-shape.ts';
 import { calmWorkload } from '../workloads/topology/calm.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
-import { drawKind, drawWorkloads, kindsFor, type SeedKind } from './seed-kinds.ts';
+import { workloadTypes } from '../workloads/workload-types.ts';
+import { drawWorkloads, kindsFor, type SeedKind } from './seed-kinds.ts';
 
 export interface SeedSettings {
   readonly kind: SeedKind;
@@ -43,11 +44,15 @@ const sizesByKind = { core: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5], remote: [1, 1,
 /** In bytes, ascending. A member's other memory limits scale with its log window. */
 const logWindowSizes = [500, 4_000, 2 ** 26];
 
-/** `required` names a workload that must run. */
-export function drawSettings(seed: number, required?: string, forced: ForcedSettings = {}): SeedSettings {
+/** `workload` names the main workload, which is otherwise drawn. */
+export function drawSettings(seed: number, workload?: string, forced: ForcedSettings = {}): SeedSettings {
   const { localReads = false } = forced;
-  const kind = forced.kind ?? drawKind(seed, kindsFor(required));
-  const workloads = drawWorkloads(seed, kind, [required, localReads ? 'local-reads' : undefined]);
+  const candidates = workloadTypes.filter(
+    ({ name }) => forced.kind === undefined || kindsFor(name).includes(forced.kind),
+  );
+  const main = workload ?? pick(forkRandom(seed, 'main workload'), candidates).name;
+  const kind = forced.kind ?? kindsFor(main)[0]!;
+  const workloads = drawWorkloads(seed, kind, localReads ? [main, 'local-reads'] : [main]);
   const random = forkRandom(seed, 'settings');
   const [testsClient, isRemote] = [kind !== 'core', kind === 'remote'];
   const size = pick(random, workloads.find(({ sizes }) => sizes)?.sizes ?? sizesByKind[isRemote ? 'remote' : 'core']);

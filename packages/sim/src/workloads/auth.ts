@@ -49,7 +49,6 @@ const alreadyDone = /Already|NotFound|NotGranted/;
 
 export const authWorkload: WorkloadType = {
   name: 'auth',
-  percent: 15,
   start: (context) => new Users(context),
 };
 

@@ -4,7 +4,6 @@ import type { WorkloadType } from './workload.ts';
 
 export const corruptionWorkload: WorkloadType = {
   name: 'corruption',
-  percent: 20,
   needsFixedMembers: true,
   sizes: [3, 3, 5],
   faults: dataFaults,

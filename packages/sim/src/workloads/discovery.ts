@@ -14,7 +14,6 @@ import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 export const discoveryWorkload: WorkloadType = {
   name: 'discovery',
-  percent: 8,
   changesMembers: true,
   sizes: [3, 3, 3, 5],
   start: (context) => new Hosts(context),

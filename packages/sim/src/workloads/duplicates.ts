@@ -27,7 +27,6 @@ export const shortSessionTtlMsMax = 2_000;
 
 export const duplicateWorkload: WorkloadType = {
   name: 'duplicates',
-  percent: 25,
   excludes: ['auth', 'corruption'],
   needsFixedMembers: true,
   settings: drawSessionLimits,

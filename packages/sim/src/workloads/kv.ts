@@ -44,7 +44,6 @@ const responseTimeoutMs = 500;
 
 export const kvWorkload: WorkloadType = {
   name: 'kv',
-  percent: 90,
   start({ cluster, scheduler, random, faultsMs, tally }) {
     const count = 2 + random.below(5);
     // With many keys, most versions stay current, so they outlive compactions.

@@ -27,7 +27,6 @@ const inheritedAgeMs = checkpoint.doneMs / 2 - 2_000;
 
 export const leaseWorkload: WorkloadType = {
   name: 'leases',
-  percent: 40,
   faults: leaderFaults,
   // Every election extends all leases, and some must still expire during the faults.
   faultsMsMin: 9_000,
@@ -37,7 +36,6 @@ export const leaseWorkload: WorkloadType = {
 
 export const longLeaseWorkload: WorkloadType = {
   name: 'long-leases',
-  percent: 15,
   needsFixedMembers: true,
   start: (context) => new LongLeases(context),
 };

@@ -36,7 +36,6 @@ const writeTimeoutMs = 300;
 
 export const localReadWorkload: WorkloadType = {
   name: 'local-reads',
-  percent: 25,
   // A backward jump of the wall clock could hide a suspension, which read leases assume it does
   // not.
   excludes: ['clock-jump'],

@@ -20,7 +20,6 @@ const retryMs = 200;
 
 export const membershipWorkload: WorkloadType = {
   name: 'membership',
-  percent: 22,
   changesMembers: true,
   sizes: [1, 2, 2, 3, 3, 3, 4],
   faults: leaderFaults,

@@ -12,7 +12,6 @@ const streakMin = 40;
 
 export const quotaWorkload: WorkloadType = {
   name: 'quota',
-  percent: 8,
   // The smallest store has 12 KiB.
   settings: (random) => ({
     quotaBackendBytes: 40_000 + random.below(12_000),

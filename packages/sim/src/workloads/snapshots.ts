@@ -8,7 +8,6 @@ import type { WorkloadType } from './workload.ts';
 
 export const snapshotWorkload: WorkloadType = {
   name: 'snapshots',
-  percent: 25,
   sizes: [3, 3, 3, 5],
   faults: snapshotFaults,
   settings: (random) => ({

@@ -11,7 +11,6 @@ import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 export const soleVoterWorkload: WorkloadType = {
   name: 'sole-voter',
-  percent: 8,
   changesMembers: true,
   sizes: [1],
   // It runs the readers of `local-reads` itself, and some seeds give the members read leases.

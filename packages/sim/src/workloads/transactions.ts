@@ -39,7 +39,6 @@ interface Groups {
 
 export const transactionWorkload: WorkloadType = {
   name: 'transactions',
-  percent: 35,
   start: (context) => new Transactions(context),
 };
 

@@ -46,7 +46,6 @@ const readPauseMaxMs = 3_000;
 
 export const watchWorkload: WorkloadType = {
   name: 'watches',
-  percent: 50,
   start(context) {
     const { cluster, tally } = context;
     const { members, truth } = cluster;

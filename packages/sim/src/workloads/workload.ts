@@ -13,8 +13,6 @@ export interface WorkloadType {
   readonly testsClient?: boolean;
   /** Whether it changes how the client workloads run, instead of being one. */
   readonly isModifier?: boolean;
-  /** Share of the seeds of its kind that run it. In remote seeds, the weight of a client workload. */
-  readonly percent: number;
   /** Names of the seed kinds, workloads and fault types with which it cannot run. */
   readonly excludes?: readonly string[];
   /** Minimum duration of the fault phase, if it needs a long one. */

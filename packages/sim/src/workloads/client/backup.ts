@@ -220,4 +220,4 @@ export function trueKeys(truth: ReferenceHistory, revision: number): string {
     .join();
 }
 
-export const backupWorkload: WorkloadType = clientWorkload('client-backup', 10, Backups, remoteOnly);
+export const backupWorkload: WorkloadType = clientWorkload('client-backup', Backups, remoteOnly);

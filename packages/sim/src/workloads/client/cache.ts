@@ -202,4 +202,4 @@ function newEntry(key: string): Entry {
   return { key, version: 0, invalidations: [], loaders: new Map(), invalidatingMs: 0 };
 }
 
-export const cacheWorkload: WorkloadType = clientWorkload('client-cache', 10, Caches);
+export const cacheWorkload: WorkloadType = clientWorkload('client-cache', Caches);

@@ -173,4 +173,4 @@ class Calls extends ClientWorkload {
   }
 }
 
-export const callWorkload: WorkloadType = clientWorkload('client-calls', 11, Calls);
+export const callWorkload: WorkloadType = clientWorkload('client-calls', Calls);

@@ -63,13 +63,11 @@ export const ownCluster: Partial<WorkloadType> = { ...remoteOnly, faults: [] };
 
 export function clientWorkload(
   name: string,
-  percent: number,
   Type: new (context: WorkloadContext, name: string) => Workload,
   overrides: Partial<WorkloadType> = {},
 ): WorkloadType {
   return {
     name,
-    percent,
     testsClient: true,
     faults: [...appFaults, ...operatorActions.filter((type) => type.name === 'compact')],
     start: (context) => new Type(context, name),

@@ -78,4 +78,4 @@ class Elections extends Contenders {
   }
 }
 
-export const electionWorkload: WorkloadType = clientWorkload('client-elections', 10, Elections);
+export const electionWorkload: WorkloadType = clientWorkload('client-elections', Elections);

@@ -204,7 +204,7 @@ function overwriting<Result>(key: string, value: string, call: (key: Buffer, val
   return result;
 }
 
-export const exactlyOnceWorkload: WorkloadType = clientWorkload('exactly-once', 16, ExactlyOnce, {
+export const exactlyOnceWorkload: WorkloadType = clientWorkload('exactly-once', ExactlyOnce, {
   // A retry may go to another member.
   sizes: [1, 2, 3],
   settings: drawSessionLimits,

@@ -101,4 +101,4 @@ class FullStore implements Workload {
   }
 }
 
-export const fullStoreWorkload: WorkloadType = clientWorkload('client-full-store', 3, FullStore, ownCluster);
+export const fullStoreWorkload: WorkloadType = clientWorkload('client-full-store', FullStore, ownCluster);

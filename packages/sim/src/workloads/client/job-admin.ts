@@ -171,4 +171,4 @@ class Operators extends ClientWorkload {
   }
 }
 
-export const jobAdminWorkload: WorkloadType = clientWorkload('client-job-admin', 5, Operators);
+export const jobAdminWorkload: WorkloadType = clientWorkload('client-job-admin', Operators);

@@ -174,4 +174,4 @@ class LockServices extends ClientWorkload {
   }
 }
 
-export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', 25, LockServices, { sizes: [3] });
+export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', LockServices, { sizes: [3] });

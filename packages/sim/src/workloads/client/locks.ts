@@ -99,4 +99,4 @@ class Locks extends Contenders {
   }
 }
 
-export const lockWorkload: WorkloadType = clientWorkload('client-locks', 26, Locks, { remoteScale: 2 });
+export const lockWorkload: WorkloadType = clientWorkload('client-locks', Locks, { remoteScale: 2 });

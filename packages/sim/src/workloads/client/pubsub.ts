@@ -109,4 +109,4 @@ class PubSub extends ClientWorkload {
   }
 }
 
-export const pubSubWorkload: WorkloadType = clientWorkload('client-pubsub', 5, PubSub);
+export const pubSubWorkload: WorkloadType = clientWorkload('client-pubsub', PubSub);

@@ -337,4 +337,4 @@ class Dispatch extends ClientWorkload {
   }
 }
 
-export const dispatchWorkload: WorkloadType = clientWorkload('client-dispatch', 8, Dispatch, { remoteScale: 2 });
+export const dispatchWorkload: WorkloadType = clientWorkload('client-dispatch', Dispatch, { remoteScale: 2 });

@@ -491,4 +491,4 @@ class Jobs extends ClientWorkload {
   }
 }
 
-export const queueWorkload: WorkloadType = clientWorkload('client-queue', 24, Jobs);
+export const queueWorkload: WorkloadType = clientWorkload('client-queue', Jobs);

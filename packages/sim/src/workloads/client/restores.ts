@@ -156,4 +156,4 @@ class Restores implements Workload {
   }
 }
 
-export const restoreWorkload: WorkloadType = clientWorkload('client-restores', 6, Restores, ownCluster);
+export const restoreWorkload: WorkloadType = clientWorkload('client-restores', Restores, ownCluster);

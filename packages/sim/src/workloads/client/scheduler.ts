@@ -238,4 +238,4 @@ function cronOf(periodMs: number): string {
   return `*/${periodMs / 1_000} * * * * *`;
 }
 
-export const schedulerWorkload: WorkloadType = clientWorkload('client-scheduler', 18, Schedules, { remoteScale: 3 });
+export const schedulerWorkload: WorkloadType = clientWorkload('client-scheduler', Schedules, { remoteScale: 3 });

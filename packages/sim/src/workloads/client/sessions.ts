@@ -104,4 +104,4 @@ class Sessions extends ClientWorkload {
   }
 }
 
-export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', 9, Sessions);
+export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', Sessions);

@@ -148,4 +148,4 @@ function listOf(change: KeyChange | undefined): string[] {
   return JSON.parse(change?.value ?? '[]');
 }
 
-export const updateWorkload: WorkloadType = clientWorkload('client-updates', 8, Updates);
+export const updateWorkload: WorkloadType = clientWorkload('client-updates', Updates);

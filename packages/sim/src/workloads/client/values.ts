@@ -151,4 +151,4 @@ class Values extends ClientWorkload {
   }
 }
 
-export const valueWorkload: WorkloadType = clientWorkload('client-values', 5, Values);
+export const valueWorkload: WorkloadType = clientWorkload('client-values', Values);

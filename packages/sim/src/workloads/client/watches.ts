@@ -221,4 +221,4 @@ function describe(key: string, value: string | undefined, revision: number): str
   return `${key} ${value === undefined ? 'deleted' : `= ${value}`} at ${revision}`;
 }
 
-export const clientWatchWorkload: WorkloadType = clientWorkload('client-watches', 16, Watches);
+export const clientWatchWorkload: WorkloadType = clientWorkload('client-watches', Watches);

@@ -74,4 +74,4 @@ class WebSessions extends ClientWorkload {
   }
 }
 
-export const webSessionWorkload: WorkloadType = clientWorkload('client-web-sessions', 3, WebSessions);
+export const webSessionWorkload: WorkloadType = clientWorkload('client-web-sessions', WebSessions);

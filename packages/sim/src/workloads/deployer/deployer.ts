@@ -18,7 +18,6 @@ const faultsPerOperationMs = 120_000;
 
 export const deployerWorkload: WorkloadType = {
   name: 'deployer',
-  percent: 100,
   testsClient: true,
   changesMembers: true,
   sizes: [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5],

@@ -26,7 +26,6 @@ import { type RarePath, Site } from './site.ts';
 
 export const standbyWorkload: WorkloadType = {
   name: 'standby',
-  percent: 100,
   testsClient: true,
   // Failover is safe only while clock rates differ by less than the guard's margin of 10%.
   excludes: ['clock-drift'],

@@ -16,7 +16,6 @@ const enabledMs = new WeakMap<SimCluster, number>();
 
 export const authenticationWorkload: WorkloadType = {
   name: 'client-auth',
-  percent: 25,
   testsClient: true,
   isModifier: true,
   // A snapshot needs root permissions.

@@ -19,7 +19,6 @@ const calms = new WeakMap<SimCluster, Calm>();
 
 export const calmWorkload: WorkloadType = {
   name: 'client-calm',
-  percent: 24,
   testsClient: true,
   isModifier: true,
   faultsMsMin: 8_000,

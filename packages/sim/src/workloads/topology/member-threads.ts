@@ -12,7 +12,6 @@ import { embeddedTopologies } from './topology.ts';
 
 export const memberThreadWorkload: WorkloadType = {
   name: 'member-thread',
-  percent: 35,
   testsClient: true,
   isModifier: true,
   excludes: ['remote'],

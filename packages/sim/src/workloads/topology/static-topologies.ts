@@ -13,7 +13,6 @@ import { TakeoverDrills } from './takeover-drills.ts';
 
 /** The properties of all embedded topologies. */
 export const embeddedTraits: Omit<WorkloadType, 'name' | 'start'> = {
-  percent: 100,
   testsClient: true,
   // Members stop with their applications, so all of them are healed, and the leader may change.
   changesMembers: true,
