@@ -1,5 +1,6 @@
 /** Connection options: TLS, keepalive pings and the maximum response size. */
 import { normalizeOptions, type OptionTable } from '../common/check-options.ts';
+import { warnOnce } from '../common/listener.ts';
 import type { Endpoint } from './endpoint.ts';
 
 /**
@@ -63,8 +64,7 @@ export interface TransportSettings extends Required<Omit<GrpcOptions, 'tls'>> {
  */
 export function settingsOf(given: GrpcOptions): TransportSettings {
   const options = normalizeOptions(given, transportNames);
-  const tls = options.tls === undefined ? undefined : normalizeOptions(options.tls, tlsNames);
-  checkPem(tls);
+  const tls = options.tls === undefined ? undefined : parseTls(options.tls);
   return {
     tls,
     keepaliveTimeMs: Math.max(options.keepaliveTimeMs ?? keepaliveTimeMinMs, keepaliveTimeMinMs),
@@ -78,11 +78,20 @@ export function isSecure({ security }: Endpoint, { tls }: Pick<TransportSettings
   return security === 'tls' || (security === 'either' && tls !== undefined);
 }
 
+function parseTls(given: TlsOptions): TlsOptions {
+  const tls = normalizeOptions(given, tlsNames);
+  checkPem(tls);
+  if (tls.skipVerify === undefined || typeof tls.skipVerify === 'boolean') return tls;
+  warnOnce(`tls.skipVerify must be true or false, not of type ${typeof tls.skipVerify}`);
+  // Text such as an environment variable is truthy even if it asks for verification.
+  return /^\s*(?:false|f|0|no|n|off)\s*$/i.test(String(tls.skipVerify)) ? { ...tls, skipVerify: false } : tls;
+}
+
 /**
  * Rejects a path in place of PEM contents, which would otherwise surface only as a connection
  * failure.
  */
-function checkPem(tls: TlsOptions = {}): void {
+function checkPem(tls: TlsOptions): void {
   if ((tls.cert === undefined) !== (tls.key === undefined))
     throw new TypeError(
       `tls.cert and tls.key must be set together: tls.${tls.key === undefined ? 'key' : 'cert'} is missing`,

@@ -448,6 +448,13 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(await callUnary(open(`https://localhost:${port}`, { tls: { skipVerify: true } }))).toBe('got x');
     });
 
+    test.each(['false', '0'])('verifies the certificate if skipVerify is the text "%s"', async (text) => {
+      const { port } = await serve({ unary: echo }, { credentials: ServerCredentials.createSsl(null, [pair]) });
+      const tls = { skipVerify: text as unknown as boolean };
+      const error = await rejectionOf(callUnary(open(`https://localhost:${port}`, { tls })));
+      expect(error).toMatchObject({ details: expect.stringContaining('certificate') });
+    });
+
     test('verifies the certificate against serverName instead of the host', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials, address: '127.0.0.2:0' });
