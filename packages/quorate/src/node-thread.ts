@@ -1,6 +1,6 @@
 /** Starts the worker thread of a member on Node.js. */
 import { createRequire } from 'node:module';
-import { type DataDirReference, hasCode, startWorkerThread } from '@quorate/runtime';
+import { type DataDirReference, hasCode, isInspected, startWorkerThread } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
 import type { StartThread, ThreadStartup } from './platform.ts';
 import type { Batch } from './thread/frames.ts';
@@ -37,6 +37,7 @@ export function prepareWorker(findEntry: () => string = resolveEntry): StartThre
       exited: (cause) =>
         listener.exited(hasCode(cause, 'ERR_WORKER_OUT_OF_MEMORY') ? new Error(heapAdvice, { cause }) : cause),
     });
-    return { post: (batch) => worker.post(batch, [batch[0].buffer]), unref: worker.unref, terminate: worker.terminate };
+    const { unref, terminate } = worker;
+    return { post: (batch) => worker.post(batch, [batch[0].buffer]), unref, terminate, isInspected };
   };
 }

@@ -30,12 +30,17 @@ export interface EventLoop {
 const nodeEventLoop: EventLoop = {
   clock: backgroundClock,
   activeMs: () => performance.eventLoopUtilization().active,
-  // Importing node:inspector throws in a build of Node.js without it.
-  isInspected: () => features.inspector && createRequire(execPath)('node:inspector').url() !== undefined,
+  isInspected,
 };
 
 /** Members that share a loop, or succeed each other on it, warn only once. */
 const warned = new WeakSet<EventLoop>();
+
+/** Returns whether a debugger can attach to this process. */
+export function isInspected(): boolean {
+  // Importing node:inspector throws in a build of Node.js without it.
+  return features.inspector && createRequire(execPath)('node:inspector').url() !== undefined;
+}
 
 /** Starts monitoring the loop. Returns a function that stops it. */
 export function warnOfLoopDelay(logger: Pick<Logger, 'warn'>, loop: EventLoop = nodeEventLoop): () => void {

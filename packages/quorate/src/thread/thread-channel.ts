@@ -127,7 +127,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
     if (kind !== FrameKind.message) this.#forget(call);
     if (kind === FrameKind.failure) call.receiver.fail(restoreError(frame.value as ErrorCopy));
     else if (kind === FrameKind.end) call.receiver.end?.();
-    else call.receiver.push(frame.payload);
+    else call.receiver.push(frame.isolatedPayload());
   }
 
   #stream(kind: FrameKind, path: string, request: Buffer, attempt: Attempt): BidiStream {

@@ -36,7 +36,7 @@ export interface ThreadHostOptions {
 
 /** How often the state is checked for changes while nothing else is sent. */
 const pollIntervalMs = 100;
-/** An unchanged state is sent this often, to learn whether the application responds. */
+/** An unchanged state is sent this often, so that each side learns whether the other responds. */
 const heartbeatMs = 500;
 
 export class ThreadHost {

@@ -39,7 +39,8 @@ class Queue {
   }
 }
 
-async function connect(methods: readonly ServiceMethod[] = []) {
+/** `startupMs` delays the thread's first batch. */
+async function connect(methods: readonly ServiceMethod[] = [], { startupMs = 0, isInspected = false } = {}) {
   const clock = new ManualClock();
   const { budget } = new MemberMemory(clock, { limitBytes: 64 * mib });
   const channel = new MemberChannel(methods, { clock, logger: silentLogger, load: { isBacklogged: false, budget } });
@@ -81,7 +82,7 @@ async function connect(methods: readonly ServiceMethod[] = []) {
     startThread: (given) => {
       listener = given;
       const terminate = async (): Promise<void> => void steps.push('terminated');
-      return { post: toThread.post, unref: () => void steps.push('unref'), terminate };
+      return { post: toThread.post, unref: () => void steps.push('unref'), terminate, isInspected: () => isInspected };
     },
   });
   /** Advances the clock, and then delivers messages for a number of round trips. */
@@ -94,9 +95,9 @@ async function connect(methods: readonly ServiceMethod[] = []) {
       await clock.run(0);
     }
   };
-  await run();
+  await run(startupMs);
   const replica = await starting;
-  const parts = { replica, context, listener, status, budget, broken: broken.signal };
+  const parts = { clock, replica, context, listener, status, budget, broken: broken.signal };
   return { ...parts, run, toThread, toApplication, logged, steps };
 }
 
@@ -118,6 +119,27 @@ describe('calls', () => {
     await run();
     expect((await responses).map(String)).toEqual(texts);
     expect([toThread.sentCount - before[0]!, toApplication.sentCount - before[1]!]).toEqual([1, 1]);
+  });
+
+  test.each([
+    { sizes: [10], moved: true },
+    { sizes: [10, 10], moved: false },
+    { sizes: [10_000, 10_000, 10], moved: true },
+  ])('transferring the first of the responses $sizes leaves the others intact', async ({ sizes, moved }) => {
+    const echo = rawMethod('/echo', { kind: 'unary', handler: (request, _call, reply) => reply.encoded(request) });
+    const { replica, run } = await connect([echo]);
+    const responses = Promise.all(sizes.map((size) => replica.channel.unary('/echo', Buffer.alloc(size), noLimits)));
+    await run();
+    const received = await responses;
+    const { port1 } = new MessageChannel();
+    try {
+      port1.postMessage(received[0], [received[0]!.buffer as ArrayBuffer]);
+    } catch (error) {
+      // Node.js 20 copies an untransferable buffer instead.
+      expect(error).toMatchObject({ name: 'DataCloneError' });
+    }
+    port1.close();
+    expect(received.map(({ length }) => length)).toEqual(moved ? sizes.with(0, 0) : sizes);
   });
 
   test('a caller resumes with a status that is as new as its response', async () => {
@@ -235,6 +257,62 @@ describe('a blocked application', () => {
     await run();
     await run(100);
     expect([replica.status.leader, context.applicationStallMs()]).toEqual([20n, 0]);
+  });
+});
+
+describe('a silent thread', () => {
+  const warning = (silentMs: number): unknown => [expect.stringMatching(/thread is not responding/), { silentMs }];
+
+  async function leading(options?: Parameters<typeof connect>[1]) {
+    const connected = await connect([], options);
+    connected.status.leader = 1n;
+    await connected.run(100);
+    return connected;
+  }
+
+  test('is reported once, and names no leader until it responds again', async () => {
+    const { replica, run, toApplication, logged } = await leading();
+    toApplication.isBlocked = true;
+    await run(5_000);
+    expect([replica.status.leader, logged]).toEqual([1n, []]);
+    await run(30_000);
+    expect([replica.status.leader, replica.status.memberId, logged]).toEqual([0n, 1n, [warning(5_000)]]);
+    toApplication.isBlocked = false;
+    await run();
+    expect(replica.status.leader).toBe(1n);
+    await run(1_000);
+    expect(logged.slice(1)).toEqual([["the member's thread is responding again", expect.anything()]]);
+  });
+
+  test('is not reported under a debugger, but names no leader either', async () => {
+    const { replica, clock, logged } = await leading({ isInspected: true });
+    await clock.run(30_000);
+    expect([replica.status.leader, logged]).toEqual([0n, []]);
+  });
+
+  test.each([
+    [60_000, []],
+    [61_000, [warning(60_000)]],
+  ])('has more time during startup (%i ms)', async (startupMs, expected) => {
+    expect((await connect([], { startupMs })).logged).toEqual(expected);
+  });
+
+  test('is not suspected while it is idle, or once it has closed', async () => {
+    const { replica, run, logged } = await leading();
+    for (let i = 0; i < 100; i++) await run(200, 1);
+    const closed = replica.close();
+    await run();
+    await closed;
+    await run(30_000);
+    expect([replica.status.leader, logged]).toEqual([1n, []]);
+  });
+
+  test('names no leader once it has died', async () => {
+    const { replica, listener, run, logged } = await leading();
+    listener.exited(new Error('out of heap'));
+    expect(replica.status.leader).toBe(0n);
+    await run(30_000);
+    expect(logged).toEqual([]);
   });
 });
 

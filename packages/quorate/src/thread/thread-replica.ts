@@ -10,6 +10,7 @@ import { type Batch, type BatchPort, FrameKind, FrameReader, FrameWriter } from 
 import type { ApplicationEvent, Operation, ReplicaState, ThreadEvent } from './protocol.ts';
 import { ThreadChannel } from './thread-channel.ts';
 import type { HostContext } from './thread-host.ts';
+import { ThreadWatchdog } from './thread-watchdog.ts';
 
 /** The thread, as the application sees it. It keeps the process alive. */
 export interface MemberThread extends BatchPort {
@@ -17,6 +18,8 @@ export interface MemberThread extends BatchPort {
   unref(): void;
   /** Resolves when the thread has exited. */
   terminate(): Promise<void>;
+  /** Returns whether a debugger can attach to the thread. */
+  isInspected(): boolean;
 }
 
 export interface ThreadListener {
@@ -35,6 +38,7 @@ export class ThreadReplica implements Replica, ThreadListener {
   readonly #options: ThreadReplicaOptions;
   readonly #thread: MemberThread;
   readonly #writer: FrameWriter;
+  readonly #watchdog: ThreadWatchdog;
   readonly #started = new Deferred<void>();
   readonly #closed = new Deferred<void>();
   #status: ReplicaStatus | undefined;
@@ -61,11 +65,15 @@ export class ThreadReplica implements Replica, ThreadListener {
     const flush = (): void => this.#writer.flush();
     this.#writer = new FrameWriter(this.#thread, () => microtask(flush));
     this.channel = new ThreadChannel(options.clock, this.#writer);
+    const isInspected = (): boolean => this.#thread.isInspected();
+    this.#watchdog = new ThreadWatchdog({ clock: options.clock, logger: options.logs.notices, isInspected });
     options.broken.addEventListener('abort', this.#abandon);
   }
 
+  /** The last reported status. It names no leader while the thread cannot report a change. */
   get status(): ReplicaStatus {
-    return this.#status!;
+    const status = this.#status!;
+    return this.#watchdog.isStalled || this.#options.broken.aborted ? { ...status, leader: 0n } : status;
   }
 
   compacted(): Promise<void> {
@@ -84,6 +92,7 @@ export class ThreadReplica implements Replica, ThreadListener {
   }
 
   receive(batch: Batch): void {
+    this.#watchdog.reset();
     for (const frame = new FrameReader(batch); frame.next(); ) {
       if (frame.kind !== FrameKind.event) {
         this.channel.receive(frame);
@@ -149,6 +158,7 @@ export class ThreadReplica implements Replica, ThreadListener {
     if (status === undefined) return;
     // Under Jest, a cloned array is not an instance of the test's Array.
     this.#status = { ...status, clientPorts: [...status.clientPorts], metricsPorts: [...status.metricsPorts] };
+    this.#watchdog.phase = 'running';
     this.#started.resolve();
   }
 
@@ -176,6 +186,7 @@ export class ThreadReplica implements Replica, ThreadListener {
 
   /** Fails the calls, and stops waiting for the thread. */
   readonly #abandon = (): void => {
+    this.#watchdog.stop();
     this.channel.stop();
     this.#thread.unref();
   };

@@ -29,6 +29,7 @@ export function simThreads(
     return {
       post: (batch) => send(toMember, batch, (copy) => host.receive(copy)),
       unref: () => {},
+      isInspected: () => false,
       terminate: () => application.later(1 + random.below(10), () => {}),
     };
   };
