@@ -16,6 +16,7 @@ import {
 } from '@quorate/proto';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { commands } from './commands/index.ts';
+import { readOnlyCommands } from './session.ts';
 import { FakeCluster } from './testing/fake-io.ts';
 import { fromText } from './text/bytes.ts';
 
@@ -221,21 +222,29 @@ describe('the environment', () => {
     expect([code, stderr, requests.length]).toEqual([0, `Warning: ignoring KVCTL_DATA_DIR, because ${reason}\n`, 1]);
   });
 
+  const hint = '\nHint: KVCTL_DATA_DIR names this directory.';
+
   test.skipIf(process.platform === 'win32').each([
-    ['stopped', 2],
-    ['unreadable', 1],
-  ])('fails with a hint if the directory of KVCTL_DATA_DIR is %s', async (name, code) => {
+    ['get k', 'stopped', 2, hint],
+    ['put k v', 'unreadable', 1, hint],
+    ['get k', 'unreadable', 0, 'Warning: ignoring KVCTL_DATA_DIR, because it cannot be read: '],
+  ])('%s, if the directory of KVCTL_DATA_DIR is %s, exits with %d', async (command, name, code, text) => {
     const root = mkdtempSync(join(tmpdir(), 'kvctl-'));
     onTestFinished(() => rmSync(root, { recursive: true }));
     mkdirSync(join(root, 'stopped'));
     writeFileSync(join(root, 'stopped', 'opened-shared'), '');
     // Unlike missing permissions, a link to itself also stops root.
     symlinkSync('unreadable', join(root, 'unreadable'));
-    expect(await cluster().run('get k', { env: { KVCTL_DATA_DIR: join(root, name) } })).toMatchObject({
+    expect(await cluster().run(command, { env: { KVCTL_DATA_DIR: join(root, name) } })).toMatchObject({
       code,
-      requests: [],
-      stderr: expect.stringContaining('\nHint: KVCTL_DATA_DIR names this directory.'),
+      requests: { length: code === 0 ? 1 : 0 },
+      stderr: expect.stringContaining(text),
     });
+  });
+
+  test('lists only existing commands as read-only', () => {
+    const names = commands.flatMap(({ name, commands: inner }) => [name, ...inner.map((one) => `${name} ${one.name}`)]);
+    expect(names).toEqual(expect.arrayContaining([...readOnlyCommands]));
   });
 
   test('rejects a variable whose flag is also set', async () => {

@@ -11,7 +11,7 @@ import { Exit, ExitError } from './exit.ts';
 import { clientOptions, type Globals, readGlobals } from './globals.ts';
 import type { SrvRecord, Terminal } from './io.ts';
 import { Format } from './print/formats.ts';
-import { type ByteString, fromText, toText } from './text/bytes.ts';
+import { type ByteString, fromText, printable, toText } from './text/bytes.ts';
 
 export interface Session {
   readonly client: Client;
@@ -42,6 +42,31 @@ To prevent this, start kvd with --auto-compaction-on-nospace.
 
 const dataDirHint = 'Hint: KVCTL_DATA_DIR names this directory. To use endpoints, unset it or pass --endpoints.\n';
 
+/** The commands that contact a member and change nothing in its cluster. */
+export const readOnlyCommands: ReadonlySet<string> = new Set([
+  'alarm list',
+  'auth status',
+  'backup run',
+  'backup verify',
+  'downgrade validate',
+  'endpoint hashkv',
+  'endpoint health',
+  'endpoint status',
+  'fleet status',
+  'get',
+  'lease list',
+  'lease timetolive',
+  'member list',
+  'role get',
+  'role list',
+  'snapshot save',
+  'standby active',
+  'standby status',
+  'user get',
+  'user list',
+  'watch',
+]);
+
 interface SessionOptions {
   readonly terminal: Terminal;
   readonly line: CommandLine;
@@ -58,7 +83,7 @@ interface SessionOptions {
  */
 export async function withSession(options: SessionOptions, body: (session: Session) => Promise<void>): Promise<void> {
   const globals = readGlobals(options.line, options.terminal);
-  const dataDir = options.dataDir ?? (await selectedDataDir(globals, options.terminal));
+  const dataDir = options.dataDir ?? (await selectedDataDir(globals, options));
   if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), options, body);
   const { SocketPath } = await import('@quorate/runtime');
   const socket = new SocketPath(toText(dataDir));
@@ -79,14 +104,25 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
  * Returns an empty string if the command uses endpoints. The choice does not depend on whether the
  * application is running, so a command fails while it is stopped instead of reaching another store.
  */
-async function selectedDataDir({ dataDir, isDataDirOptional }: Globals, terminal: Terminal): Promise<ByteString> {
+async function selectedDataDir(
+  { dataDir, isDataDirOptional }: Globals,
+  { terminal, line }: SessionOptions,
+): Promise<ByteString> {
   if (!isDataDirOptional) return dataDir;
   const { isSharedDataDir } = await import('@quorate/runtime');
-  const isShared = await isSharedDataDir(toText(dataDir)).catch((error: unknown) => {
-    throw new ExitError(Exit.error, fromText(errorText(error)), dataDirHint);
-  });
-  if (isShared) return dataDir;
-  terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because no process has opened ${dataDir} with shared: true\n`);
+  let reason = `no process has opened ${dataDir} with shared: true`;
+  try {
+    if (await isSharedDataDir(toText(dataDir))) return dataDir;
+  } catch (error) {
+    // The directory may be shared, so a write to the endpoints could change the wrong store.
+    const command = line.path
+      .slice(1)
+      .map(({ name }) => name)
+      .join(' ');
+    if (!readOnlyCommands.has(command)) throw new ExitError(Exit.error, fromText(errorText(error)), dataDirHint);
+    reason = `it cannot be read: ${fromText(errorText(error))}`;
+  }
+  terminal.err(`Warning: ignoring KVCTL_DATA_DIR, because ${reason}\n`);
   return '';
 }
 
@@ -146,7 +182,7 @@ export function explain(terminal: Terminal, error: unknown): void {
   if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint);
   const cause = error instanceof RpcError ? error.cause : undefined;
   if (!(cause instanceof RpcError)) return;
-  terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${fromText(cause.details)}\n`);
+  terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);
 }
 
 /**
@@ -180,7 +216,7 @@ function connect(options: ConstructorParameters<typeof Client>[0]): Client {
 function outageLogger(terminal: Terminal): Logger {
   const silent = (): void => {};
   const warn = (message: string, { endpoint, error }: LogFields = {}): void =>
-    terminal.err(fromText(`Warning: ${message} (${String(endpoint)}: ${String(error)}); still trying\n`));
+    terminal.err(`Warning: ${printable(`${message} (${String(endpoint)}: ${String(error)})`)}; still trying\n`);
   const logger: Logger = { debug: silent, info: silent, warn, error: warn, with: () => logger };
   return logger;
 }
@@ -188,7 +224,7 @@ function outageLogger(terminal: Terminal): Logger {
 function debugLogger(terminal: Terminal, fixed: LogFields = {}): Logger {
   const log = (message: string, fields: LogFields = {}): void => {
     const parts = Object.entries({ ...fixed, ...fields }).map(([name, value]) => ` ${name}=${String(value)}`);
-    terminal.err(fromText(`debug: ${message}${parts.join('')}\n`));
+    terminal.err(`debug: ${printable(message + parts.join(''))}\n`);
   };
   return {
     debug: log,

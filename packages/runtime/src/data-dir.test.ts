@@ -8,7 +8,8 @@ import { basename, join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { acquireDataDir, type DataDir, tryLock } from './data-dir.ts';
+import { acquireDataDir, acquireExistingDataDir, type DataDir, tryLock } from './data-dir.ts';
+import { isSharedDataDir } from './directory-socket.ts';
 import { claimName } from './owner-name.ts';
 import { lockFileName } from './owner-record.ts';
 
@@ -229,4 +230,13 @@ test.each(['linux', 'darwin'] as const)('falls back to a named lock without sock
 test('rejects a path that is a regular file', async () => {
   await writeFile(join(base, 'file'), '');
   await expect(acquire(join(base, 'file'))).rejects.toThrow('cannot open data-dir');
+});
+
+test('a directory stays shared after an offline tool, but not after a member that does not share it', async () => {
+  await writeFile(join(base, 'opened-shared'), '');
+  await mkdir(join(base, 'socket.tmp'));
+  await (await acquireExistingDataDir(base, nodeClock)).release();
+  expect(await isSharedDataDir(base)).toBe(true);
+  held.push(await acquireDataDir(base, nodeClock));
+  expect(await isSharedDataDir(base)).toBe(false);
 });

@@ -103,10 +103,19 @@ export interface OwnerWait {
 /**
  * Locks a data directory, creating it with mode 0700 if necessary. Throws StorageError if it cannot
  * be created or synced, contains etcd data, or stays locked for a second. With `wait`, that timeout
- * applies only if this process is the owner. `advice` ends the error for a locked one.
+ * applies only if this process is the owner. `advice` ends the error for a locked one. The directory
+ * no longer counts as shared afterward.
  */
 export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
-  return own(await makeUsable(path), clock, wait, advice);
+  const owned = await own(await makeUsable(path), clock, wait, advice);
+  // Files of another user may remain. They only make kvctl look for a socket.
+  await owned.pinned.use(unmarkShared).catch(() => {});
+  return owned;
+}
+
+async function unmarkShared(root: string): Promise<void> {
+  for (const name of [sharedMarkerName, socketDirectoryName])
+    await rm(join(root, name), { recursive: true, force: true });
 }
 
 async function own(real: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
@@ -194,7 +203,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       watch.stop();
       try {
         await pinned.useWhereverItIs(async () => {
-          // The socket of a crashed owner remains until the directory is shared again.
+          // The socket of a crashed owner remains until the next member starts.
           if (!existsSync(join(root, socketDirectoryName))) await removeIgnoreFile(root);
           await rm(lockFile, { force: true });
           await claimed.release();

@@ -23,7 +23,7 @@ const addressBytesMax = 103;
 const receiveBytesMax = 0x7fff_ffff;
 
 /**
- * Returns whether an application has ever shared the directory, whether or not it is running now.
+ * Returns whether the last member in the directory shared it, whether or not it is running now.
  * Throws StorageError if the directory cannot be inspected.
  */
 export async function isSharedDataDir(dataDir: string): Promise<boolean> {

@@ -2,6 +2,7 @@
  * kvctl represents text as byte strings, with one character per byte. Keys and values need not be
  * valid UTF-8, and this lets them pass unchanged through arguments, transactions and messages.
  */
+import { escapeControls } from '@quorate/base';
 
 /** A string in which each character is one byte, from 0 to 255. */
 export type ByteString = string;
@@ -9,6 +10,14 @@ export type ByteString = string;
 /** Encodes JavaScript text as a UTF-8 byte string. */
 export function fromText(text: string): ByteString {
   return Buffer.from(text).toString('latin1');
+}
+
+/**
+ * Like {@link fromText}, but escapes control characters. Output that must match etcdctl's does not
+ * use it.
+ */
+export function printable(text: string): ByteString {
+  return fromText(escapeControls(text));
 }
 
 export function fromBytes(bytes: Uint8Array): ByteString {
