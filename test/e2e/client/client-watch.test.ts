@@ -170,6 +170,17 @@ describe('kvd and etcd', needs('etcd 3.5', oracle !== undefined && oracle.minor 
     expect(reported[0]).toEqual(reported[1]);
   });
 
+  test('reject a watch with an oversized key, and keep serving the others', async () => {
+    for (const endpoint of [...cluster.endpoints, etcd.endpoint]) {
+      const client = connect([endpoint]);
+      await using other = client.watch('a');
+      await other.created;
+      await expect(client.watch('a'.repeat(3_000_000)).created).rejects.toThrow('larger than max');
+      await client.kv.put('a', '');
+      expect((await other.next()).value).toMatchObject({ kind: 'events' });
+    }
+  });
+
   async function scenario(client: Client): Promise<unknown> {
     for (let i = 0; i < 20; i += 1) await client.kv.put(`k${i % 4}`, 'x'.repeat(100_000));
     const logs = [

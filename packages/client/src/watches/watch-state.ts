@@ -10,15 +10,13 @@ import { AsyncResource } from 'node:async_hooks';
 import { Deferred } from '@quorate/base';
 import { type Event, type KeyValue, ResponseHeader, WatchCreateRequest, type WatchResponse } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
-import type { Bytes } from '../common/bytes.ts';
 import { toInt64 } from '../common/check-options.ts';
 import { ClosedError } from '../common/errors.ts';
 import { Mailbox } from '../common/mailbox.ts';
-import { type Watcher, type WatchOptions, type WatchUpdate, watchRequest } from './watch.ts';
+import type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
 
 /** A watch's interface to its shared stream. */
 export interface WatchHost {
-  readonly fragmentByDefault: boolean;
   /** Suspends the watch because its buffer is full, until {@link drained} is called. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
@@ -54,10 +52,10 @@ export class WatchState implements Watcher {
   #isFull = false;
   readonly #shouldResume: WatchOptions['shouldResume'];
 
-  constructor(key: Bytes, options: WatchOptions, host: WatchHost) {
+  constructor(request: WatchCreateRequest, options: WatchOptions, host: WatchHost) {
     this.#options = options;
     this.#host = host;
-    this.#request = watchRequest(key, options, host.fragmentByDefault);
+    this.#request = request;
     // The shared stream runs in the async context of its first watch.
     this.#shouldResume = options.shouldResume && AsyncResource.bind(() => options.shouldResume?.() !== false);
     this.#nextRevision = toInt64(options.startRevision);

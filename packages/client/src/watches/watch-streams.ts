@@ -1,7 +1,8 @@
 /**
  * Multiplexes a client's watches over one stream, plus a second one for watches that require a
  * leader, because that is stream metadata. When a stream breaks, its watches are recreated on a new
- * one at their resume revisions.
+ * one at their resume revisions. A request above a server's size limit ends its whole stream, so a
+ * watch with a very large key gets a stream of its own.
  *
  * Create responses are matched to requests by order, because a rejection carries no watch id. A
  * watch with a slow reader is canceled on the member and recreated later with a new id; responses
@@ -29,7 +30,7 @@ import {
   WatchCanceledError,
 } from '../common/errors.ts';
 import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
-import { parseWatchOptions, type Watcher, type WatchOptions } from './watch.ts';
+import { parseWatchOptions, type Watcher, type WatchOptions, watchRequest } from './watch.ts';
 import { type WatchHost, WatchState } from './watch-state.ts';
 
 type Call = BidiCall<WatchRequest, WatchResponse>;
@@ -43,26 +44,40 @@ const { watch: watchMethod } = watchService.methods;
 /** How long to wait for a create response before moving the watches to another endpoint. */
 const responseTimeoutMs = 5_000;
 
+/**
+ * The largest key range that shares a stream. etcd and kvd accept messages of 512 KiB whatever their
+ * request limit, which leaves room for the prefix of a namespace.
+ */
+const sharedRangeBytesMax = 256 * 1024;
+
 /** The watch id of a response that addresses the whole stream, or no watch. */
 const noWatch = -1n;
 
 /** The watches of one client. */
 export class Watches {
+  readonly #caller: Caller;
   readonly #plain: SharedStream;
   readonly #withLeader: SharedStream;
 
   constructor(caller: Caller) {
+    this.#caller = caller;
     this.#plain = new SharedStream(caller, false);
     this.#withLeader = new SharedStream(caller, true);
   }
 
   watch(key: Bytes, given: WatchOptions = {}): Watcher {
     const options = parseWatchOptions(given);
-    const stream = options.requireLeader === true ? this.#withLeader : this.#plain;
     options.signal?.throwIfAborted();
-    const watch = new WatchState(key, options, stream);
+    const request = watchRequest(key, options, this.#caller.acceptsLargeResponses !== true);
+    const stream = this.#streamFor(request, options.requireLeader === true);
+    const watch = new WatchState(request, options, stream);
     stream.add(watch);
     return watch;
+  }
+
+  #streamFor({ key, rangeEnd }: WatchCreateRequest, requireLeader: boolean): SharedStream {
+    if (key.length + rangeEnd.length > sharedRangeBytesMax) return new SharedStream(this.#caller, requireLeader);
+    return requireLeader ? this.#withLeader : this.#plain;
   }
 }
 
@@ -95,10 +110,6 @@ class SharedStream implements WatchHost {
     this.#caller = caller;
     this.#requireLeader = requireLeader;
     this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
-  }
-
-  get fragmentByDefault(): boolean {
-    return this.#caller.acceptsLargeResponses !== true;
   }
 
   add(watch: WatchState): void {

@@ -232,6 +232,16 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
       expect(await Promise.all(calls.map(failureOf))).toEqual(calls.map(() => expect.any(TypeError)));
     });
 
+    test('keeps other watches running when one has a key above the request limit', async () => {
+      await using other = db.watch('beside a large key');
+      await other.created;
+      await using large = db.watch('k'.repeat(3_000_000));
+      // Only the handles that use a port have a limit for watches.
+      await failureOf(large.created);
+      await db.text.put('beside a large key', '');
+      expect((await other.next()).value).toMatchObject({ kind: 'events' });
+    });
+
     test('ends a watch of a compacted revision with CompactedError', async () => {
       await db.kv.compact((await db.kv.put('compacted', '')).header.revision);
       expect(await failureOf(all(db.watch('compacted', { startRevision: 1 })))).toBeInstanceOf(CompactedError);
