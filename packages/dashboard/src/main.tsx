@@ -5,6 +5,7 @@ import { loggedOut } from './api/session.ts';
 import { useLive, useSession } from './components/hooks.ts';
 import { Tag } from './components/layout.tsx';
 import { Notices } from './components/notices.tsx';
+import { Text } from './components/text.tsx';
 import { findingsOf } from './live/findings.ts';
 import { memberStatuses } from './live/members.ts';
 import { type Live, startPolling } from './live/poll.ts';
@@ -113,7 +114,7 @@ function Sidebar({ live, view }: { readonly live: Live; readonly view: View }): 
           ))}
           {token !== undefined && (
             <p class="user">
-              {user}{' '}
+              <Text text={user ?? ''} />{' '}
               <button type="button" class="small" onClick={() => loggedOut(true)}>
                 Log out
               </button>

@@ -1,4 +1,12 @@
-import { clusterService, kvService, leaseService, Member, maintenanceService, Status } from '@quorate/proto';
+import {
+  clusterService,
+  kvService,
+  leaseService,
+  Member,
+  maintenanceService,
+  ReplicaInfo,
+  Status,
+} from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { FakeCluster } from './testing/fake-io.ts';
 
@@ -95,4 +103,12 @@ test('txn accepts input with a byte order mark', async () => {
   const stdin = '\xef\xbb\xbfversion("k") = "0"\n\nput k v\n\n\n';
   const cluster = new FakeCluster().respond(kvService.methods.txn, { succeeded: true });
   expect(await cluster.run('txn', { stdin })).toMatchObject({ code: 0, stderr: '' });
+});
+
+test.each(['simple', 'table'])('fleet status escapes control characters in the %s format', async (format) => {
+  const replicas = [ReplicaInfo.create({ name: 'a\nb', role: 'voter', zone: '\x1b[2J' })];
+  const { stdout } = await new FakeCluster()
+    .respond(clusterService.methods.fleetStatus, { header, seats: 1, replicas })
+    .run(`fleet status -w ${format}`);
+  expect(stdout).toMatch(/a\\x0ab.* \\x1b\[2J/);
 });

@@ -3,7 +3,7 @@
  * must be visible even if the application has not configured a logger.
  */
 import { emitWarning } from 'node:process';
-import { type LogFields, type Logger, silentLogger } from '@quorate/base';
+import { escapeControls, type LogFields, type Logger, silentLogger } from '@quorate/base';
 
 /** The name of these warnings, for `process.on('warning', …)`. */
 const type = 'QuorateWarning';
@@ -12,11 +12,19 @@ export const warningLogger: Logger = loggerWith({});
 
 function loggerWith(always: LogFields): Logger {
   const warn = (message: string, fields?: LogFields): void =>
-    emitWarning(textOf(message, { ...always, ...fields }), type);
+    emitWarning(escapeOutsideFrames(textOf(message, { ...always, ...fields })), type);
   return { ...silentLogger, warn, error: warn, with: (fields) => loggerWith({ ...always, ...fields }) };
 }
 
 function textOf(message: string, fields: LogFields): string {
   const parts = Object.entries(fields).map(([name, value]) => `${name}: ${String(value)}`);
   return parts.length === 0 ? message : `${message} (${parts.join(', ')})`;
+}
+
+/** Escapes control characters, but keeps each frame of a stack trace on its own line. */
+function escapeOutsideFrames(text: string): string {
+  return text
+    .split(/\n(?= {4}at )/)
+    .map(escapeControls)
+    .join('\n');
 }

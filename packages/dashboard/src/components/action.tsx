@@ -5,6 +5,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { refresh } from '../live/poll.ts';
+import { marked } from '../text/visible.ts';
 import { announce } from './notices.tsx';
 import { Code } from './text.tsx';
 
@@ -51,7 +52,7 @@ export function ActionButton({ action, onDone, label, isSmall = false }: ButtonP
   return (
     <>
       <button type="button" class={isSmall ? 'small' : ''} onClick={() => setOpen(true)}>
-        {label ?? `${action.verb}…`}
+        {marked(label ?? `${action.verb}…`)}
       </button>
       {isOpen && <ActionDialog action={action} onClose={() => setOpen(false)} {...(onDone && { onDone })} />}
     </>
@@ -79,7 +80,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
     setError(undefined);
     setProgress('Working…');
     try {
-      announce(await run(values, setProgress));
+      announce(marked(await run(values, setProgress)));
       dialog.current?.close();
       onDone?.();
       void refresh();
@@ -92,7 +93,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby="dialog-title">
       <form onSubmit={(event) => void submit(event)}>
-        <h2 id="dialog-title">{title}</h2>
+        <h2 id="dialog-title">{marked(title)}</h2>
         {fields.map((field) => (
           <FieldInput
             key={field.name}
@@ -110,7 +111,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
             {isBusy ? 'Close' : dismissal}
           </button>
           <button type="submit" class={isDestructive ? 'danger' : 'main'} disabled={isBusy}>
-            {verb}
+            {marked(verb)}
           </button>
         </div>
       </form>
@@ -154,7 +155,7 @@ function FieldInput({ field, value, onValue }: FieldProps): VNode {
         <select {...common}>
           {choices.map((choice) => (
             <option key={choice.value} value={choice.value}>
-              {choice.label}
+              {marked(choice.label)}
             </option>
           ))}
         </select>

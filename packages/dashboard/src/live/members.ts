@@ -1,11 +1,13 @@
 /** The status of each cluster member, as seen by the member that serves the dashboard. */
 import { idText, type Member } from '../api/messages.ts';
+import { marked } from '../text/visible.ts';
 import type { Snapshot } from './snapshot.ts';
 
 export interface MemberStatus {
   /** The member ID in hex, as kvctl prints it. */
   readonly id: string;
   readonly member: Member;
+  /** The name to display, with control characters marked. */
   readonly name: string;
   /** True for the member that serves the dashboard. */
   readonly isOwn: boolean;
@@ -57,7 +59,7 @@ function memberStatus(member: Member, { status, metrics }: Snapshot): MemberStat
   return {
     id,
     member,
-    name: member.name || member.peerURLs?.join() || id,
+    name: marked(member.name || member.peerURLs?.join() || id),
     isOwn,
     role: member.isLearner ? 'learner' : roleOf(member, status.leader, isConnected),
     isConnected,

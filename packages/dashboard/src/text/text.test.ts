@@ -13,7 +13,7 @@ import { collapseUnchanged, diff } from './diff.ts';
 import { size, span, time } from './format.ts';
 import { fromHex, hexLines, toHex } from './hex.ts';
 import { indented } from './json.ts';
-import { piecesOf, plain } from './visible.ts';
+import { marked, piecesOf, plain } from './visible.ts';
 
 const everyByte = String.fromCharCode(...Array(256).keys());
 
@@ -70,4 +70,8 @@ test('formats sizes, latencies and durations compactly', () => {
   expect([size(0), size(1_536), size(150 * 2 ** 20)]).toEqual(['0 B', '1.5 KiB', '150 MiB']);
   expect([time(0.0000052), time(0.0123), time(2)]).toEqual(['5 µs', '12.3 ms', '2 s']);
   expect([span(0), span(59), span(7_500), span(90_000)]).toEqual(['0 s', '59 s', '2 h 5 min', '1 d 1 h']);
+});
+
+test('marks control characters in a name', () => {
+  expect(marked('é\n\x1b\u202e')).toBe('é\\n\\x1BU+202E');
 });

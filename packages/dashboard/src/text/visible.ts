@@ -87,9 +87,16 @@ export function piecesOfBytes(bytes: ByteString, isLine: boolean): readonly Piec
 
 /** Formats bytes as one line of plain text, for titles and messages. */
 export function plain(bytes: ByteString): string {
-  return piecesOfBytes(bytes, true)
-    .map(({ text, mark }) => mark ?? text)
-    .join('');
+  return joined(piecesOfBytes(bytes, true));
+}
+
+/** Like {@link plain}, for decoded text such as a name. */
+export function marked(text: string): string {
+  return joined(piecesOf(text, true));
+}
+
+function joined(pieces: readonly Piece[]): string {
+  return pieces.map(({ text, mark }) => mark ?? text).join('');
 }
 
 function split(text: string, pattern: RegExp, describe: (found: string) => Piece): readonly Piece[] {

@@ -4,6 +4,7 @@ import { call } from '../api/gateway.ts';
 import { numberOf } from '../api/messages.ts';
 import { usePolling, useRequest } from '../components/hooks.ts';
 import { type Column, Loaded, Section, Stat, Table, Tag } from '../components/layout.tsx';
+import { Text } from '../components/text.tsx';
 import { count, span } from '../text/format.ts';
 
 interface Replica {
@@ -58,11 +59,25 @@ function Fleet({ status }: { readonly status: FleetStatus }): VNode {
 }
 
 const columns: readonly Column<Replica>[] = [
-  { title: 'Name', cell: ({ name }) => <b>{name ?? '–'}</b> },
-  { title: 'Zone', cell: ({ zone }) => zone || '–' },
+  {
+    title: 'Name',
+    cell: ({ name }) => (
+      <b>
+        <Text text={name ?? '–'} />
+      </b>
+    ),
+  },
+  { title: 'Zone', cell: ({ zone }) => <Text text={zone || '–'} /> },
   { title: 'Role', cell: ({ role, isLeader }) => (isLeader ? <b>leader</b> : role) },
   { title: 'State', cell: (replica) => <State replica={replica} /> },
-  { title: 'Peer URLs', cell: ({ peerURLs = [] }) => <code>{peerURLs.join(', ')}</code> },
+  {
+    title: 'Peer URLs',
+    cell: ({ peerURLs = [] }) => (
+      <code>
+        <Text text={peerURLs.join(', ')} />
+      </code>
+    ),
+  },
 ];
 
 function State({ replica }: { readonly replica: Replica }): VNode {

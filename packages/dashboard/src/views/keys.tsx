@@ -5,7 +5,7 @@ import { isDenied, rangeReader } from '../api/gateway.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { useRequest, useSession } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
-import { Key } from '../components/text.tsx';
+import { Key, Text } from '../components/text.tsx';
 import { type Child, type Children, childrenOf, firstChildrenOf } from '../keys/children.ts';
 import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
 import type { Query } from '../route.ts';
@@ -181,7 +181,9 @@ function Allowed({ separator }: { readonly separator: ByteString }): VNode {
   const ranges = useRequest(() => ownRanges(user), [user]);
   return (
     <section class="listing">
-      <p>{user} cannot read all of these keys. Readable ranges:</p>
+      <p>
+        <Text text={user ?? ''} /> cannot read all of these keys. Readable ranges:
+      </p>
       <Loaded of={ranges}>
         {(list) => (
           <ul class="tree">

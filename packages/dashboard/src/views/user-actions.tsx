@@ -3,7 +3,7 @@ import { call } from '../api/gateway.ts';
 import type { Action, Field } from '../components/action.tsx';
 import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';
 import { commandLine } from '../text/shell.ts';
-import { plain } from '../text/visible.ts';
+import { marked, plain } from '../text/visible.ts';
 import type { Permission } from './permissions.ts';
 import { rangeOf } from './permissions.ts';
 
@@ -41,7 +41,7 @@ export function deleteUser(user: string): Action {
     title: `Delete user ${user}`,
     verb: 'Delete user',
     isDestructive: true,
-    effect: () => <p>Clients can no longer authenticate as {user}.</p>,
+    effect: () => <p>Clients can no longer authenticate as {marked(user)}.</p>,
     command: () => commandLine('kvctl user delete', fromText(user)),
     run: async () => {
       await call('auth/user/delete', { name: user });
@@ -58,8 +58,8 @@ export function grantRole(user: string, roles: readonly string[]): Action {
     effect: ({ role }) => (
       <p>
         {role === 'root'
-          ? `${user} gets full access to the cluster.`
-          : `${user} immediately gets the permissions of role ${role}.`}
+          ? `${marked(user)} gets full access to the cluster.`
+          : marked(`${user} immediately gets the permissions of role ${role}.`)}
       </p>
     ),
     command: ({ role = '' }) => commandLine('kvctl user grant-role', fromText(user), fromText(role)),
@@ -75,7 +75,7 @@ export function revokeRole(user: string, role: string): Action {
     title: `Revoke role ${role} from ${user}`,
     verb: 'Revoke role',
     isDestructive: true,
-    effect: () => <p>{user} immediately loses the permissions that only this role grants.</p>,
+    effect: () => <p>{marked(user)} immediately loses the permissions that only this role grants.</p>,
     command: () => commandLine('kvctl user revoke-role', fromText(user), fromText(role)),
     run: async () => {
       await call('auth/user/revoke', { name: user, role });

@@ -4,7 +4,7 @@ import { call, isDenied } from '../api/gateway.ts';
 import { ActionButton } from '../components/action.tsx';
 import { useRequest } from '../components/hooks.ts';
 import { Loaded, Section, Table, Tag } from '../components/layout.tsx';
-import { Key } from '../components/text.tsx';
+import { Key, Text } from '../components/text.tsx';
 import { type Permission, rangeOf } from './permissions.ts';
 import {
   addRole,
@@ -92,7 +92,14 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
         keyOf={({ name }) => name}
         empty="There are no users."
         columns={[
-          { title: 'User', cell: ({ name }) => <b>{name}</b> },
+          {
+            title: 'User',
+            cell: ({ name }) => (
+              <b>
+                <Text text={name} />
+              </b>
+            ),
+          },
           {
             title: 'Roles',
             cell: ({ name, roles: own }) => (
@@ -144,7 +151,14 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
         keyOf={({ name }) => name}
         empty="There are no roles."
         columns={[
-          { title: 'Role', cell: ({ name }) => <b>{name}</b> },
+          {
+            title: 'Role',
+            cell: ({ name }) => (
+              <b>
+                <Text text={name} />
+              </b>
+            ),
+          },
           {
             title: 'Permissions',
             cell: ({ name, permissions }) =>

@@ -8,7 +8,7 @@ import { Exit, ExitError } from '../exit.ts';
 import type { Rows } from '../print/columns.ts';
 import { lines } from '../print/simple.ts';
 import { withSession } from '../session.ts';
-import { type ByteString, fromText } from '../text/bytes.ts';
+import { type ByteString, printable } from '../text/bytes.ts';
 
 const statusCommand: Command = command({
   name: 'status',
@@ -55,12 +55,12 @@ function rowsOf(status: FleetStatusResponse): Rows {
   return {
     header: ['Name', 'Role', 'State', 'Member ID', 'Peer Addrs', ...(showsZones ? ['Zone'] : [])],
     rows: status.replicas.map((replica) => [
-      fromText(replica.name),
-      replica.isLeader ? 'leader' : fromText(replica.role),
+      printable(replica.name),
+      replica.isLeader ? 'leader' : printable(replica.role),
       stateOf(replica),
       replica.memberID === 0n ? '-' : formatId(replica.memberID),
-      fromText(replica.peerURLs.join(',')),
-      ...(showsZones ? [fromText(replica.zone || '-')] : []),
+      printable(replica.peerURLs.join(',')),
+      ...(showsZones ? [printable(replica.zone || '-')] : []),
     ]),
   };
 }
@@ -71,6 +71,6 @@ function hasZones({ replicas }: FleetStatusResponse): boolean {
 
 function stateOf({ isDown, downReason, isLeaving, absentMs }: ReplicaInfo): ByteString {
   if (!isDown) return isLeaving ? 'leaving' : 'running';
-  const state = fromText(downReason || 'down');
+  const state = printable(downReason || 'down');
   return absentMs === 0 ? state : `${state} for ${Math.round(absentMs / 1_000)}s`;
 }

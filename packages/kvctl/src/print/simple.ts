@@ -1,5 +1,6 @@
 /** The human-readable `simple` format, which prints raw keys and values one per line. */
 import type { LoggedChange } from '@quorate/backup';
+import { escapeControls } from '@quorate/base';
 import type {
   DeleteRangeResponse,
   Event,
@@ -10,8 +11,9 @@ import type {
   TxnResponse,
 } from '@quorate/proto';
 import { EventEventType } from '@quorate/proto';
-import { type ByteString, fromBytes, fromText, hexEscape } from '../text/bytes.ts';
+import { type ByteString, fromBytes, fromText, hexEscape, printable, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
+import { quote } from '../text/quote.ts';
 import { backupRows, hashRows, type Rows, snapshotRows, statusRows } from './columns.ts';
 import { consistencyText } from './consistency.ts';
 import { enumName } from './enum-name.ts';
@@ -33,8 +35,8 @@ export function simplePrinter(output: Output): Printer {
     endpointStatus: (list) => output.out(lines(statusRows(list))),
     endpointHashKv: (list) => output.out(lines(hashRows(list))),
     verify: ({ notes, problems }) => {
-      for (const note of notes) output.out(fromText(`${note}\n`));
-      for (const problem of problems) output.out(fromText(problemLine(problem)));
+      for (const note of notes) output.out(line(note));
+      for (const problem of problems) output.out(line(problemText(problem)));
     },
     consistency: (report) => output.out(fromText(consistencyText(report))),
     snapshotStatus: (status) => output.out(lines(snapshotRows(status))),
@@ -42,11 +44,11 @@ export function simplePrinter(output: Output): Printer {
       output.out(changes.map((change) => changeLine(change, showsSeries)).join('')),
     backupParts: (parts) => output.out(columns(backupRows(parts))),
     standbyStatus: (status, { nowMs }) =>
-      output.out(fromText(`${standbySummary(status)}\n`) + columns(standbyRows(status, nowMs))),
+      output.out(line(standbySummary(status)) + columns(standbyRows(status, nowMs))),
     standbyOverview: (overview, { nowMs }) => output.out(overviewTables(overview, nowMs).map(columns).join('\n')),
-    standbyMove: (move) => output.out(fromText(`${moveText(move)}\n`)),
-    standbyActive: (held) => output.out(held.map((role) => fromText(`${addressOf(role)}\n`)).join('')),
-    standbyOrder: ({ member, became }) => output.out(fromText(`${member} is ${became}\n`)),
+    standbyMove: (move) => output.out(line(moveText(move))),
+    standbyActive: (held) => output.out(held.map((role) => line(addressOf(role))).join('')),
+    standbyOrder: ({ member, became }) => output.out(line(`${member} is ${became}`)),
     standbySettings: (settings) =>
       output.out(
         settingRows(settings)
@@ -56,13 +58,19 @@ export function simplePrinter(output: Output): Printer {
   };
 }
 
-function changeLine({ revision, timeMs, type, key, series }: LoggedChange, showsSeries: boolean): ByteString {
-  return `${revision} ${new Date(timeMs).toISOString()} ${type} ${key}${showsSeries ? ` (series ${series})` : ''}\n`;
+function line(text: string): ByteString {
+  return `${printable(text)}\n`;
 }
 
-function problemLine({ file, offset, key, reason }: FilesReport['problems'][number]): string {
+function changeLine({ revision, timeMs, type, key, series }: LoggedChange, showsSeries: boolean): ByteString {
+  // Quoting also preserves the bytes of a key that is not UTF-8.
+  const shown = escapeControls(toText(key)) === toText(key) ? key : quote(key);
+  return `${revision} ${new Date(timeMs).toISOString()} ${type} ${shown}${showsSeries ? ` (series ${series})` : ''}\n`;
+}
+
+function problemText({ file, offset, key, reason }: FilesReport['problems'][number]): string {
   const location = offset === undefined ? '' : ` at offset ${offset}`;
-  return `PROBLEM ${file}${location}${key === '' ? '' : `, ${key}`}: ${reason}\n`;
+  return `PROBLEM ${file}${location}${key === '' ? '' : `, ${key}`}: ${reason}`;
 }
 
 /** Formats responses that contain keys and values. */

@@ -6,7 +6,7 @@ import type {
   StandbyOverview,
   StandbyProblem,
 } from '@quorate/standby';
-import { fromText } from '../text/bytes.ts';
+import { printable } from '../text/bytes.ts';
 import type { Rows } from './columns.ts';
 import { age } from './standby.ts';
 
@@ -47,7 +47,7 @@ export function moveText({ group, machine, outcome, to, reason }: StandbyMove): 
 }
 
 function cells(row: readonly string[]): string[] {
-  return row.map(fromText);
+  return row.map(printable);
 }
 
 /**

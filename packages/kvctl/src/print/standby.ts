@@ -7,7 +7,7 @@ import type {
   StandbyStatus,
 } from '@quorate/standby';
 import { settingEntries } from '@quorate/standby/runner';
-import { type ByteString, fromText } from '../text/bytes.ts';
+import { type ByteString, printable } from '../text/bytes.ts';
 import { displayWidth } from './box.ts';
 import type { Rows } from './columns.ts';
 
@@ -31,13 +31,13 @@ export function standbyRows({ members }: StandbyStatus, nowMs: number): Rows {
   return {
     header: ['member', 'condition', 'since', 'last seen', 'address', 'priority', 'details'],
     rows: members.map((member) => [
-      fromText(member.name),
+      printable(member.name),
       member.condition,
       age(member.since, nowMs),
       absent.includes(member.condition) ? age(member.lastSeen, nowMs) : 'now',
-      fromText(member.address),
+      printable(member.address),
       String(member.priority),
-      fromText(details(member)),
+      printable(details(member)),
     ]),
   };
 }
@@ -47,7 +47,7 @@ export function standbyRows({ members }: StandbyStatus, nowMs: number): Rows {
  */
 export function settingRows(settings: StandbySettings): Rows {
   const all = new Map([...settingEntries(settings), ...Object.entries(settings)]);
-  const rows = [...all].map(([name, value]) => [fromText(name), fromText(String(value))]);
+  const rows = [...all].map(([name, value]) => [printable(name), printable(String(value))]);
   return { header: ['setting', 'value'], rows };
 }
 

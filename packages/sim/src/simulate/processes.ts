@@ -1,6 +1,8 @@
 /** The user's processes in one run: the test's own, the spawned ones, and services. */
+
 import { inspect } from 'node:util';
 import type { Clock } from '@quorate/base';
+import { escapeControls } from '@quorate/base';
 import { type Caller, callerAccess, isRead } from '@quorate/client/internal';
 import { type AnyMethod, services } from '@quorate/proto';
 import { type AppOptions, nodeLikeClock, type SimApp } from '../apps/sim-app.ts';
@@ -13,7 +15,6 @@ import type { ProcessContext, Service } from './options.ts';
 import { type CurrentProcess, currentProcess, outsideProcesses } from './process-context.ts';
 import { ServiceNetwork } from './services.ts';
 import { watchers } from './targeted-faults.ts';
-import { printable } from './timeline.ts';
 import type { WriteAuthors, WriteCall } from './write-authors.ts';
 
 /** Interval at which the surviving timer of a paused process checks whether the pause has ended. */
@@ -114,7 +115,7 @@ export class Processes {
         // The member can crash at a crash point in the turn in which it opens.
         if (!own.process.alive) return;
         this.#observe('unary' in db ? db : callerAccess.callerOf(db), own);
-        await main({ db, log: (text) => trace.add(`${name}: ${printable(String(text))}`) });
+        await main({ db, log: (text) => trace.add(`${name}: ${escapeControls(String(text))}`) });
       },
     };
     const app: SimApp = outsideProcesses(() => ((isReliable ? undefined : embedded) ?? appsOf(cluster)).add(options));

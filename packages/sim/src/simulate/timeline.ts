@@ -1,4 +1,5 @@
 /** Turns the trace of a run into the timeline that a user reads. */
+import { escapeControls } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import { hashText } from '../cluster/random.ts';
@@ -57,16 +58,11 @@ export class Timeline {
   }
 }
 
-/** Escapes control characters, so that a user's text stays on its line. */
-export function printable(text: string): string {
-  return text.replace(/\p{Cc}/gu, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`);
-}
-
-/** Like {@link printable}, but omits the middle of a long text. Growing values differ at the end. */
+/** Like {@link escapeControls}, but omits the middle of a long text. Growing values differ at the end. */
 export function abbreviate(text: string): string {
-  if (text.length <= 2 * shownEndLength) return printable(text);
+  if (text.length <= 2 * shownEndLength) return escapeControls(text);
   // The cuts may split a surrogate pair.
-  return printable(`${text.slice(0, shownEndLength)}…${text.slice(-shownEndLength)}`.replace(/\p{Cs}/gu, ''));
+  return escapeControls(`${text.slice(0, shownEndLength)}…${text.slice(-shownEndLength)}`.replace(/\p{Cs}/gu, ''));
 }
 
 /** Describes the user's own changes, and what happened to jobs instead of the keys of a queue. */
