@@ -25,7 +25,7 @@ export function assemble({ commit, renamed }: Release, directory: string): void 
   const paths = git(['ls-files', '-z']).split('\0');
   const taken = paths.filter((path) => takenFromRelease.test(path));
   git(['checkout-index', '--stdin', '-z', `--prefix=${directory}/`], taken.join('\0'));
-  for (const path of taken.filter((one) => /\.(?:test\.ts|md)$/.test(one)).map((one) => join(directory, one))) {
+  for (const path of taken.filter((one) => /\.(?:ts|md)$/.test(one)).map((one) => join(directory, one))) {
     const rename = (text: string, [from, to]: [string, string]): string => text.replaceAll(from, to);
     writeFileSync(path, Object.entries(renamed).reduce(rename, readFileSync(path, 'utf8')));
   }

@@ -31,34 +31,51 @@ const testsIn = (directory: string, names: string): string[] =>
 
 const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot for 10 s';
 const releasesSlot = 'a handler that timed out releases its slot after 10 s, so that later work runs as in 0.10.0';
+const publicValues = {
+  'new Values(client, textCodec)': 'client.text',
+  'new Values(client, jsonCodec)': 'client.json',
+  'new Values(client, bytesCodec)': 'client.bytes',
+};
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
+/** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
+  {
+    version: '0.12.0',
+    commit: 'bb35fb4c',
+    files: [
+      ...testsIn('packages/client/src', 'locks/with-lock values/values'),
+      ...testsIn('packages/quorate/src', 'blocked-lock contract/calls embedded-order quorate'),
+      ...testsIn('packages/recipes/src', 'cache fastify-session keyv pubsub queue queue/controls rate-limiter'),
+      ...testsIn('packages/recipes/src', 'scheduler socket.io'),
+      ...testsIn('test/e2e', 'client/client-docs recipes/integrations recipes/pubsub recipes/scheduler'),
+    ],
+    omitted: [
+      'a logger without `with`, such as console, gets each message with all its fields',
+      'sessions and cached values stay available while the leader is killed',
+    ],
+    renamed: { ...publicValues, 'openOn(await sourcePlatform(directory), all)': 'open(all)' },
+    exceptions: [],
+    passed: 1_104,
+  },
   {
     version: '0.11.0',
     commit: 'ab931549',
     files: [
       ...testsIn('packages/client/src', 'admin/auth calls/login calls/prefixing-caller client'),
       ...testsIn('packages/client/src', 'kv/txn leases/lease space/mirror watches/store-check watches/watch'),
-      ...testsIn('packages/client/src/locks', 'election lock-ticket mutex session with-lock'),
+      ...testsIn('packages/client/src/locks', 'election lock-ticket mutex session'),
       ...testsIn('packages/client/src/values', 'atomically value-updates values'),
-      ...testsIn('packages/quorate/src', 'auth await-using contract/buffers contract/calls fake-timers history'),
-      ...testsIn('packages/quorate/src', 'ports quorate shared standby tracing'),
-      ...testsIn('packages/recipes/src', 'cache metrics queue queue/tracing rate-limiter'),
-      ...testsIn('test', 'standard-schema e2e/client-docs e2e/integrations e2e/recipe-calls e2e/scheduler'),
+      ...testsIn('packages/quorate/src', 'auth await-using contract/buffers fake-timers history'),
+      ...testsIn('packages/quorate/src', 'ports shared standby tracing'),
+      ...testsIn('packages/recipes/src', 'metrics queue queue/tracing'),
+      ...testsIn('test', 'standard-schema e2e/client-docs e2e/recipe-calls'),
     ],
     omitted: [
       'retries reports a client-side error such as an invalid certificate',
-      'a logger without `with`, such as console, gets each message with all its fields',
       'keeps only the strings of a trace context',
-      'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: {
-      'new Values(client, textCodec)': 'client.text',
-      'new Values(client, jsonCodec)': 'client.json',
-      'new Values(client, bytesCodec)': 'client.bytes',
-      ...ttlMessage,
-    },
+    renamed: { ...publicValues, ...ttlMessage },
     exceptions: [
       {
         test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
@@ -79,7 +96,7 @@ export const releases: readonly Release[] = [
         reason: releasesSlot,
       },
     ],
-    passed: 1_232,
+    passed: 836,
   },
   {
     version: '0.10.0',

@@ -197,6 +197,7 @@ export type {
   WatchUpdate,
 } from 'quorate/client';
 export {
+  type AcquiredLock,
   AlarmType,
   Auth,
   atomically,
@@ -231,8 +232,11 @@ export {
   Mailbox,
   Maintenance,
   Mirror,
+  type MockWatcherMembers,
   Mutex,
+  mockWatcher,
   Namespace,
+  type NestLogger,
   op,
   PermissionType,
   parseEndpoint,

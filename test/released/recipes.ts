@@ -10,6 +10,14 @@ export type { SessionStoreOptions as FastifyStoreOptions } from '@quorate/recipe
 export { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
 export type { KeyvEntry } from '@quorate/recipes/keyv';
 export { KeyvStore } from '@quorate/recipes/keyv';
+export { exportMetrics } from '@quorate/recipes/metrics';
+export {
+  type MessageHandler,
+  publish,
+  type SubscribeOptions,
+  type Subscription,
+  subscribe,
+} from '@quorate/recipes/pubsub';
 export type {
   AddOptions,
   DeadJob,
@@ -23,11 +31,14 @@ export type {
   WorkOptions,
 } from '@quorate/recipes/queue';
 export {
+  type ActiveJob,
   type AddAllOptions,
   type AddCallOptions,
   type AttemptTraceEvent,
   type ClearOptions,
   DuplicateJobError,
+  JobCanceledError,
+  type JobCompletion,
   type JobErrorCause,
   JobFailedError,
   type JobInfo,
@@ -35,12 +46,16 @@ export {
   type JobTraceEvent,
   type ListOptions,
   NoResultError,
+  type PrepareOptions,
   Queue,
+  type QueueOptions,
+  UnrecoverableError,
   Worker,
 } from '@quorate/recipes/queue';
 export type { RateLimit, RateLimiterOptions } from '@quorate/recipes/rate-limiter';
 export { RateLimiter } from '@quorate/recipes/rate-limiter';
 export type { Missed, Run, RunFailure, ScheduleOptions } from '@quorate/recipes/scheduler';
-export { Schedule, schedule } from '@quorate/recipes/scheduler';
+export { type ActiveRun, type RunOutcome, removeSchedule, Schedule, schedule } from '@quorate/recipes/scheduler';
+export { type AdapterOptions, createAdapter } from '@quorate/recipes/socket.io';
 export type { QuorateDriverOptions } from '@quorate/recipes/unstorage';
 export { quorateDriver } from '@quorate/recipes/unstorage';

@@ -19,7 +19,12 @@ const soon = { timeout: 30_000 };
 const everySecond = { cron: '* * * * * *', missed: 'all' } as const;
 const keep = { keepResultMs: 600_000 };
 const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i);
-const releases = Object.entries({ '0.9.0': '514571d9', '0.10.0': 'af4bd500', '0.11.0': 'ab931549' });
+const releases = Object.entries({
+  '0.9.0': '514571d9',
+  '0.10.0': 'af4bd500',
+  '0.11.0': 'ab931549',
+  '0.12.0': 'bb35fb4c',
+});
 const noJobs = { ready: 0, delayed: 0, active: 0, dead: 0 };
 
 for (const [version, commit] of releases) {
