@@ -39,6 +39,7 @@ export class Requests {
   readonly #open = new Set<{ readonly host: SimMember; readonly path: string }>();
   readonly #handlers = new WeakMap<Member, Map<string, ServiceMethod>>();
   readonly #connections = new WeakMap<Member, CallGroup[]>();
+  #isRotating = true;
 
   /** Describes the oldest request that is still open, if any. */
   get missingResponse(): string | undefined {
@@ -62,6 +63,14 @@ export class Requests {
         return false;
       });
     });
+  }
+
+  /** Makes the calls that `start` opens synchronously share one connection, like those of one handle. */
+  onOneConnection<T>(start: () => T): T {
+    this.#isRotating = false;
+    const result = start();
+    this.#isRotating = true;
+    return result;
   }
 
   /** Asks `host` to transfer its leadership. */
@@ -116,6 +125,7 @@ export class Requests {
 
   #nextConnection(host: SimMember, member: Member): CallGroup {
     const groups = getOrInsert(this.#connections, member, () => []);
+    if (!this.#isRotating && groups.length > 0) return groups[0]!;
     const group =
       groups.length < connectionCount
         ? host.calls!.connect(host.clock.forProcess(host.process!.guard))

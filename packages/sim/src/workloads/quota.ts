@@ -1,11 +1,16 @@
 /**
  * Fills a tiny quota with history, again and again. Members must compact before they reject a
- * write, and disarm the alarms that they raise when compaction is not possible.
+ * write, disarm the alarms that they raise when compaction is not possible, and keep the order of
+ * each connection's writes.
  */
-import { services } from '@quorate/proto';
+import { op } from '@quorate/client';
+import { type ResponseHeader, services } from '@quorate/proto';
 import { pick } from '../cluster/random.ts';
+import type { Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import type { WorkloadType } from './workload.ts';
+import type { WorkloadContext, WorkloadType } from './workload.ts';
+
+const { put, txn, deleteRange } = services.kv.methods;
 
 /** Number of writes in a row that a healthy quorum must accept. Together they exceed the quota. */
 const streakMin = 40;
@@ -18,15 +23,17 @@ export const quotaWorkload: WorkloadType = {
     compactOnNoSpace: true,
     disarmNoSpace: true,
   }),
-  start({ cluster, scheduler, random, tally }) {
+  start(context) {
+    const { cluster, scheduler, random, tally } = context;
     let healthy: readonly SimMember[] | undefined;
     const rejected = cluster.sometimes.declare('quota: a write is rejected', 1);
+    const overtaken = cluster.sometimes.declare('quota: a delete overtakes a put', 10);
     let streak = 0;
     let isStopped = false;
     const fill = async (): Promise<void> => {
       while (!isStopped && streak < streakMin) {
         const request = { key: Buffer.from(`fill/${random.below(2)}`), value: Buffer.alloc(1_500) };
-        const sent = cluster.requests.send(pick(random, healthy ?? cluster.members), services.kv.methods.put, request);
+        const sent = cluster.requests.send(pick(random, healthy ?? cluster.members), put, request);
         const { error } = await cluster.within(1_000, sent);
         if (error === 'noSpace') tally('writes rejected by the quota');
         rejected(error === 'noSpace');
@@ -34,7 +41,11 @@ export const quotaWorkload: WorkloadType = {
         await scheduler.sleep(random.below(100));
       }
     };
+    const burst = async (): Promise<void> => {
+      for (; healthy === undefined; await scheduler.sleep(random.below(200))) overtaken(await checkWriteOrder(context));
+    };
     cluster.spawn(fill());
+    cluster.spawn(burst());
     return {
       healed(members) {
         healthy = members;
@@ -46,3 +57,42 @@ export const quotaWorkload: WorkloadType = {
     };
   },
 };
+
+/**
+ * Starts writes of random kinds and sizes on one connection, and reports those that take effect out
+ * of order. It uses the leader, because the simulated network reorders forwarded proposals. Resolves
+ * with whether a write that needs no space overtook one that does, which is the only exception.
+ */
+async function checkWriteOrder({ cluster, scheduler, random }: WorkloadContext): Promise<boolean> {
+  const { requests } = cluster;
+  const leader = cluster.leader();
+  if (leader === undefined) return false;
+  const { term } = leader;
+  const key = Buffer.from('fill/ordered');
+  const value = (): Buffer => Buffer.alloc(pick(random, [1, 500, 4_000]));
+  const kinds: { name: string; isFree?: true; send(): Promise<Result<{ header: ResponseHeader | undefined }>> }[] = [
+    { name: 'put', send: () => requests.send(leader, put, { key, value: value(), prevKv: random.below(2) === 0 }) },
+    { name: 'transaction', send: () => requests.send(leader, txn, { success: [op.put(key, value())] }) },
+    { name: 'grant', send: () => requests.send(leader, services.lease.methods.leaseGrant, { ttl: 1 }) },
+    { name: 'delete', isFree: true, send: () => requests.send(leader, deleteRange, { key, prevKv: true }) },
+    {
+      name: 'deleting transaction',
+      isFree: true,
+      send: () => requests.send(leader, txn, { success: [op.delete(key)] }),
+    },
+  ];
+  const writes = Array.from({ length: 2 + random.below(5) }, () => pick(random, kinds));
+  const results = await Promise.all(requests.onOneConnection(() => writes.map(({ send }) => send())));
+  if (leader.term !== term) return false;
+  const headers = results.map(({ response }) => response?.header);
+  let hasOvertaken = false;
+  for (const [i, earlier] of writes.entries()) {
+    for (const [j, later] of writes.entries()) {
+      const [first, second] = [headers[i], headers[j]];
+      if (j <= i || first === undefined || second === undefined || second.revision >= first.revision) continue;
+      if (later.isFree && !earlier.isFree) hasOvertaken = true;
+      else scheduler.report(`quota: a ${later.name} overtook the ${earlier.name} at revision ${first.revision}`);
+    }
+  }
+  return hasOvertaken;
+}
