@@ -193,12 +193,4 @@ export const client: readonly Mutant[] = [
       test: contractTest,
     },
   ]),
-  ...faultsIn('packages/server/src/services/write-queue.ts', channelTest, [
-    {
-      id: 'unbounded-embedded-writes',
-      fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
-      from: 'this.#writesInFlight < writesInFlightMax && ',
-      to: '',
-    },
-  ]),
 ];

@@ -46,6 +46,26 @@ export const quota: readonly Mutant[] = [
       to: '',
     },
   ]),
+  ...faultsIn('packages/server/src/state/write-queue.ts', 'packages/server/src/state/write-queue.test.ts', [
+    {
+      id: 'small-put-overtakes',
+      fault: 'A put that fits overtakes an earlier one that waits for space, and is then overwritten by it.',
+      from: 'oldest === undefined || write.cost === 0 ?',
+      to: 'true ?',
+    },
+    {
+      id: 'delete-waits-for-space',
+      fault: 'A delete waits behind the put for which it would free space.',
+      from: 'oldest === undefined || write.cost === 0 ?',
+      to: 'oldest === undefined ?',
+    },
+    {
+      id: 'unbounded-embedded-writes',
+      fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
+      from: ' && this.#inFlightCount < writesInFlightMax',
+      to: '',
+    },
+  ]),
   ...faultsIn('packages/quota/src/alarm-store.ts', alarmTest, [
     {
       id: 'alarm-forgotten-by-restart',

@@ -24,7 +24,7 @@ export {
   withNewClusterMark,
 } from './membership-store.ts';
 export { isPointRead, measureRange, RangeScan, rangeResponse, type ScanStep } from './range.ts';
-export { exactlyOnceWrites, kindOf } from './request-kinds.ts';
+export { costOf, exactlyOnceWrites, kindOf } from './request-kinds.ts';
 export type { Applied, ApplyResult } from './response.ts';
 export { ResponseLimit } from './response-limit.ts';
 export { responseSizeOf } from './response-size.ts';

@@ -119,7 +119,7 @@ export class EmbeddedMember implements Replica {
     const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
     // A read that completes immediately would overtake the watch events on their way to the application.
     const onStreamMessage = (): void => member.deferLocalReads();
-    const channelOptions = { clock, logger, usesRequestIds, load: member, onStreamMessage };
+    const channelOptions = { clock, logger, usesRequestIds, budget: member.budget, onStreamMessage };
     this.channel = new MemberChannel(this.#calls.methods, channelOptions);
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', this.#fail);

@@ -29,6 +29,8 @@ export interface ServerCall {
    * write to it.
    */
   readonly socket?: Socket | undefined;
+  /** The same value for all calls of one connection, on every transport. Writes keep their order within it. */
+  readonly connection?: unknown;
   /**
    * The caller's timeout (grpc-timeout) at the start of the call, or undefined if it has no
    * deadline.

@@ -70,11 +70,12 @@ import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
 import { LiveState } from './state/live-state.ts';
+import { MemoryGate } from './state/memory-gate.ts';
 import { PastRevisions, type RevisionSample } from './state/past-revisions.ts';
 import { SpaceGate } from './state/space-gate.ts';
 import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
-import { WriteGate } from './state/write-gate.ts';
+import { WriteQueues } from './state/write-queue.ts';
 
 /** The lower layers. Each component's options type names those that it uses. */
 interface Layers {
@@ -259,20 +260,19 @@ export class Member implements MemberServices {
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
-    const writes = new WriteGate({ ...calls, memory });
+    const writes = new WriteQueues({ ...calls, space, memory: memory && new MemoryGate({ ...calls, memory }) });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,
       warningApplyMs,
       writes,
       localReads: consensus.localReads,
-      space,
       historyReaders,
       listThreads,
       memory,
     });
     const timeoutMs = requestTimeoutMs(config);
-    this.leases = new LeaseServer({ ...calls, keeper, peers, space, writes, electionMs, timeoutMs });
+    this.leases = new LeaseServer({ ...calls, keeper, peers, writes, electionMs, timeoutMs });
     const { watchProgressIntervalMs: progressIntervalMs } = config;
     this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });
     const keys = keyServices({ kv: this.kv, leases: this.leases, watch: this.watch });
@@ -364,11 +364,6 @@ export class Member implements MemberServices {
   /** A copy of the Raft core's state, for diagnostics and the simulator's checks. */
   get raftStatus(): RaftStatus {
     return this.#layers.consensus.rawNode.status();
-  }
-
-  /** Whether writes are being rejected because too many entries are waiting to be applied. */
-  get isBacklogged(): boolean {
-    return this.#layers.proposals.isBacklogged;
   }
 
   get isLearner(): boolean {

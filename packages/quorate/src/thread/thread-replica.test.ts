@@ -43,7 +43,7 @@ class Queue {
 async function connect(methods: readonly ServiceMethod[] = [], { startupMs = 0, isInspected = false } = {}) {
   const clock = new ManualClock();
   const { budget } = new MemberMemory(clock, { limitBytes: 64 * mib });
-  const channel = new MemberChannel(methods, { clock, logger: silentLogger, load: { isBacklogged: false, budget } });
+  const channel = new MemberChannel(methods, { clock, logger: silentLogger, budget });
   const status = { memberId: 1n, clusterId: 2n, leader: 0n, clientPorts: [], metricsPorts: [] };
   const steps: string[] = [];
   const served: Replica = {

@@ -53,6 +53,10 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   abstract get peer(): string;
   abstract get commonName(): string | undefined;
 
+  get connection(): unknown {
+    return this.group;
+  }
+
   get memory(): ResponseMemory | undefined {
     return this.reserved;
   }

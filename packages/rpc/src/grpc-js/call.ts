@@ -83,6 +83,10 @@ export class GrpcJsCall extends ServedCall implements Reply<unknown>, ServerStre
 
   // ---- call
 
+  override get connection(): string {
+    return this.peer;
+  }
+
   override clientProgress(): number {
     return this.#writtenCount;
   }

@@ -88,7 +88,7 @@ const transports: Readonly<Record<string, (server: Server) => Promise<Connection
 };
 
 function channelOf({ methods, clock, budget }: Server): MemberChannel {
-  return new MemberChannel(methods, { clock, logger, load: { isBacklogged: false, budget } });
+  return new MemberChannel(methods, { clock, logger, budget });
 }
 
 async function drain(responses: AsyncIterable<Buffer>): Promise<void> {
@@ -209,6 +209,14 @@ describe.each(Object.keys(transports))('on %s', (transport) => {
       const remaining = ending === 'completes' || ending === 'fails' ? 3 : 0;
       await eventually(() => expect([running.size, state()]).toEqual([remaining, { reservedBytes: 0, waiters: 0 }]));
     });
+  });
+
+  test('the calls of one connection identify it, and those of another do not', async () => {
+    const served = [await setUp(transport, { method: put }), await setUp(transport, { method: put })];
+    for (const { connection } of [...served, ...served]) connection.start(put, put.request.create());
+    await eventually(() => expect(served.map(({ running }) => running.size)).toEqual([2, 2]));
+    const connections = served.flatMap(({ running }) => [...running.keys()].map((call) => call.connection));
+    expect(connections.map((connection) => connections.indexOf(connection))).toEqual([0, 0, 2, 2]);
   });
 
   // grpc-js reads requests before the server can hold them back.

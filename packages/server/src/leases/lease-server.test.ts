@@ -28,7 +28,7 @@ function setUp() {
     state: () => ({ store: { currentRevision: 1 } }) as never,
     electionMs: 1_000,
     timeoutMs: 7_000,
-    ...({} as { keeper: never; space: never; writes: never }),
+    ...({} as { keeper: never; writes: never }),
   });
   return { clock, leadership, leases, asked };
 }

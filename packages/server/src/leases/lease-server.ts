@@ -20,16 +20,15 @@ import {
   LeaseTimeToLiveResponse,
   type PeerLeaseResponse,
 } from '@quorate/proto';
-import { leaseGrantCost } from '@quorate/quota';
 import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuery, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
-import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import type { WriteCall, WriteGate } from '../state/write-gate.ts';
+import type { WriteCall } from '../state/write.ts';
+import type { WriteQueues } from '../state/write-queue.ts';
 import { KeepAliveStream } from './keep-alive-stream.ts';
 import type { LeaseKeeper } from './lease-keeper.ts';
 
@@ -40,9 +39,8 @@ export interface LeaseServerOptions {
   readonly leadership: Leadership;
   readonly keeper: LeaseKeeper;
   readonly peers: Pick<PeerTransport, 'forwardLease'>;
-  readonly space: SpaceGate;
   readonly access: Access;
-  readonly writes: WriteGate;
+  readonly writes: WriteQueues;
   readonly state: () => StateMachine;
   readonly electionMs: number;
   /** Timeout in milliseconds for a response from the leader. */
@@ -67,13 +65,9 @@ export class LeaseServer {
    * Chooses the ID and effective TTL before proposing, so that all members apply the same values.
    */
   grant(request: LeaseGrantRequest, reply: Reply<LeaseGrantResponse>, call?: WriteCall): void {
-    const { space, electionMs, writes } = this.#options;
+    const { electionMs, writes } = this.#options;
     this.#granted.add(call?.peer);
     try {
-      if (!space.admits(leaseGrantCost, call?.requestId)) {
-        space.wait(leaseGrantCost, reply, () => this.grant(request, reply, call), call?.requestId);
-        return;
-      }
       const id = request.id === noLease ? this.#pickId() : request.id;
       const ttl = Math.max(request.ttl, minimumTtl(electionMs));
       writes.propose(call, InternalRaftRequest.create({ leaseGrant: { id, ttl } }), reply);

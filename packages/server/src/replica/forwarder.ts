@@ -130,7 +130,7 @@ function attemptOf(call: ServerCall, signal: AbortSignal): ForwardedAttempt {
     const value = call.metadata.get(name);
     if (value !== undefined) metadata[name] = value;
   }
-  return { metadata, signal, timeoutMs: call.timeoutMs, memory: call.memory };
+  return { metadata, signal, timeoutMs: call.timeoutMs, memory: call.memory, connection: call.connection };
 }
 
 /** Keeps the status of a response. Any other failure means that this process cannot serve now. */

@@ -26,6 +26,8 @@ import { type Credentials, OwnMetadata } from '../auth/access.ts';
 export interface ForwardedAttempt extends Attempt {
   /** The memory of that process's call, which holds the request and will hold the response. */
   readonly memory?: ResponseMemory | undefined;
+  /** That process's connection, whose writes wait separately from those of other processes. */
+  readonly connection?: unknown;
 }
 
 /** A response of this size takes no more memory than its caller holds anyway. */
@@ -51,15 +53,19 @@ export class ChannelCalls extends CallGroup {
 /** Uses `private` because `#` fields slow down construction. */
 export abstract class ChannelCall extends ServedCall {
   readonly signal: AbortSignal | undefined;
-  onClose: (() => void) | undefined = undefined;
+  /** Whether it is a write that waits to be proposed, and so has no effect if it ends now. */
+  isQueued = false;
   declare protected readonly group: ChannelCalls;
   private readonly forwarded: ResponseMemory | undefined;
+  private readonly origin: unknown;
   private readonly onAbort: (() => void) | undefined;
 
-  constructor(calls: ChannelCalls, method: ServiceMethod, { metadata, timeoutMs, signal, memory }: ForwardedAttempt) {
+  constructor(calls: ChannelCalls, method: ServiceMethod, attempt: ForwardedAttempt) {
+    const { metadata, timeoutMs, signal, memory, connection } = attempt;
     super(calls, method, calls.credentials?.metadata ?? ownMetadataOf(metadata), timeoutMs);
     this.signal = signal;
     this.forwarded = memory;
+    this.origin = connection;
     // Node.js would wrap a listener object in a closure that V8 allocates in the old generation.
     this.onAbort = signal && this.handleAbort.bind(this);
     signal?.addEventListener('abort', this.onAbort!);
@@ -71,6 +77,14 @@ export abstract class ChannelCall extends ServedCall {
 
   get commonName(): string | undefined {
     return this.group.credentials?.commonName;
+  }
+
+  override get connection(): unknown {
+    return this.origin ?? this.group;
+  }
+
+  get embedded(): this {
+    return this;
   }
 
   override get memory(): ResponseMemory | undefined {
@@ -102,20 +116,17 @@ export abstract class ChannelCall extends ServedCall {
   }
 
   override expire(): void {
-    this.drop(deadlineError({ endpoint, sent: !this.isReceiving }));
+    this.drop(deadlineError({ endpoint, sent: this.isSent }));
   }
 
   /** Fails the call because the member has stopped. */
   stop(): void {
     const details = 'the member has stopped';
-    this.drop(new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: !this.isReceiving }));
+    this.drop(new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: this.isSent }));
   }
 
   override close(): void {
-    const { onClose } = this;
-    this.onClose = undefined;
     this.signal?.removeEventListener('abort', this.onAbort!);
-    onClose?.();
     super.close();
   }
 
@@ -127,6 +138,10 @@ export abstract class ChannelCall extends ServedCall {
   }
 
   protected abstract reject(error: unknown): void;
+
+  private get isSent(): boolean {
+    return !this.isReceiving && !this.isQueued;
+  }
 
   /** Cancels the handler, and passes `error` to the caller as it is. */
   private drop(error: unknown): void {

@@ -11,6 +11,7 @@ import {
   RequestId,
 } from '@quorate/proto';
 import type { Metadata, ResponseMemory, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
+import type { WriteCall } from '../state/write.ts';
 import { waitingForTokens } from './auth-waiting.ts';
 import type { MemberServices } from './services.ts';
 
@@ -41,7 +42,7 @@ class IdentifiedCall implements ServerCall {
   readonly path: string;
   readonly metadata: Metadata;
   readonly requestId: RequestId;
-  private readonly call: ServerCall;
+  private readonly call: ServerCall & WriteCall;
 
   constructor(call: ServerCall, path: string, requestId: RequestId) {
     this.path = path;
@@ -60,6 +61,14 @@ class IdentifiedCall implements ServerCall {
 
   get socket(): Socket | undefined {
     return this.call.socket;
+  }
+
+  get connection(): unknown {
+    return this.call.connection;
+  }
+
+  get embedded(): WriteCall['embedded'] {
+    return this.call.embedded;
   }
 
   get memory(): ResponseMemory | undefined {

@@ -1,7 +1,7 @@
 /**
- * The KV service. Validates each request and checks the quota and permissions, then sends writes
- * through the Raft log and linearizable reads through {@link LocalReads}. A request without a
- * `call` is anonymous.
+ * The KV service. Validates each request, then passes writes to their connection's queue, and checks
+ * the permissions of reads and sends the linearizable ones through {@link LocalReads}. A request
+ * without a `call` is anonymous.
  */
 import {
   checkDeleteRangeRequest,
@@ -28,7 +28,6 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { putCost, txnCost } from '@quorate/quota';
 import type { Reply, ResponseMemory, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { MemberMemory } from '../common/member-memory.ts';
@@ -38,9 +37,9 @@ import type { ReadDone } from '../consensus/read-index.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { HistoryReaders } from '../state/history-readers.ts';
-import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import type { WriteCall, WriteGate } from '../state/write-gate.ts';
+import type { WriteCall } from '../state/write.ts';
+import type { WriteQueues } from '../state/write-queue.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
 import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
@@ -53,7 +52,6 @@ export interface KvServerOptions {
   readonly headers: HeaderSource;
   readonly proposals: Proposals;
   readonly localReads: LocalReads;
-  readonly space: SpaceGate;
   readonly historyReaders: HistoryReaders;
   readonly access: Access;
   /** Returns the state machine. Throws KvError while a snapshot is being installed. */
@@ -65,7 +63,7 @@ export interface KvServerOptions {
   readonly listThreads?: ListThreads | undefined;
   /** Undefined without a memory limit. */
   readonly memory?: MemberMemory | undefined;
-  readonly writes: WriteGate;
+  readonly writes: WriteQueues;
 }
 
 export class KvServer {
@@ -123,11 +121,6 @@ export class KvServer {
 
   put(request: PutRequest, reply: Reply<PutResponse>, call?: WriteCall): void {
     try {
-      const cost = putCost(request);
-      if (!this.#options.space.admits(cost, call?.requestId)) {
-        this.#options.space.wait(cost, reply, () => this.put(request, reply, call), call?.requestId);
-        return;
-      }
       checkPutRequest(request);
       this.#options.writes.propose(call, InternalRaftRequest.create({ put: request }), reply);
     } catch (error) {
@@ -146,11 +139,6 @@ export class KvServer {
 
   txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: WriteCall & ReadCall): void {
     try {
-      const cost = txnCost(request);
-      if (!this.#options.space.admits(cost, call?.requestId)) {
-        this.#options.space.wait(cost, reply, () => this.txn(request, reply, call), call?.requestId);
-        return;
-      }
       checkTxnRequest(request, this.#options.maxTxnOps);
       if (!isReadonlyTxn(request)) {
         this.#options.writes.propose(call, InternalRaftRequest.create({ txn: request }), reply);

@@ -1,7 +1,7 @@
 /** The calls of an embedded handle, over a channel to scripted handlers. */
 import { SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { type CallOptions, ClosedError } from '@quorate/client';
+import type { CallOptions } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
 import {
   KvError,
@@ -9,18 +9,14 @@ import {
   kvService,
   OpenSessionResponse,
   openSessionMethod,
-  PutResponse,
   RangeResponse,
-  Status,
 } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServiceMethod, serviceHandlers } from '@quorate/rpc';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Credentials } from '../auth/access.ts';
-import { MemberMemory } from '../common/member-memory.ts';
 import { identifiedWrites } from './identified-writes.ts';
 import { MemberChannel } from './member-channel.ts';
-import { writesInFlightMax } from './write-queue.ts';
 
 const { put, range } = kvService.methods;
 
@@ -31,7 +27,7 @@ interface Received {
 }
 
 /** Creates a member that passes each put and range to `serve`, which by default never responds. */
-function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = false, limitBytes?: number) {
+function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = false) {
   const clock = new ManualClock(0);
   const received: Received[] = [];
   const handler = ({ key }: { key: Buffer }, call: ServerCall, reply: Reply<never>): void => {
@@ -46,10 +42,8 @@ function setUp(serve: (received: Received) => void = () => {}, usesRequestIds = 
     ...identifiedWrites(kv),
     { ...openSessionMethod, kind: 'unary', handler: open } as ServiceMethod,
   ];
-  const budget = limitBytes === undefined ? undefined : new MemberMemory(clock, { limitBytes }).budget;
-  const load = { isBacklogged: false, budget };
-  const channel = new MemberChannel(methods, { clock, logger: silentLogger, usesRequestIds, load });
-  return { load, clock, channel, received, calls: Calls.embedded(channel, { clock, random: new SeededRandom(1) }) };
+  const channel = new MemberChannel(methods, { clock, logger: silentLogger, usesRequestIds });
+  return { clock, channel, received, calls: Calls.embedded(channel, { clock, random: new SeededRandom(1) }) };
 }
 
 /** Creates a member that fails calls with `code` until `untilMs`, except for the key `local`. */
@@ -118,68 +112,6 @@ describe('without a quorum', () => {
 
 test('retries a read that a leader change has interrupted', async () => {
   expect(await failing('leaderChanged', 100).outcomeOf(range, {})).toBe('ok');
-});
-
-describe('beyond the limit of writes in flight', () => {
-  function saturated() {
-    const member = setUp();
-    const first = Array.from({ length: writesInFlightMax }, () => member.calls.unary(put, {}));
-    return { ...member, first: Promise.allSettled(first) };
-  }
-
-  test('writes wait in order, and reads do not', async () => {
-    const { calls, clock, received } = saturated();
-    const send = (key: string): void =>
-      void calls.unary(key === 'read' ? (range as never) : put, { key: Buffer.from(key) });
-    const late = (): string[] => received.slice(writesInFlightMax).map(({ key }) => key);
-    ['x', 'y', 'read'].forEach(send);
-    expect(late()).toEqual(['read']);
-    received[7]!.reply.ok(PutResponse.create());
-    send('z');
-    received[8]!.reply.fail(new KvError('noSpace'));
-    await clock.run(0);
-    expect(late()).toEqual(['read', 'x', 'y']);
-  });
-
-  test('a waiting write rejects on abort, on timeout and on close, and is never sent', async () => {
-    const { calls, channel, clock, received, first } = saturated();
-    const abort = new AbortController();
-    const outcomes = Promise.allSettled(
-      [{ signal: abort.signal }, { timeoutMs: 1_000 }, {}].map((it) => calls.unary(put, {}, it)),
-    );
-    abort.abort(new Error('enough'));
-    await clock.run(1_000);
-    calls.close();
-    channel.stop();
-    const reasons = [abort.signal.reason, { status: Status.DEADLINE_EXCEEDED, sent: false }, expect.any(ClosedError)];
-    expect(await outcomes).toMatchObject(reasons.map((reason) => ({ reason })));
-    await first;
-    expect(received).toHaveLength(writesInFlightMax);
-  });
-});
-
-test.for([false, true])('writes wait in order while the member is backlogged (request IDs: %s)', async (hasIds) => {
-  const { calls, clock, load, received } = setUp(({ reply }) => reply.ok(PutResponse.create()), hasIds);
-  const send = (key: string): Promise<unknown> => calls.unary(put, { key: Buffer.from(key) });
-  load.isBacklogged = true;
-  const waiting = [send('x'), send('y')];
-  await clock.run(1_000);
-  expect(received).toEqual([]);
-  load.isBacklogged = false;
-  await clock.settle(Promise.all([...waiting, send('z')]));
-  expect(received.map(({ key }) => key)).toEqual(['x', 'y', 'z']);
-});
-
-test('writes that wait for a backlogged member are not evicted when later ones wait for memory', async () => {
-  const { calls, clock, load, received } = setUp(({ reply }) => reply.ok(PutResponse.create()), false, 256e6);
-  const keys = [...'abcdefghij'];
-  load.isBacklogged = true;
-  const value = Buffer.alloc(1e6);
-  const outcomes = Promise.allSettled(keys.map((key) => calls.unary(put, { key: Buffer.from(key), value })));
-  await clock.run(7_000);
-  load.isBacklogged = false;
-  expect(await clock.settle(outcomes)).toMatchObject(keys.map(() => ({ status: 'fulfilled' })));
-  expect([received.map(({ key }) => key), load.budget!.totalBytes]).toEqual([keys, 0]);
 });
 
 test('stopping cancels exactly the unfinished calls, which fail with the reason of the handle', async () => {

@@ -16,7 +16,6 @@ import {
   RelayedCall,
   StreamCall,
 } from './channel-calls.ts';
-import { WriteQueue } from './write-queue.ts';
 
 export interface MemberChannelOptions {
   readonly clock: Clock;
@@ -25,28 +24,26 @@ export interface MemberChannelOptions {
   readonly credentials?: Credentials | undefined;
   /** Whether writes get request IDs, so that they can be retried. Default: false. */
   readonly usesRequestIds?: boolean;
-  /** The member whose load makes calls wait. Default: only the number of writes does. */
-  readonly load?: { readonly isBacklogged: boolean; readonly budget: ByteBudget | undefined };
+  /** Limits the memory of the calls. Default: no limit. */
+  readonly budget?: ByteBudget | undefined;
   /** Called when a stream has sent a message, which reaches its reader some microtasks later. */
   readonly onStreamMessage?: () => void;
 }
 
-/** Writes keep their order. They wait first for the byte budget, and then in a {@link WriteQueue}. */
+/** Runs the handlers of writes in order, once the byte budget admits their requests. */
 export class MemberChannel implements Channel, InProcessChannel {
   readonly inProcess: InProcessChannel = this;
   readonly carriesAnyPath: boolean;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
   readonly #calls: ChannelCalls;
-  readonly #writes: WriteQueue;
   #isStopped = false;
 
   constructor(methods: readonly ServiceMethod[], options: MemberChannelOptions) {
-    const { clock, logger, credentials, load, onStreamMessage } = options;
+    const { clock, logger, credentials, budget, onStreamMessage } = options;
     this.carriesAnyPath = options.usesRequestIds === true;
     this.#methods = new Map(methods.map((method) => [method.path, method]));
-    const group = { clock, logger, budget: load?.budget, isEmbedded: true };
+    const group = { clock, logger, budget, isEmbedded: true };
     this.#calls = new ChannelCalls(group, credentials, onStreamMessage);
-    this.#writes = new WriteQueue(clock, load);
   }
 
   get isConnected(): boolean {
@@ -96,7 +93,6 @@ export class MemberChannel implements Channel, InProcessChannel {
   /** Fails all current and future calls with UNAVAILABLE. */
   stop(): void {
     this.#isStopped = true;
-    this.#writes.stop();
     for (const call of this.#calls.all() as ChannelCall[]) call.stop();
   }
 
@@ -106,14 +102,13 @@ export class MemberChannel implements Channel, InProcessChannel {
 
   #submit(call: ChannelCall, request: Buffer): void {
     if (!this.#mayStart(call)) return;
-    if (!orderedWritePaths.has(call.path)) call.receive(request);
-    else if (!call.needsAdmission) this.#writes.add(call, request);
-    else this.#admit(call, request);
+    if (call.needsAdmission && orderedWritePaths.has(call.path)) this.#admit(call, request);
+    else call.receive(request);
   }
 
   /** The caller holds the request anyway, so a write that waits takes no memory. */
   #admit(call: ChannelCall, request: Buffer): void {
-    call.admit(request.length, 0, () => this.#writes.add(call, request));
+    call.admit(request.length, 0, () => call.receive(request));
   }
 
   /** Fails a call that must not start, and returns false. */

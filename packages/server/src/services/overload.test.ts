@@ -41,7 +41,7 @@ beforeAll(async () => {
   member = await host.start();
   await host.until(member.published());
   const { clock } = host;
-  const channel = new MemberChannel(keyServices(member), { clock, logger: silentLogger, load: member });
+  const channel = new MemberChannel(keyServices(member), { clock, logger: silentLogger, budget: member.budget });
   calls = Calls.embedded(channel, { clock, random: new SeededRandom(1) });
   const value = Buffer.alloc(mib / 4);
   const puts = Array.from({ length: keyCount }, (_, i) => calls.unary(put, { key: Buffer.from(`k${i}`), value }));

@@ -1,11 +1,12 @@
 import type { MemberId } from '@quorate/base';
 import { silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { AlarmMember, AlarmRequestAlarmAction, AlarmType, type InternalRaftRequest, KvError } from '@quorate/proto';
+import { AlarmMember, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import { Quota } from '@quorate/quota';
 import type { Reply } from '@quorate/rpc';
 import { beforeEach, expect, test } from 'vitest';
 import { SpaceGate } from './space-gate.ts';
+import { Write } from './write.ts';
 
 const me = 1n;
 const timeoutMs = 5_000;
@@ -73,13 +74,15 @@ function gate(disarms = true): SpaceGate {
   });
 }
 
-/** Submits a request the way a service does, and records its outcome. */
+/** Submits a write the way its queue does, and records its outcome. */
 function request(space: SpaceGate, name: string, cost = 10): void {
   const fail = (error: unknown): void => void outcomes.push(`${name}: ${(error as KvError).code}`);
   const attempt = (): void => {
+    if (write.isDone) return;
     if (space.admits(cost)) outcomes.push(`${name}: made`);
-    else space.wait(cost, { fail } as Reply<unknown>, attempt);
+    else space.wait(write, clock.nowMs());
   };
+  const write = new Write(undefined, InternalRaftRequest.create(), { fail } as Reply<unknown>, cost, attempt);
   attempt();
 }
 
@@ -206,8 +209,8 @@ test('waiting writes fail after the request timeout or when the gate stops', () 
   space.check();
   expect(outcomes).toEqual(['first: noSpace']);
   space.stop();
-  expect(outcomes).toEqual(['first: noSpace', 'second: stopped']);
-  expect(() => request(space, 'third')).toThrow(new KvError('stopped'));
+  request(space, 'third');
+  expect(outcomes).toEqual(['first: noSpace', 'second: stopped', 'third: stopped']);
 });
 
 test('counts staged, uncommitted bytes against the quota', () => {

@@ -14,8 +14,8 @@ import {
   type RequestId,
 } from '@quorate/proto';
 import type { Quota } from '@quorate/quota';
-import type { Reply } from '@quorate/rpc';
 import type { StateMachine } from './state-machine.ts';
+import type { Write } from './write.ts';
 
 export interface SpaceGateOptions {
   readonly memberId: MemberId;
@@ -36,26 +36,14 @@ export interface SpaceGateOptions {
   readonly timeoutMs: number;
 }
 
-/** A request that is waiting for free space. */
-interface Waiting {
-  readonly cost: number;
-  readonly reply: Reply<unknown>;
-  /** Submits the request again. */
-  readonly retry: () => void;
-  readonly untilMs: number;
-  readonly id: RequestId | undefined;
-}
-
 /** How long the leader waits before disarming another member's alarm, and between attempts. */
 const othersMs = 10_000;
 const othersAgainMs = 60_000;
 
-/** Maximum number of requests waiting for space. Further requests are rejected. */
-const waitingMax = 5_000;
-
 export class SpaceGate {
   readonly #options: SpaceGateOptions;
-  #waiting: Waiting[] = [];
+  /** The waiting writes, at most one per connection, with their deadlines. */
+  readonly #waiting = new Map<Write, number>();
   /** Whether a proposal to raise or disarm the alarm is in flight. */
   #isChangingAlarm = false;
   #isStopped = false;
@@ -71,28 +59,28 @@ export class SpaceGate {
 
   /**
    * Whether a write of `cost` bytes currently fits in this member's quota, or is marked so that it
-   * cannot use any space. Throws KvError.
+   * cannot use any space. A member that is not serving rejects the write later.
    */
   admits(cost: number, id?: RequestId): boolean {
-    if (id?.isOverQuota === true) return true;
-    const { disarms, memberId, quota, state } = this.#options;
+    const { disarms, isServing, memberId, quota, state } = this.#options;
+    if (cost === 0 || id?.isOverQuota === true || !isServing()) return true;
     const { backend, alarms } = state();
     if (!quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)) return false;
-    return cost === 0 || !disarms || !alarms.has(memberId, AlarmType.NOSPACE);
+    return !disarms || !alarms.has(memberId, AlarmType.NOSPACE);
   }
 
   /**
-   * Queues a request that was not admitted, and calls `retry` when it fits. If no space can be
-   * freed, first raises the cluster-wide alarm, so that every member rejects the next write, and
-   * then fails the request. Throws KvError.
+   * Resumes a write that was not admitted once it fits, or rejects it one timeout after `sinceMs`.
+   * If no space can be freed, first raises the cluster-wide alarm, so that every member rejects the
+   * next write, and then rejects this one.
    */
-  wait(cost: number, reply: Reply<unknown>, retry: () => void, id?: RequestId): void {
-    if (this.#isStopped) throw new KvError('stopped');
-    if (this.#waiting.length >= waitingMax) throw new KvError('tooManyRequests');
+  wait(write: Write, sinceMs: number): void {
     const { clock, timeoutMs } = this.#options;
-    this.#waiting.push({ cost, reply, retry, id, untilMs: clock.nowMs() + timeoutMs });
-    // If other requests were already waiting, space is already being freed.
-    if (this.#waiting.length === 1) this.check();
+    write.isWaiting = true;
+    if (this.#isStopped) write.resume(new KvError('stopped'));
+    else if (sinceMs + timeoutMs <= clock.nowMs()) reject(write);
+    // If other writes were already waiting, space is already being freed.
+    else if (this.#waiting.set(write, sinceMs + timeoutMs).size === 1) this.check();
   }
 
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
@@ -110,15 +98,16 @@ export class SpaceGate {
       return;
     }
     const isRaised = state().alarms.has(memberId, AlarmType.NOSPACE);
-    if (!isRaised) this.#retry();
-    if ((!isRaised && this.#waiting.length === 0) || freeSpace()) {
+    for (const write of this.#take((write) => write.isDone || this.admits(write.cost))) write.resume();
+    // The writes behind those may have raised the alarm.
+    if (this.#isChangingAlarm) return;
+    if ((!isRaised && this.#waiting.size === 0) || freeSpace()) {
       const nowMs = clock.nowMs();
-      this.#endWaits(new KvError('noSpace'), ({ untilMs }) => untilMs <= nowMs);
+      this.#take((_write, untilMs) => untilMs <= nowMs).forEach(reject);
     } else if (isRaised) {
-      this.#endWaits(new KvError('noSpace'));
+      this.#take().forEach(reject);
     } else {
-      const reject = (): void => this.#endWaits(new KvError('noSpace'));
-      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, reject);
+      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, () => this.#take().forEach(reject));
     }
   }
 
@@ -138,7 +127,7 @@ export class SpaceGate {
   stop(): void {
     this.#isStopped = true;
     this.#settle();
-    this.#endWaits(new KvError('stopped'));
+    for (const write of this.#take()) write.resume(new KvError('stopped'));
   }
 
   /**
@@ -198,27 +187,11 @@ export class SpaceGate {
     for (const resolve of this.#settling.splice(0)) resolve();
   }
 
-  #retry(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const one of waiting) {
-      if (this.admits(one.cost)) one.retry();
-      else this.#waiting.push(one);
-    }
-  }
-
-  /** Fails waiting requests. A retried write that lacks space goes to the log instead. */
-  #endWaits(error: KvError, shouldEnd: (one: Waiting) => boolean = () => true): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const one of waiting) {
-      if (!shouldEnd(one)) this.#waiting.push(one);
-      else if (error.code === 'noSpace' && one.id !== undefined && one.id.attempt > 0) {
-        // An earlier attempt may have been applied, so only the log can reject a retry.
-        one.id.isOverQuota = true;
-        one.retry();
-      } else one.reply.fail(error);
-    }
+  /** Removes and returns the waiting writes that match. */
+  #take(matches: (write: Write, untilMs: number) => boolean = () => true): Write[] {
+    const writes = [...this.#waiting].filter((entry) => matches(...entry)).map(([write]) => write);
+    for (const write of writes) this.#waiting.delete(write);
+    return writes;
   }
 
   #changeAlarm(action: number, memberID: MemberId, done: (outcome: ApplyResult | KvError) => void): void {
@@ -229,4 +202,12 @@ export class SpaceGate {
       done(outcome);
     });
   }
+}
+
+/** Rejects a write for lack of space. An earlier attempt may have been applied, so only the log can reject a retry. */
+function reject(write: Write): void {
+  const id = write.call?.requestId;
+  const isRetry = id !== undefined && id.attempt > 0;
+  if (isRetry) id.isOverQuota = true;
+  write.resume(isRetry ? undefined : new KvError('noSpace'));
 }

@@ -19,7 +19,7 @@ import { memorySizes } from '../common/member-memory.ts';
 import { memberDefaults } from '../config.ts';
 import type { Member } from '../member.ts';
 import { type ManualMember, manualMember } from '../testing/manual-member.ts';
-import type { WriteCall } from './write-gate.ts';
+import type { WriteCall } from './write.ts';
 
 const mib = 1024 * 1024;
 const limitBytes = 64 * mib;
@@ -57,7 +57,14 @@ interface CallOptions {
 function send(handler: (reply: Reply<never>, call: WriteCall) => void, options: CallOptions = {}): Promise<Buffer> {
   const memory = new CallMemory(options.account ?? account, false);
   const onCancel = (fn: () => void): void => options.signal?.addEventListener('abort', fn);
-  const call = { metadata: new Map(), commonName: undefined, memory, requestId: options.requestId, onCancel };
+  const call = {
+    metadata: new Map(),
+    commonName: undefined,
+    memory,
+    connection: memory.account,
+    requestId: options.requestId,
+    onCancel,
+  };
   return new Promise<Buffer>((encoded, fail) => {
     handler({ encoded, fail, ok: encoded, pieces: fail }, call);
   }).finally(() => memory.close());

@@ -1,0 +1,210 @@
+/**
+ * Proposes the writes of each connection in order, and holds them while they wait for capacity,
+ * space or memory. See docs/internals/write-order.md for the invariants.
+ */
+import { costOf } from '@quorate/apply';
+import { type Clock, Fifo } from '@quorate/base';
+import { type InternalRaftRequest, KvError } from '@quorate/proto';
+import type { Reply } from '@quorate/rpc';
+import type { Access } from '../auth/access.ts';
+import type { MemoryGate } from './memory-gate.ts';
+import type { SpaceGate } from './space-gate.ts';
+import { Write, type WriteCall } from './write.ts';
+
+export interface WriteQueueOptions {
+  readonly clock: Clock;
+  readonly access: Pick<Access, 'propose'>;
+  readonly proposals: { readonly isBacklogged: boolean };
+  readonly space: Pick<SpaceGate, 'admits' | 'wait'>;
+  /** Undefined without a memory limit. */
+  readonly memory: Pick<MemoryGate, 'ignores' | 'admits'> | undefined;
+}
+
+/** Maximum writes in flight per embedded connection. A member rejects proposals when it is 5,000 entries behind. */
+export const writesInFlightMax = 4_000;
+/** Maximum number of a member's network writes that wait for space. */
+export const queuedWritesMax = 5_000;
+/** How often waiting writes check whether a backlogged member accepts them again. */
+const backlogPollMs = 5;
+
+/** The queues of a member's connections. */
+export class WriteQueues {
+  readonly #options: WriteQueueOptions;
+  readonly #queues = new Map<unknown, WriteQueue>();
+
+  constructor(options: WriteQueueOptions) {
+    this.#options = options;
+  }
+
+  /** Proposes `request` for its caller in its turn, and replies with the result. Throws KvError. */
+  propose(call: WriteCall | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
+    const { access, memory, space } = this.#options;
+    const cost = costOf(request);
+    const queue = this.#queues.get(call?.connection);
+    if (call?.embedded === undefined) {
+      if (queue === undefined && space.admits(cost, call?.requestId) && memory?.ignores(request) !== false) {
+        access.propose(call, request, reply);
+        return;
+      }
+      if (cost > 0 && queue?.lacksSpace === true && this.#isFull()) throw new KvError('tooManyRequests');
+    }
+    (queue ?? this.#open(call)).add(call, request, reply, cost);
+  }
+
+  #open(call: WriteCall | undefined): WriteQueue {
+    const connection = call?.connection;
+    const queue = new WriteQueue(this.#options, call?.embedded !== undefined, () => {
+      if (this.#queues.get(connection) === queue) this.#queues.delete(connection);
+    });
+    this.#queues.set(connection, queue);
+    return queue;
+  }
+
+  #isFull(): boolean {
+    let count = 0;
+    for (const queue of this.#queues.values()) if (!queue.isEmbedded) count += queue.length;
+    return count >= queuedWritesMax;
+  }
+}
+
+/** The writes of one connection. They move from `#arrived`, through `#withoutSpace` if necessary, to `#next`. */
+class WriteQueue {
+  readonly isEmbedded: boolean;
+  readonly #options: WriteQueueOptions;
+  readonly #onIdle: () => void;
+  readonly #arrived = new Fifo<Write>();
+  /** The oldest writes, which did not fit in the quota. The first one waits in the space gate. */
+  readonly #withoutSpace = new Fifo<Write>();
+  /** The write that is proposed next, once it has its memory. */
+  #next: Write | undefined;
+  /** Counted only for an embedded connection. */
+  #inFlightCount = 0;
+  /** When a wait for capacity or memory last ended. */
+  #delayedUntilMs = 0;
+  #isDraining = false;
+  #isScheduled = false;
+
+  constructor(options: WriteQueueOptions, isEmbedded: boolean, onIdle: () => void) {
+    this.#options = options;
+    this.isEmbedded = isEmbedded;
+    this.#onIdle = onIdle;
+  }
+
+  /** Includes canceled writes that have not reached the front. */
+  get length(): number {
+    return this.#arrived.length + this.#withoutSpace.length + (this.#next === undefined ? 0 : 1);
+  }
+
+  get lacksSpace(): boolean {
+    return this.#withoutSpace.length > 0;
+  }
+
+  add(call: WriteCall | undefined, request: InternalRaftRequest, reply: Reply<unknown>, cost: number): void {
+    const write = new Write(call, request, reply, cost, this.#resumed);
+    this.#arrived.push(write);
+    this.#drain();
+    if (!write.isDone) this.#hold(write);
+  }
+
+  #hold(write: Write): void {
+    const { clock } = this.#options;
+    write.hold(clock.nowMs());
+    write.call?.onCancel?.(() => {
+      if (write.isDone) return;
+      write.fail(new KvError('requestCanceled'));
+      // The writes behind it may be canceled in this turn too.
+      clock.soon(this.#drain);
+    });
+  }
+
+  readonly #resumed = (write: Write): void => {
+    if (write === this.#next) this.#delayedUntilMs = this.#options.clock.nowMs();
+    this.#drain();
+  };
+
+  /** Proposes writes until one has to wait. */
+  readonly #drain = (): void => {
+    if (this.#isDraining) return;
+    this.#isDraining = true;
+    while (this.#hasWrites() && this.#hasCapacity()) {
+      this.#next ??= this.#takeNext();
+      if (this.#next === undefined || this.#next.isWaiting) break;
+      this.#propose(this.#next);
+    }
+    this.#isDraining = false;
+    if (this.length === 0 && this.#inFlightCount === 0) this.#onIdle();
+  };
+
+  /** Drops the finished writes at the front, and returns whether any write is left. */
+  #hasWrites(): boolean {
+    if (this.#next?.isDone === true) this.#next = undefined;
+    return (this.#next ?? firstOf(this.#withoutSpace) ?? firstOf(this.#arrived)) !== undefined;
+  }
+
+  #hasCapacity(): boolean {
+    if (!this.isEmbedded) return true;
+    const { isBacklogged } = this.#options.proposals;
+    if (isBacklogged) this.#retry(backlogPollMs);
+    return !isBacklogged && this.#inFlightCount < writesInFlightMax;
+  }
+
+  /** Removes the write whose turn it is, if the quota admits it. */
+  #takeNext(): Write | undefined {
+    const { clock, space } = this.#options;
+    for (;;) {
+      const oldest = firstOf(this.#withoutSpace);
+      if (oldest?.isWaiting === false) {
+        if (space.admits(oldest.cost, oldest.call?.requestId)) return this.#withoutSpace.shift();
+        space.wait(oldest, Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs));
+        continue;
+      }
+      const write = firstOf(this.#arrived);
+      if (write === undefined) return undefined;
+      if (space.admits(write.cost, write.call?.requestId))
+        return oldest === undefined || write.cost === 0 ? this.#arrived.shift() : undefined;
+      this.#withoutSpace.push(this.#arrived.shift()!);
+    }
+  }
+
+  /** Proposes or rejects `write`, unless it has to wait for memory. */
+  #propose(write: Write): void {
+    const { access, memory } = this.#options;
+    try {
+      if (memory?.admits(write) === false) return;
+      if (this.isEmbedded) {
+        this.#inFlightCount++;
+        write.onReply(this.#completed);
+      }
+      access.propose(write.call, write.request, write.reply);
+      write.finish();
+    } catch (error) {
+      write.fail(error);
+    }
+  }
+
+  /** Runs during apply, which is no time to propose the next write. */
+  readonly #completed = (): void => {
+    if (this.#inFlightCount-- === writesInFlightMax) this.#retry(0);
+    else if (this.#inFlightCount === 0 && this.length === 0) this.#onIdle();
+  };
+
+  /** Checks the capacity again after `delayMs`. */
+  #retry(delayMs: number): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    const { clock } = this.#options;
+    const retry = (): void => {
+      this.#isScheduled = false;
+      this.#delayedUntilMs = clock.nowMs();
+      this.#drain();
+    };
+    if (delayMs === 0) clock.soon(retry);
+    else clock.after(delayMs, retry);
+  }
+}
+
+/** Returns the first write that is still to be proposed, and drops those before it. */
+function firstOf(writes: Fifo<Write>): Write | undefined {
+  while (writes.peek()?.isDone === true) writes.shift();
+  return writes.peek();
+}
