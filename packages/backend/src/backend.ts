@@ -198,6 +198,11 @@ export interface Backend {
   /** Total size of the staged keys and values. */
   readonly stagedBytes: number;
   /**
+   * Total time for which the store has waited for libuv's thread pool rather than for its disk. It
+   * grows during a wait, and omits those shorter than about two seconds.
+   */
+  readonly poolWaitMs: number;
+  /**
    * Commits everything staged as one atomic batch. Commits run one at a time, and a queued commit
    * includes whatever is staged when it starts. An empty commit still waits for earlier ones. After
    * a commit fails, all later ones reject with its error and the process must exit.

@@ -41,6 +41,8 @@ export interface BufferedBackendOptions {
   readonly crash: CrashPoints;
   /** The etcd_disk_backend_commit_duration_seconds histogram. */
   readonly commitSeconds: Histogram;
+  /** The source of {@link Backend.poolWaitMs}. In-memory engines omit it. */
+  readonly pool?: { readonly waitedMs: number };
   /** Called once the backend has closed and its name can be opened again. */
   readonly onClosed: () => void;
 }
@@ -169,6 +171,10 @@ export class BufferedBackend implements Backend {
 
   get stagedBytes(): number {
     return this.#buffer.bytes;
+  }
+
+  get poolWaitMs(): number {
+    return this.#options.pool?.waitedMs ?? 0;
   }
 
   commit(): Commit {

@@ -227,6 +227,7 @@ describe('the commit schedule', () => {
     const commit = new Deferred<void>();
     const failing: Backend = Object.create(backend, {
       commit: { value: () => ({ done: commit.promise, durable: commit.promise }) },
+      poolWaitMs: { value: 0 },
       onWriteFailure: { value: () => {} },
       stagedCount: { value: 50 },
       stagedBytes: { value: 50 },
@@ -267,6 +268,17 @@ describe('the commit schedule', () => {
     await clock.run(1);
     expect(String(fatal[0])).toContain('cannot sync backend: commit timed out');
     expect(fatal).toHaveLength(1);
+  });
+
+  test('restarts the deadline while the store waits for the thread pool, and enforces it afterward', async () => {
+    const drainedAtMs = clock.nowMs() + 100_000;
+    Object.defineProperty(backend, 'poolWaitMs', { get: () => Math.min(clock.nowMs(), drainedAtMs) });
+    holdFlushes = true;
+    touch(8, 50);
+    await clock.run(109_999);
+    expect(fatal).toEqual([]);
+    await clock.run(1);
+    expect(fatal.map(String)).toEqual([expect.stringContaining('commit timed out')]);
   });
 
   test('enforces the commit deadline while closing', async () => {

@@ -4,7 +4,8 @@
  * wait for a commit. The schedule tracks the durable index, up to which the WAL can be released.
  *
  * A commit that fails or misses its deadline is fatal, because the store can no longer be trusted
- * to follow the log.
+ * to follow the log. Waiting for libuv's thread pool says nothing about the disk, so it restarts the
+ * deadline.
  */
 import { type Clock, Deferred, StorageError, type Timer } from '@quorate/base';
 import type { Backend } from './backend.ts';
@@ -44,7 +45,7 @@ export interface CommitScheduleOptions {
   readonly opsMax?: number;
   /** Lowers the staged size that triggers a commit, which is 32 MiB at most. */
   readonly bytesMax?: () => number;
-  /** Time after which an unfinished commit is fatal. Defaults to 60,000. */
+  /** Time after which a commit that waits for the disk is fatal. Defaults to 60,000. */
   readonly deadlineMs?: number;
   /** The durable mark at the time the backend was opened. Defaults to 0. */
   readonly durableMark?: number;
@@ -210,12 +211,12 @@ export class CommitSchedule {
    * the second does not.
    */
   #watch(halves: number): void {
-    this.#deadline = this.#options.clock.after(this.#deadlineMs / 2, () => {
-      if (halves > 1) {
-        this.#watch(halves - 1);
-        return;
-      }
-      this.#fail(new StorageError('backend', 'sync', 'commit timed out', { deadlineMs: this.#deadlineMs }));
+    const { backend, clock } = this.#options;
+    const { poolWaitMs } = backend;
+    this.#deadline = clock.after(this.#deadlineMs / 2, () => {
+      if (backend.poolWaitMs > poolWaitMs) this.#watch(2);
+      else if (halves > 1) this.#watch(halves - 1);
+      else this.#fail(new StorageError('backend', 'sync', 'commit timed out', { deadlineMs: this.#deadlineMs }));
     });
   }
 

@@ -152,6 +152,7 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
           ...rest,
           ...storage,
           logger: logs.logger,
+          notices: logs.notices,
           peers,
           memory,
           hasIoThreads: options.thread === true,

@@ -29,6 +29,8 @@ export interface NodeRuntimeOptions {
   readonly walDir: DataDir | undefined;
   readonly peers: PeerTransport;
   readonly logger: Logger;
+  /** Logger for warnings that must always be visible. Defaults to `logger`. */
+  readonly notices?: Logger;
   readonly meter: Meter;
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
@@ -69,6 +71,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
       directory: dataDir.pinned,
       clock: nodeClock,
       logger,
+      notices: options.notices,
       meter,
       crash,
       read: calls.read,

@@ -1,4 +1,4 @@
-/** Members with `thread` keep serving while their application occupies all of libuv's pool. */
+/** Members keep serving, and warn, while their application occupies all of libuv's pool. */
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,4 +39,27 @@ test('writes, reads, new WAL segments and reconnects do not wait for the pool', 
 
   expect(await b.text.get('k0', patient)).toBe(value);
   expect(segmentCount()).toBeGreaterThanOrEqual(segmentsBefore + 3);
+});
+
+test('a delayed commit causes a process warning, with and without thread', needs('mkfifo'), async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-full-pool-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const plain = await open({ dataDir: join(directory, 'plain') });
+  onTestFinished(() => plain.close());
+  const threaded = await open({ dataDir: join(directory, 'threaded'), thread: true });
+  onTestFinished(() => threaded.close());
+  let warningCount = 0;
+  const onWarning = ({ message }: Error): void => {
+    if (message.startsWith("libuv's thread pool is full")) warningCount++;
+  };
+  process.on('warning', onWarning);
+  onTestFinished(() => void process.off('warning', onWarning));
+
+  // Without a thread, the WAL needs the pool too. The row is still staged when the put resolves.
+  await plain.text.put('key', 'value');
+  onTestFinished(fillThreadPool());
+  await threaded.text.put('key', 'value');
+
+  await expect.poll(() => warningCount, { timeout: 60_000 }).toBe(2);
+  expect(await Promise.all([plain.text.get('key'), threaded.text.get('key')])).toEqual(['value', 'value']);
 });

@@ -22,6 +22,7 @@ export class TestBackend implements Backend {
   #committed: Rows;
   stagedCount = 0;
   stagedBytes = 0;
+  readonly poolWaitMs = 0;
   closed = false;
   #isChanging = false;
   #mustCommit = false;

@@ -2,7 +2,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Key, noCrashPoints, SeededRandom } from '@quorate/base';
+import { type Key, noCrashPoints, SeededRandom, silentLogger } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import type { BackendView } from '../backend.ts';
 import { buckets } from '../buckets.ts';
@@ -10,6 +11,7 @@ import { quietFactory } from '../testing/quiet-factory.ts';
 import { ChangeSet } from '../write-buffer.ts';
 import { LmdbEngine } from './lmdb-backend.ts';
 import { checkDataFile } from './pages/check-file.ts';
+import { PoolMonitor } from './pool-monitor.ts';
 
 type Change = readonly [key: Key, sizeBytes: number | null];
 type Changes = readonly Change[];
@@ -34,7 +36,8 @@ test.each([1, 6, 8])('the free list stays valid when a commit frees pages that i
   onTestFinished(() => rm(directory, { recursive: true }));
   await (await quietFactory(directory).open('db')).close();
   const path = join(directory, 'db');
-  const open = (): LmdbEngine => new LmdbEngine({ path, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
+  const pool = new PoolMonitor(new ManualClock(), silentLogger);
+  const open = (): LmdbEngine => new LmdbEngine({ path, pool, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
   let engine = open();
   const random = new SeededRandom(seed);
   let view: BackendView | undefined;

@@ -5,7 +5,8 @@
  *   meta page is written, so a crash leaves the last commit or the one before it. Overlapping mode
  *   is no faster for batches, never resolves `flushed` after a failed sync, and syncs again on
  *   exit.
- * - Each batch is one transaction on lmdb's writer thread. The event loop only enqueues it.
+ * - Each batch is one transaction in libuv's thread pool. The event loop only enqueues it. A
+ *   synchronous transaction on a worker thread would deadlock when that thread is terminated.
  * - Reads copy out of lmdb's shared buffer immediately, because the next read reuses it and its
  *   `byteLength` is unreliable.
  * - Rows without their own checksum get one.
@@ -36,6 +37,7 @@ import { RemovedValues } from './pages/removed-values.ts';
 import type { FileRowSource } from './pages/row-finder.ts';
 import { prefetchRows } from './pages/row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './pages/row-sizes.ts';
+import type { PoolMonitor } from './pool-monitor.ts';
 import { countWrite } from './printed-errors.ts';
 
 export interface LmdbOptions {
@@ -46,7 +48,8 @@ export interface LmdbOptions {
   /** Address space reserved for the file. The file can outgrow it, at the cost of a remap. */
   readonly mapSizeBytes: number;
   readonly crash: CrashPoints;
-  /** Reads the pages that a commit verifies first. Defaults to libuv's pool. */
+  readonly pool: PoolMonitor;
+  /** Reads pages for the checks before a commit, and for prefetching. Defaults to libuv's pool. */
   readonly read?: ReadCall | undefined;
 }
 
@@ -102,6 +105,8 @@ export class LmdbEngine implements Engine {
   readonly #path: string;
   readonly #file: FileRowSource;
   readonly #crash: CrashPoints;
+  readonly #pool: PoolMonitor;
+  readonly #read: ReadCall | undefined;
   readonly #removed: RemovedValues;
   #hasLargeValues = false;
   #sizeBytes = 0;
@@ -113,10 +118,12 @@ export class LmdbEngine implements Engine {
   constructor(options: LmdbOptions) {
     this.#path = options.displayPath ?? options.path;
     this.#crash = options.crash;
+    this.#pool = options.pool;
+    this.#read = options.read;
     this.#database = openDatabase(options, this.#codec, this.#values);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
-    this.#removed = new RemovedValues(this.#file.descriptor, options.read);
+    this.#removed = new RemovedValues(this.#file.descriptor, options.read ?? options.pool.groupedReads());
     this.#measure();
   }
 
@@ -162,7 +169,8 @@ export class LmdbEngine implements Engine {
       }
     };
     // lmdb starts the batch with setImmediate, which fake timers would intercept.
-    const committed = countWrite(withNodeImmediates(() => database.batch(describe)));
+    const batch = withNodeImmediates(() => database.batch(describe));
+    const committed = countWrite(this.#pool.watch(batch, this.#isWriting));
     // lmdb's thread writes until the promise settles. A crash leaves either the old or the new
     // state.
     this.#crash.hit('backendAfterCommitBeforeFlush');
@@ -202,15 +210,29 @@ export class LmdbEngine implements Engine {
     // A read transaction also pins the pages of later commits.
     const transaction = this.#database.useReadTransaction();
     const source = this.#file;
-    return { source, prefetch: (runs) => prefetchRows(source.descriptor, runs), close: () => transaction.done() };
+    return {
+      source,
+      prefetch: (runs) => prefetchRows(source.descriptor, runs, this.#read),
+      close: () => transaction.done(),
+    };
   }
 
   async close(): Promise<void> {
     await this.#database.close();
     // Close in the thread pool, because the last close of an unlinked file frees its space, which
     // is slow.
-    await promisify(close)(this.#file.descriptor);
+    await this.#pool.watch(promisify(close)(this.#file.descriptor));
   }
+
+  /** Returns whether a thread of the pool has begun the batch's transaction and not yet ended it. */
+  readonly #isWriting = (): boolean => {
+    try {
+      return this.#database.getWriteTxnId() !== 0;
+    } catch {
+      // lmdb has not queued the batch yet.
+      return false;
+    }
+  };
 
   readonly #failCommit = async (error: unknown): Promise<never> => {
     throw await writeError(error, this.#path);

@@ -33,6 +33,7 @@ import { prepareLockFile } from './lock-file.ts';
 import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
 import type { ReadCall } from './pages/page-reader.ts';
 import { assertSupportedPlatform } from './platform.ts';
+import { PoolMonitor } from './pool-monitor.ts';
 import {
   attempt,
   fileExists,
@@ -51,6 +52,8 @@ export interface LmdbFactoryOptions {
   readonly directory: string | PinnedDirectory;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Receives the warning about a full thread pool. Defaults to `logger`. */
+  readonly notices?: Logger | undefined;
   readonly meter: Meter;
   readonly crash: CrashPoints;
   /**
@@ -62,7 +65,7 @@ export interface LmdbFactoryOptions {
   readonly meteredName?: string;
   /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: (path: string) => Promise<number>;
-  /** Reads the pages that a commit verifies first. Defaults to libuv's pool. */
+  /** Reads pages for the checks before a commit, and for prefetching. Defaults to libuv's pool. */
   readonly read?: ReadCall;
 }
 
@@ -82,6 +85,7 @@ export function lmdbBackendFactory(options: LmdbFactoryOptions): BackendFactory 
 class LmdbBackendFactory implements BackendFactory {
   readonly #options: LmdbFactoryOptions;
   readonly #directory: StoreDirectory;
+  readonly #pool: PoolMonitor;
   readonly #commitSeconds: Histogram;
   /** Names of the stores that are open or opening. */
   readonly #open = new Set<string>();
@@ -92,8 +96,9 @@ class LmdbBackendFactory implements BackendFactory {
 
   constructor(options: LmdbFactoryOptions) {
     this.#options = options;
-    const { directory, meter } = options;
-    this.#directory = typeof directory === 'string' ? unpinned(directory) : directory;
+    const { directory, clock, logger, notices = logger, meter } = options;
+    this.#pool = new PoolMonitor(clock, notices);
+    this.#directory = monitored(typeof directory === 'string' ? unpinned(directory) : directory, this.#pool);
     this.#commitSeconds = meter.histogram(
       {
         name: 'etcd_disk_backend_commit_duration_seconds',
@@ -204,6 +209,7 @@ class LmdbBackendFactory implements BackendFactory {
       clock,
       crash,
       commitSeconds: this.#commitSeconds,
+      pool: this.#pool,
       onClosed: () => this.#open.delete(name),
     });
   }
@@ -244,7 +250,8 @@ class LmdbBackendFactory implements BackendFactory {
     const lmdb = await loadLmdb();
     const { mapSizeBytes = mapSizeBytesDefault, read } = this.#options;
     await prepareLockFile(path);
-    const engine = new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes, read });
+    const displayPath = this.#displayPath(path);
+    const engine = new lmdb.LmdbEngine({ path, displayPath, crash, mapSizeBytes, pool: this.#pool, read });
     inheritOwner(path);
     return engine;
   }
@@ -270,6 +277,15 @@ class LmdbBackendFactory implements BackendFactory {
 
 function unpinned(path: string): StoreDirectory {
   return { path, check: () => {}, use: (operation) => operation(path) };
+}
+
+/** File operations use the pool too, and a commit waits for those of a defragmentation. */
+function monitored(directory: StoreDirectory, pool: PoolMonitor): StoreDirectory {
+  return {
+    path: directory.path,
+    check: () => directory.check(),
+    use: (operation) => pool.watch(directory.use(operation)),
+  };
 }
 
 function storePath(root: string, name: string): string {

@@ -9,7 +9,7 @@ const slowShare = 0.1;
 const verySlowMs = 1_000;
 
 const advice =
-  'look for other processes that write to this disk; if it stays slow, move --wal-dir or replace this member';
+  "look for other processes that write to this disk, and for work that fills libuv's thread pool in this one; if the disk stays slow, move --wal-dir or replace this member";
 
 export interface DiskLatency {
   readonly latency: WriteStats;

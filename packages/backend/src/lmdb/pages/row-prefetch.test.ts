@@ -43,9 +43,9 @@ function descriptor(): number {
 }
 
 /** Reads the file and records which 4 KiB blocks were touched. */
-function readInto(blocks: Set<number>, target: Buffer, position: number): void {
-  readSync(descriptor(), target, 0, target.length, position);
+function readInto(blocks: Set<number>, target: Buffer, position: number): number {
   for (let at = position >> 12; at <= (position + target.length - 1) >> 12; at++) blocks.add(at);
+  return readSync(descriptor(), target, 0, target.length, position);
 }
 
 /** Returns the blocks that are needed to read a run of rows. */
@@ -69,7 +69,7 @@ test('reads exactly the pages of a run of rows, across leaves', async () => {
   const property = fc.asyncProperty(fc.nat(rowCount - 1), limits, async (first, { rowsMax, sizeBytes }) => {
     const run = { from: keyOf(first), rowsMax, sizeBytes };
     const blocks = new Set<number>();
-    await prefetchRows(descriptor(), [run], async (target, position) => readInto(blocks, target, position));
+    await prefetchRows(descriptor(), [run], async (_, target, position) => readInto(blocks, target, position));
     expect(blocks).toEqual(blocksOf(first, run));
   });
   await fc.assert(property, { numRuns: 50 });
@@ -77,7 +77,7 @@ test('reads exactly the pages of a run of rows, across leaves', async () => {
 
 test('ignores corrupt and unreadable pages', async () => {
   const runs = [{ from: '', rowsMax: 10, sizeBytes: 1e6 }];
-  await expect(prefetchRows(descriptor(), runs, async (target) => target.fill(255))).resolves.toBeUndefined();
+  await expect(prefetchRows(descriptor(), runs, async (_, target) => target.fill(255).length)).resolves.toBeUndefined();
   await expect(prefetchRows(descriptor(), runs, () => Promise.reject(new Error('EIO')))).resolves.toBeUndefined();
   await expect(file.prefetch(runs)).resolves.toBeUndefined();
 });

@@ -1,9 +1,9 @@
 /**
- * Loads rows into the page cache through the thread pool, ahead of background work that reads them.
+ * Loads rows into the page cache on another thread, ahead of background work that reads them.
  * A page fault in lmdb would block the event loop, for up to a second behind large commits, and
  * make the kernel read hundreds of kilobytes around it.
  *
- * Only one read is in flight at a time, because WAL writes share the pool. Corruption is left for
+ * Only one read is in flight at a time, because WAL writes share the threads. Corruption is left for
  * the actual reader to report.
  */
 import { readAsync } from '@quorate/base/node';
@@ -22,10 +22,11 @@ import {
   numberAt,
   storedRowKey,
 } from './page.ts';
+import type { ReadCall } from './page-reader.ts';
 import { readerOf } from './read-at.ts';
 
 /** Asynchronously fills `target` from the given file offset. */
-export type ReadLater = (target: Buffer, position: number) => Promise<unknown>;
+type ReadLater = (target: Buffer, position: number) => Promise<unknown>;
 
 /** Scratch buffer for reads whose data is not needed. */
 const discarded = Buffer.allocUnsafeSlow(128 * 1024);
@@ -34,12 +35,12 @@ const discarded = Buffer.allocUnsafeSlow(128 * 1024);
 export async function prefetchRows(
   descriptor: number,
   runs: readonly RowRun[],
-  readLater: ReadLater = (target, position) => readAsync(descriptor, target, position),
+  read: ReadCall = readAsync,
 ): Promise<void> {
   try {
     const meta = newestMetaOf(readerOf(descriptor));
     if (meta?.main.root === undefined) return;
-    const prefetch = new Prefetch(meta, readLater);
+    const prefetch = new Prefetch(meta, (target, position) => read(descriptor, target, position));
     for (const run of runs) await prefetch.run(run);
   } catch {
     // The actual reader will hit the same error and report it.
