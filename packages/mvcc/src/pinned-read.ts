@@ -14,6 +14,8 @@ export interface PinnedRead extends ReadTxn {
   locate(range: RangeRest, limits: LocateLimits): RowLocations;
   /** Reads rows found by {@link locate}. Requires the pin. Throws CorruptionError. */
   recordsAt(revisions: readonly number[]): Buffer[];
+  /** Like {@link recordsAt}, but without a copy: each record is valid only during its `visit` call. */
+  borrowRecordsAt(revisions: readonly number[], visit: (record: Buffer) => void): void;
   /** Lets compaction proceed; the view continues as an ordinary {@link ReadTxn}. Idempotent. */
   release(): void;
 }
@@ -46,6 +48,11 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
     const records: Buffer[] = [];
     for (let i = 0; i < revisions.length; i += 2) records.push(this.#parts.rows.read(revisions[i]!, revisions[i + 1]!));
     return records;
+  }
+
+  borrowRecordsAt(revisions: readonly number[], visit: (record: Buffer) => void): void {
+    invariant(this.#pinnedAt !== undefined, 'rows read without a pin');
+    for (let i = 0; i < revisions.length; i += 2) visit(this.#parts.rows.read(revisions[i]!, revisions[i + 1]!, true));
   }
 
   release(): void {

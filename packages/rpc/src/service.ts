@@ -66,7 +66,7 @@ export interface Reply<Res> {
   encoded(bytes: Buffer): void;
   /**
    * Responds with a pre-encoded message in pieces, if it is too large to concatenate without
-   * blocking the event loop.
+   * blocking the event loop. A sole piece is the only user of its ArrayBuffer, which the reply takes.
    */
   pieces(pieces: readonly Buffer[]): void;
   /**

@@ -60,3 +60,41 @@ test('does not count the garbage of its own calls, unless that memory stays in u
   call.close();
   expect([freeAfter(3, 600), freeAfter(300, 600)]).toEqual([600, 400]);
 });
+
+test('does not count the garbage of entries that no call on this member proposed', () => {
+  const { memory, freeAfter } = measured();
+  freeAfter(1, 400);
+  memory.applied(30e6, 30);
+  expect([freeAfter(1, 460), freeAfter(300, 460)]).toEqual([600, 540]);
+});
+
+test('counts the tombstones of a delete, which stay in use, but not its garbage', () => {
+  const { memory, freeAfter } = measured();
+  freeAfter(1, 400);
+  memory.applied(100, 125_000);
+  expect(freeAfter(1, 480)).toBe(536);
+});
+
+test('a thread takes its memory from the buffers, and lowers no limit that rejects a call', () => {
+  const shrunk = {
+    logWindowBytes: 12_875_000,
+    stagedBytes: 1_609_375,
+    backlogBytes: 6_437_500,
+    requestBytes: 6_437_500,
+  };
+  expect(memorySizes(256e6, 0, undefined, true)).toEqual({ ...memorySizes(256e6), ...shrunk });
+});
+
+test.for([
+  { hasThread: false, resting: 100, used: 250, largest: 52 },
+  { hasThread: false, resting: 220, used: 220, largest: 34 },
+  { hasThread: true, resting: 100, used: 190, largest: 52 },
+  { hasThread: true, resting: 100, used: 236, largest: 19 },
+  { hasThread: true, resting: 100, used: 256, largest: 12 },
+])('a whole response fits in the memory that is free: %o', ({ hasThread, resting, used, largest }) => {
+  let usedBytes = resting * 1e6;
+  const memory = new MemberMemory(new ManualClock(), { limitBytes: 256e6, usedBytes: () => usedBytes, hasThread });
+  usedBytes = used * 1e6;
+  const sizes = Array.from({ length: megabytes(memory.idleResponseBytesMax) }, (_, i) => i + 1);
+  expect(sizes.findLast((size) => memory.fitsWholeResponse(size * 1e6))).toBe(largest);
+});

@@ -28,35 +28,49 @@ export interface MemoryLimit {
   readonly limitBytes: number;
   /** Measures the memory that counts toward the limit. Default: only the member uses it. */
   readonly usedBytes?: (() => number) | undefined;
+  /** Whether the member runs in a thread of its own. Default: false. */
+  readonly hasThread?: boolean | undefined;
 }
 
 /** What a member uses without any load, with a margin. */
 const idleBytes = 100_000_000;
+/** What the thread of a member and its I/O threads add to that. */
+const threadBytes = 50_000_000;
 /** Calls get at least their share of this limit, below which Node.js cannot run. */
 const callLimitBytesMin = 64 * 1024 * 1024;
 /** Node.js and the buffers take most of a limit of this size. Beyond it, most memory is free. */
 const smallLimitBytes = 256_000_000;
 /** V8 collects buffers once they have grown by this much. */
 const bufferGarbageBytes = 64 * 1024 * 1024;
+/** The objects that staging and committing one row leave behind. */
+const rowGarbageBytes = 128;
 const sampleIntervalMs = 1_000;
 /** The part of the garbage allowance that remains after each sample. */
 const garbageDecay = 0.95;
 
 export class MemberMemory {
   readonly budget: ByteBudget;
+  /** The size of the largest response while the memory is otherwise free. */
+  readonly idleResponseBytesMax: number;
   readonly #clock: Clock;
   readonly #limit: MemoryLimit;
+  /** The size of the largest response while no memory is free. */
+  readonly #ordinaryResponseBytesMax: number;
   #sizes: MemorySizes;
-  /** The estimated memory use without the member's calls and their garbage. */
+  /** The estimated memory use without the member's calls and its garbage. */
   #restingBytes = 0;
-  /** An upper bound on the memory of recent calls, which V8 may not have collected yet. */
+  /** An upper bound on the memory of recent work, which V8 may not have collected yet. */
   #garbageBytes = 0;
+  /** What recently applied entries have left behind. Most of them had no call on this member. */
+  #appliedGarbageBytes = 0;
   #sampledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, limit: MemoryLimit) {
     this.#clock = clock;
     this.#limit = limit;
-    this.#sizes = memorySizes(limit.limitBytes);
+    this.#sizes = memorySizes(limit.limitBytes, 0, undefined, limit.hasThread);
+    this.idleResponseBytesMax = this.#sizes.responseBytesMax;
+    this.#ordinaryResponseBytesMax = memorySizes(limit.limitBytes, limit.limitBytes).responseBytesMax;
     this.budget = new ByteBudget(clock, this.#sizes);
     this.tick();
   }
@@ -66,22 +80,30 @@ export class MemberMemory {
     return this.#sizes;
   }
 
+  /** Records that apply has staged `rowCount` rows, and is done with entries of `entryBytes`. */
+  applied(entryBytes: number, rowCount: number): void {
+    // A value exists as an entry and as a row. The keys of tombstones stay in use, so they are no garbage.
+    this.#appliedGarbageBytes += 2 * entryBytes + rowGarbageBytes * rowCount;
+  }
+
   /**
-   * Adapts the sizes to the free memory, at most once per second. Growth that recent calls can
-   * explain is ignored, so that the member's own load does not shrink its limits.
+   * Adapts the sizes to the free memory, at most once per second. Growth that recent calls and
+   * entries can explain is ignored, so that the member's own garbage does not shrink its limits.
    */
   tick(): void {
-    const { limitBytes, usedBytes: measure } = this.#limit;
+    const { limitBytes, usedBytes: measure, hasThread } = this.#limit;
     if (measure === undefined) return;
     const nowMs = this.#clock.nowMs();
     if (nowMs - this.#sampledAtMs < sampleIntervalMs) return;
     this.#sampledAtMs = nowMs;
     const peakBytes = this.budget.takePeakBytes();
-    const newGarbageBytes = 2 * peakBytes + Math.min(16 * peakBytes, bufferGarbageBytes);
+    const uncollectedBytes = Math.min(Math.max(16 * peakBytes, this.#appliedGarbageBytes), bufferGarbageBytes);
+    const newGarbageBytes = 2 * peakBytes + uncollectedBytes;
+    this.#appliedGarbageBytes = garbageDecay * Math.min(this.#appliedGarbageBytes, bufferGarbageBytes);
     this.#garbageBytes = Math.max(garbageDecay * this.#garbageBytes, newGarbageBytes);
     const usedBytes = measure();
     this.#restingBytes = Math.min(Math.max(this.#restingBytes, usedBytes - this.#garbageBytes), usedBytes);
-    this.#sizes = memorySizes(limitBytes, this.#restingBytes, usedBytes);
+    this.#sizes = memorySizes(limitBytes, this.#restingBytes, usedBytes, hasThread);
     this.budget.resize(this.#sizes);
   }
 
@@ -89,6 +111,18 @@ export class MemberMemory {
   measureWriteBytes(): number {
     const { limitBytes, usedBytes: measure } = this.#limit;
     return memorySizes(limitBytes, this.#restingBytes, measure?.()).writeBytes;
+  }
+
+  /**
+   * Returns whether a response of up to {@link idleResponseBytesMax} fits, if it exists only once.
+   * The sizes assume that V8 collects garbage when the member allocates. With a thread, earlier
+   * responses are the garbage of another heap, so only a new measurement is reliable.
+   */
+  fitsWholeResponse(sizeBytes: number): boolean {
+    const { limitBytes, usedBytes: measure, hasThread = false } = this.#limit;
+    const certainBytes = hasThread ? this.#ordinaryResponseBytesMax : this.#sizes.responseBytesMax;
+    if (measure === undefined || sizeBytes <= certainBytes) return true;
+    return sizeBytes <= 0.95 * (limitBytes - measure());
   }
 
   observe(meter: Meter): void {
@@ -115,12 +149,14 @@ export class MemberMemory {
  * The buffers get about a third of the member's share, because each leaves copies behind until the
  * next garbage collection. They have a minimum, so that ordinary calls succeed in a full process.
  * `usedBytes` is the measured use including garbage, which a write cannot count on being collected.
+ * A thread takes its memory from the buffers that only make work wait, so it causes no rejection.
  */
-export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: number): MemorySizes {
+export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: number, hasThread = false): MemorySizes {
   const unusedBytes = Math.max(limitBytes - idleBytes, 0);
   const freeBytes = Math.min(Math.max(limitBytes - restingBytes, 0), unusedBytes);
   const shareBytes = Math.min(freeBytes + idleBytes, limitBytes);
   const callBytes = Math.max(shareBytes, callLimitBytesMin);
+  const bufferBytes = hasThread ? Math.min(shareBytes, Math.max(limitBytes - threadBytes, limitBytes / 2)) : shareBytes;
   const spareBytes = Math.max(callBytes - smallLimitBytes, 0);
   // One list can follow another before that is collected, but the resting memory includes garbage.
   const listBytes = Math.min(unusedBytes / 2, 0.7 * freeBytes);
@@ -128,11 +164,11 @@ export function memorySizes(limitBytes: number, restingBytes = 0, usedBytes?: nu
     usedBytes === undefined ? writeShareOf(callBytes) : Math.max(0.9 * (limitBytes - usedBytes), callBytes / 8);
   return {
     freeBytes,
-    logWindowBytes: shareBytes / 16,
-    stagedBytes: shareBytes / 128,
-    backlogBytes: shareBytes / 32,
+    logWindowBytes: bufferBytes / 16,
+    stagedBytes: bufferBytes / 128,
+    backlogBytes: bufferBytes / 32,
     lightBytes: 64 * 1024,
-    requestBytes: callBytes / 32,
+    requestBytes: Math.max(bufferBytes, callLimitBytesMin) / 32,
     requestLimitBytes: callBytes / 8 + 0.15 * spareBytes,
     responseBytes: callBytes / 8,
     largeResponseBytes: Math.max(Math.min(unusedBytes / 2, 0.45 * freeBytes), callBytes / 8),

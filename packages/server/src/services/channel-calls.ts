@@ -159,7 +159,7 @@ abstract class UnaryCall extends ChannelCall implements Reply<unknown> {
   abstract encoded(bytes: Buffer): void;
 
   pieces(pieces: readonly Buffer[]): void {
-    this.encoded(Buffer.concat(pieces));
+    this.encoded(pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces));
   }
 }
 

@@ -43,6 +43,7 @@ import type { StateMachine } from '../state/state-machine.ts';
 import type { ExpensiveReads } from './expensive-reads.ts';
 import { readLongList } from './long-list.ts';
 import { ReservedReply } from './reserved-reply.ts';
+import { WholeList } from './whole-list.ts';
 
 export interface RangeServerOptions {
   readonly clock: Clock;
@@ -173,7 +174,16 @@ export class RangeServer {
     const reserved = reply instanceof ReservedReply ? reply : undefined;
     reserved?.expectPieces();
     const { view, scan } = pinnedScan(store, request, reserved?.bytesMax);
-    let measuring = reserved && measureRange(view, request, measuredKeysMax, reserved.bytesMax);
+    const { clock, expensive, memory } = this.#options;
+    const isShortOfMemory = memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin;
+    const listThreads = isShortOfMemory ? undefined : this.#options.listThreads;
+    // The pieces of an embedded handle's list would have to be joined.
+    const isWhole = isShortOfMemory && reserved?.memory.account.isEmbedded === true;
+    const measuredBytesMax = Math.max(reserved?.bytesMax ?? 0, isWhole ? memory.idleResponseBytesMax : 0);
+    let measuring = reserved && measureRange(view, request, measuredKeysMax, measuredBytesMax);
+    /** The size of the rows, if they are to become a {@link WholeList}. */
+    let wholeBytes = 0;
+    let whole: WholeList | undefined;
     const pieces: Buffer[] = [];
     let bytes = 0;
     const addPiece = (piece: Buffer): void => {
@@ -181,9 +191,6 @@ export class RangeServer {
       bytes += piece.length;
       reserved?.reserve(bytes + scan.sorterBytes, 'growing');
     };
-    const { clock, expensive, memory } = this.#options;
-    const isShortOfMemory = memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin;
-    const listThreads = isShortOfMemory ? undefined : this.#options.listThreads;
     let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
     /** When the scan went past its first slice. */
     let sinceMs: number | undefined;
@@ -191,22 +198,33 @@ export class RangeServer {
       view.release();
       reply.fail(error);
     };
-    const finish = (): void => {
+    const finish = (response = [this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]): void => {
       view.release();
-      reply.pieces([this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]);
+      reply.pieces(response);
       const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
       expensive.record({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
     };
     const step = (): void => {
       try {
         this.#checkActive(store, call);
+        if (whole !== undefined) {
+          const response = whole.step();
+          if (response === undefined) this.#slices.add(step);
+          else finish([response]);
+          return;
+        }
         const measured = measuring?.next();
         if (measured !== undefined && measured.done !== true) {
           this.#slices.add(step);
           return;
         }
         measuring = undefined;
-        if (measured !== undefined) reserved!.reserve(measured.value, 'final');
+        if (measured !== undefined && isWhole && measured.value > slice.sizeBytesMax) {
+          wholeBytes = measured.value;
+          reserved.bytesMax = measuredBytesMax;
+          reserved.reserve(wholeBytes, 'final');
+          if (!memory.fitsWholeResponse(wholeBytes)) throw responseTooLarge();
+        } else if (measured !== undefined) reserved!.reserve(measured.value, 'final');
         const isRead = scan.step(limits);
         limits = slice;
         reserved?.reserve(bytes + scan.sorterBytes, 'growing');
@@ -222,11 +240,17 @@ export class RangeServer {
           return;
         }
         sinceMs ??= clock.nowMs();
-        const rest = listThreads === undefined ? undefined : scan.rest;
+        const { rest } = scan;
+        if (rest !== undefined && wholeBytes > 0) {
+          const head = Buffer.concat([this.#head(scan), ...pieces]);
+          whole = new WholeList(view, head, rest, encodeRangeTail(scan.summary), wholeBytes);
+          bytes = wholeBytes;
+        }
         const isGiven =
           rest !== undefined &&
+          listThreads !== undefined &&
           readLongList(rest, {
-            threads: listThreads!,
+            threads: listThreads,
             store,
             view,
             keysOnly: request.keysOnly,

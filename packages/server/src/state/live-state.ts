@@ -182,8 +182,13 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
    */
   apply(entries: readonly Entry[]): boolean {
     this.#slowApplies.begin();
-    const { applyLoop, commits } = this.#assertOpen();
+    const { applyLoop, backend, commits } = this.#assertOpen();
+    const { stagedCount } = backend;
     const isApplied = !commits.isBehind && this.#applyByTerm(applyLoop, entries);
+    this.#options.runtime.memory?.applied(
+      isApplied ? entries.reduce((bytes, { data }) => bytes + data.length, 0) : 0,
+      Math.max(backend.stagedCount - stagedCount, 0),
+    );
     commits.touched(applyLoop.appliedIndex);
     if (!isApplied) return false;
     this.#slowApplies.end(entries);
