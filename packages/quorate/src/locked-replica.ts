@@ -21,12 +21,14 @@ export function replicaStarter(
   if (options.thread !== true) return (context) => startInThisThread(options, settings, context);
   invariant(platform.prepareThread !== undefined, 'this platform has no threads');
   const startThread = platform.prepareThread();
+  const memoryLimitBytes = platform.memoryLimitBytes?.(options);
   const given = { options: cloneableOptions(options), settings, hasLogger: options.logger !== undefined };
   return (context) => {
-    const startup = { ...given, isLeaving: context.isLeaving === true };
+    const startup = { ...given, memoryLimitBytes, isLeaving: context.isLeaving === true };
     return ThreadReplica.start({
       ...context,
       clock: platform.clock,
+      memoryLimitBytes,
       startThread: (listener) => startThread(context.storage, startup, listener),
     });
   };

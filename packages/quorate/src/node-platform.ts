@@ -12,6 +12,7 @@ import {
   borrowDataDir,
   type DataDir,
   type DataDirReference,
+  memberLimitBytes,
   nodeClock,
   nodeRandom,
   nodeRuntime,
@@ -69,6 +70,7 @@ export const nodePlatform: Platform = {
     }),
   startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
   prepareThread: () => prepareWorker(),
+  memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),
   watchLoop: warnOfLoopDelay,
 };
 
@@ -130,10 +132,14 @@ async function shareStorage(...[options, logs, start]: Parameters<Platform['shar
   };
 }
 
+function memoryOf(options: OpenOptions): MemberMemory | undefined {
+  return processMemory(memoryBudgetOf(options), options.thread === true);
+}
+
 /** An in-memory member, whose store is not limited anyway, has a limit only if it is given one. */
-function memoryOf({ inMemory, tuning }: OpenOptions): MemberMemory | undefined {
+function memoryBudgetOf({ inMemory, tuning }: OpenOptions): number {
   const { memoryBudgetBytes = 0 } = tuning ?? {};
-  return inMemory === true && memoryBudgetBytes === 0 ? undefined : processMemory(memoryBudgetBytes);
+  return inMemory === true && memoryBudgetBytes === 0 ? Number.POSITIVE_INFINITY : memoryBudgetBytes;
 }
 
 function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?: SocketPath): Storage {

@@ -33,6 +33,7 @@ export function prepareWorker(findEntry: () => string = resolveEntry): StartThre
       name: 'quorate member',
       program: { file: entry },
       data: { version: threadProtocolVersion, directory: directory?.(), startup } satisfies WorkerData,
+      memoryLimitBytes: startup.memoryLimitBytes,
       receive: (batch) => listener.receive(batch),
       exited: (cause) =>
         listener.exited(hasCode(cause, 'ERR_WORKER_OUT_OF_MEMORY') ? new Error(heapAdvice, { cause }) : cause),

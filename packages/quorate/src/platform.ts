@@ -42,6 +42,8 @@ export interface Platform {
   startMember(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member>;
   /** Returns the function that starts threads for replicas. Throws StartError if there can be none. */
   prepareThread?(): StartThread;
+  /** Returns the memory limit of a member, or undefined if it has none. */
+  memoryLimitBytes?(options: OpenOptions): number | undefined;
   /** Warns if the event loop keeps delaying Raft. Returns a function that stops monitoring it. */
   watchLoop?(logger: Logger): () => void;
 }
@@ -56,6 +58,8 @@ export interface ThreadStartup {
   readonly settings: Settings | undefined;
   readonly hasLogger: boolean;
   readonly isLeaving: boolean;
+  /** Undefined if the member has no memory limit. */
+  readonly memoryLimitBytes: number | undefined;
 }
 
 /** A locked data directory, or the memory of an in-memory member. It outlives its members. */

@@ -2,22 +2,28 @@
 import { memoryLimitBytes, memoryUse, nodeClock } from '@quorate/base/node';
 import { MemberMemory } from '@quorate/server';
 
+/** Returns the limit of a member for the setting `memoryBudgetBytes`, or undefined if it has none. */
+export function memberLimitBytes(budgetBytes: number): number | undefined {
+  if (budgetBytes < 0 || budgetBytes === Number.POSITIVE_INFINITY) return undefined;
+  return budgetBytes > 0 ? budgetBytes : memoryLimitBytes();
+}
+
 /**
  * Returns the memory of a member for the setting `memoryBudgetBytes`, or undefined if it has no
  * limit. With 0, it follows what is free in the container.
  */
-export function processMemory(budgetBytes: number): MemberMemory | undefined {
-  if (budgetBytes < 0 || budgetBytes === Number.POSITIVE_INFINITY) return undefined;
-  if (budgetBytes > 0) return new MemberMemory(nodeClock, { limitBytes: budgetBytes });
-  const limitBytes = memoryLimitBytes();
-  return limitBytes === undefined ? undefined : new MemberMemory(nodeClock, { limitBytes, usedBytes: memoryUse() });
+export function processMemory(budgetBytes: number, hasThread = false): MemberMemory | undefined {
+  const limitBytes = memberLimitBytes(budgetBytes);
+  if (limitBytes === undefined) return undefined;
+  return new MemberMemory(nodeClock, { limitBytes, hasThread, usedBytes: budgetBytes > 0 ? undefined : memoryUse() });
 }
 
 /**
  * Returns the size in MiB of the young generation of a member's thread. V8 would let it grow to 192
  * MiB, as if the thread had the container to itself.
  */
-export function memberYoungGenerationMb(limitBytes: number = memoryLimitBytes() ?? Number.POSITIVE_INFINITY): number {
+export function memberYoungGenerationMb(budgetBytes: number = Number.POSITIVE_INFINITY): number {
+  const limitBytes = Math.min(budgetBytes, memoryLimitBytes() ?? Number.POSITIVE_INFINITY);
   // It consists of three spaces whose size is a power of two, and takes at most 5% of the limit.
   return [48, 24, 12].find((sizeMb) => 20 * sizeMb * 1024 * 1024 <= limitBytes) ?? 6;
 }

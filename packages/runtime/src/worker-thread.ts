@@ -22,6 +22,8 @@ export interface WorkerThreadOptions<Received> {
   readonly program: ThreadProgram;
   /** The program gets a copy as `data` of its parent. */
   readonly data?: unknown;
+  /** Bounds the young generation of a `file`, as the container's limit does. */
+  readonly memoryLimitBytes?: number | undefined;
   /** Takes the thread's messages in order. It must not throw. */
   readonly receive: (message: Received) => void;
   /** Called once, after the last message of a thread that exits without `terminate`. */
@@ -47,7 +49,7 @@ export function startWorkerThread<Sent, Received>(options: WorkerThreadOptions<R
   const { name, program, data, receive, exited } = options;
   const { port1: port, port2: workerPort } = new MessageChannel();
   const worker = new Worker('file' in program ? program.file : parentThreadSource + program.source, {
-    ...policyFor(program),
+    ...policyFor(program, options.memoryLimitBytes),
     name,
     workerData: { port: workerPort, data } satisfies ThreadSetup,
     transferList: [workerPort],
@@ -91,16 +93,17 @@ export function threadOptionsOf(nodeOptions: string, commandLine: readonly strin
   return [...(nodeOptions.match(pnpPreload) ?? []), ...inherited].join(' ');
 }
 
-function policyFor(program: ThreadProgram): WorkerOptions {
+function policyFor(program: ThreadProgram, memoryLimitBytes: number | undefined): WorkerOptions {
   const isInline = 'source' in program;
   const loadsPackages = !isInline || program.loadsPackages === true;
   return {
     eval: isInline,
-    execArgv: [],
+    // The application cannot act on the warning about `vm.measureMemory`, which a member's thread calls.
+    execArgv: ['--disable-warning=ExperimentalWarning'],
     env: { ...env, NODE_OPTIONS: loadsPackages ? threadOptionsOf(env['NODE_OPTIONS'] ?? '', execArgv) : '' },
     // An inline program keeps nothing between requests. The descriptors that it opens belong to its
     // parent, so its exit must not close them.
-    resourceLimits: { maxYoungGenerationSizeMb: isInline ? 1 : memberYoungGenerationMb() },
+    resourceLimits: { maxYoungGenerationSizeMb: isInline ? 1 : memberYoungGenerationMb(memoryLimitBytes) },
     trackUnmanagedFds: !isInline,
   };
 }

@@ -1,4 +1,5 @@
 export { backgroundClock, hostClock, nodeClock } from './clock.ts';
+export { discard } from './discard.ts';
 export { withNodeImmediates } from './immediates.ts';
 export { inheritOwner } from './inherit-owner.ts';
 export { memoryLimitBytes, memoryUse } from './memory-limit.ts';

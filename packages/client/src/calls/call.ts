@@ -1,4 +1,5 @@
 /** The state of one call, and how each kind of call makes an attempt on a channel. */
+import { discard } from '@quorate/base/node';
 import {
   type AnyMethod,
   type Codec,
@@ -44,6 +45,8 @@ export class Call implements WaitLimits, AttemptListener {
   credentials: Credentials | undefined = undefined;
   slot: Slot | undefined = undefined;
   sentMs: number;
+  /** The copy of {@link bytes} that carries a request ID. */
+  private identified: Buffer = emptyBytes;
 
   constructor(method: AnyMethod, options: CallOptions, timeoutMs: number | undefined, nowMs: number) {
     this.method = method;
@@ -73,7 +76,9 @@ export class Call implements WaitLimits, AttemptListener {
 
   requestWith(id: RequestId | undefined): Buffer {
     const { method, bytes } = this;
-    return id === undefined ? bytes : encodeIdentifiedWrite(identifiedMethods.get(method.path)!, id, bytes);
+    if (id === undefined) return bytes;
+    this.identified = encodeIdentifiedWrite(identifiedMethods.get(method.path)!, id, bytes);
+    return this.identified;
   }
 
   decode(response: Buffer): unknown {
@@ -83,6 +88,11 @@ export class Call implements WaitLimits, AttemptListener {
   succeeded(): void {
     this.write?.succeeded(this.sentMs);
     this.write?.end();
+    // An earlier attempt may have left the request in the queue of a socket.
+    if (this.attempt > 1 || this.slot!.channel?.inProcess?.copiesRequests !== true) return;
+    // A request that has waited is in the old generation, where it would stay until a full collection.
+    discard(this.bytes);
+    discard(this.identified);
   }
 
   failed(failure: unknown): Promise<unknown> {

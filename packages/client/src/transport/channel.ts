@@ -61,6 +61,8 @@ export interface Channel {
  * takes one promise instead of three, and within one thread, the response of a put is never encoded.
  */
 export interface InProcessChannel {
+  /** True if the member gets a copy of each request, so that the caller may free its own. */
+  readonly copiesRequests?: boolean;
   /** Resolves with the decoded response, or with the result of the listener after a failure. */
   call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown>;
 }

@@ -61,6 +61,7 @@ export class CallRelay implements Relay {
     if (isHeld) this.#calls.set(call.id, call);
     else this.#calls.delete(call.id);
     if (Buffer.isBuffer(response)) this.#writer.write(kind, call.id, response);
+    else if (response.length === 1) this.#writer.handOver(kind, call.id, response[0]!);
     else this.#writer.writeAlone(kind, call.id, response);
   }
 

@@ -87,9 +87,15 @@ export class FrameWriter {
       frame.set(piece, at);
       at += piece.length;
     }
-    this.#post();
-    this.#port.post([frame]);
-    this.#requestFlush();
+    this.#postAlone(frame);
+  }
+
+  /** Sends a large frame without copying it. It takes the ArrayBuffer of `payload`, and the space before it. */
+  handOver(kind: FrameKind, id: number, payload: Uint8Array): void {
+    const buffer = payload.buffer as ArrayBuffer;
+    const at = payload.byteOffset - headerBytes;
+    writeHeader(new DataView(buffer), at, kind, id, payload.length, 0, 0, 0);
+    this.#postAlone(new Uint8Array(buffer, at, headerBytes + payload.length));
   }
 
   /** Adds a frame with a value that structured cloning preserves. */
@@ -107,6 +113,12 @@ export class FrameWriter {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     this.#onFirstFrame();
+  }
+
+  #postAlone(frame: Uint8Array<ArrayBuffer>): void {
+    this.#post();
+    this.#port.post([frame]);
+    this.#requestFlush();
   }
 
   #post(): void {
@@ -131,10 +143,10 @@ export class FrameReader {
   private isMarked = false;
 
   constructor(batch: Batch) {
-    const { buffer } = batch[0];
+    const { buffer, byteOffset, length } = batch[0];
     this.batch = batch;
-    this.bytes = Buffer.from(buffer);
-    this.view = new DataView(buffer);
+    this.bytes = Buffer.from(buffer, byteOffset, length);
+    this.view = new DataView(buffer, byteOffset, length);
   }
 
   get flags(): number {

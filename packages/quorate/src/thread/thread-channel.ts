@@ -21,6 +21,8 @@ import { flagsOf, type Operation, type ReplicaState, streamWindowBytes, windowBy
 
 /** The thread gets a copy of each request, so further writes wait here. One write may exceed it. */
 export const writeWindowBytes: number = 16 * 1024 * 1024;
+/** The fraction of a memory limit that the window may take, like the member's pool of requests. */
+const writeWindowShare = 1 / 32;
 /** Keeps IDs small integers. */
 const idMask = 2 ** 30 - 1;
 
@@ -51,6 +53,7 @@ interface Call {
 }
 
 export class ThreadChannel implements Channel, InProcessChannel {
+  readonly copiesRequests = true;
   /** The last state that the thread has reported. */
   state: ReplicaState | undefined;
   readonly #clock: Clock;
@@ -59,13 +62,15 @@ export class ThreadChannel implements Channel, InProcessChannel {
   readonly #calls = new TransientMap<number, Call>();
   /** It needs no limit, because the callers hold the memory of these writes anyway. */
   readonly #waitingWrites = new Fifo<Call>();
+  readonly #writeWindowBytes: number;
   #sentWriteBytes = 0;
   #lastId = 0;
   #isStopped = false;
 
-  constructor(clock: Clock, writer: FrameWriter) {
+  constructor(clock: Clock, writer: FrameWriter, memoryLimitBytes: number = Number.POSITIVE_INFINITY) {
     this.#clock = clock;
     this.#writer = writer;
+    this.#writeWindowBytes = Math.min(writeWindowBytes, writeWindowShare * memoryLimitBytes);
   }
 
   get isConnected(): boolean {
@@ -175,7 +180,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
     }
     this.#calls.set(call.id, call);
     if (signal !== undefined || timeoutMs !== undefined) this.#limit(call);
-    if (!path.isWrite || (this.#waitingWrites.length === 0 && this.#sentWriteBytes < writeWindowBytes))
+    if (!path.isWrite || (this.#waitingWrites.length === 0 && this.#sentWriteBytes < this.#writeWindowBytes))
       this.#send(call, timeoutMs ?? Number.NaN);
     else this.#waitingWrites.push(call);
     return call;
@@ -235,7 +240,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
     if (call.onAbort !== undefined) call.attempt.signal!.removeEventListener('abort', call.onAbort);
     if (!call.isSent || !call.path.isWrite) return;
     this.#sentWriteBytes -= call.request.length;
-    while (this.#waitingWrites.length > 0 && this.#sentWriteBytes < writeWindowBytes) {
+    while (this.#waitingWrites.length > 0 && this.#sentWriteBytes < this.#writeWindowBytes) {
       const next = this.#waitingWrites.shift()!;
       if (this.#isOpen(next) && !this.#isStopped) this.#send(next, Math.max(next.deadlineMs - this.#clock.nowMs(), 0));
     }

@@ -40,7 +40,10 @@ class Queue {
 }
 
 /** `startupMs` delays the thread's first batch. */
-async function connect(methods: readonly ServiceMethod[] = [], { startupMs = 0, isInspected = false } = {}) {
+async function connect(
+  methods: readonly ServiceMethod[] = [],
+  { startupMs = 0, isInspected = false, memoryLimitBytes = Number.POSITIVE_INFINITY } = {},
+) {
   const clock = new ManualClock();
   const { budget } = new MemberMemory(clock, { limitBytes: 64 * mib });
   const channel = new MemberChannel(methods, { clock, logger: silentLogger, budget });
@@ -74,6 +77,7 @@ async function connect(methods: readonly ServiceMethod[] = [], { startupMs = 0, 
   let listener!: ThreadListener;
   const starting = ThreadReplica.start({
     clock,
+    memoryLimitBytes,
     logs: { logger, notices: logger, peers: logger, opened: () => {} },
     stop: new AbortController().signal,
     broken: broken.signal,
@@ -184,6 +188,14 @@ describe('calls', () => {
     toThread.isBlocked = false;
     await run();
     expect(applied).toEqual(numbers);
+  });
+
+  test('a memory limit shrinks the window of writes', async () => {
+    const { replica, run, toThread } = await connect([], { memoryLimitBytes: 256 * mib });
+    toThread.isBlocked = true;
+    for (let i = 0; i < 20; i++) void replica.channel.unary(putPath, Buffer.alloc(mib), noLimits);
+    await run();
+    expect(Math.round(toThread.queuedBytes / mib)).toBe(8);
   });
 });
 

@@ -30,6 +30,8 @@ export interface ThreadListener {
 
 export interface ThreadReplicaOptions extends Omit<HostContext, 'applicationStallMs'> {
   readonly clock: Clock;
+  /** Default: the member has no memory limit. */
+  readonly memoryLimitBytes?: number | undefined;
   readonly startThread: (listener: ThreadListener) => MemberThread;
 }
 
@@ -64,7 +66,7 @@ export class ThreadReplica implements Replica, ThreadListener {
     // Waiting for the next turn would put a task of the application before each request.
     const flush = (): void => this.#writer.flush();
     this.#writer = new FrameWriter(this.#thread, () => microtask(flush));
-    this.channel = new ThreadChannel(options.clock, this.#writer);
+    this.channel = new ThreadChannel(options.clock, this.#writer, options.memoryLimitBytes);
     const isInspected = (): boolean => this.#thread.isInspected();
     this.#watchdog = new ThreadWatchdog({ clock: options.clock, logger: options.logs.notices, isInspected });
     options.broken.addEventListener('abort', this.#abandon);

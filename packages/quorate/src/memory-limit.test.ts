@@ -1,0 +1,103 @@
+/** What an embedded member copies, frees and rejects under a memory limit. The soak tests measure the peaks. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { silentLogger } from '@quorate/base';
+import { Status } from '@quorate/proto';
+import { nodeClock } from '@quorate/runtime';
+import { MemberMemory } from '@quorate/server';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { op } from './index.ts';
+import { nodePlatform } from './node-platform.ts';
+import { openOn } from './open.ts';
+import type { OpenOptions } from './options.ts';
+import type { Platform } from './platform.ts';
+import type { Quorate } from './quorate.ts';
+import { sourcePlatform } from './testing/source-thread.ts';
+import { ThreadChannel } from './thread/thread-channel.ts';
+
+function newDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'memory-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+async function start(platform: Platform, options: Pick<OpenOptions, 'thread' | 'tuning'> = {}): Promise<Quorate> {
+  const db = await openOn(platform, { dataDir: newDirectory(), logger: silentLogger, ...options });
+  onTestFinished(() => db.close());
+  return db;
+}
+
+/** Opens a member under a limit of 256 MB, of which `usedBytes` are in use. */
+async function startMeasured(usedBytes: () => number): Promise<{ db: Quorate; memory: MemberMemory }> {
+  const memory = new MemberMemory(nodeClock, { limitBytes: 256e6, usedBytes });
+  const startMember: Platform['startMember'] = (config, runtime) =>
+    nodePlatform.startMember(config, { ...runtime, memory });
+  return { db: await start({ ...nodePlatform, startMember }), memory };
+}
+
+test.for([false, true])('a long list is complete and in order, with thread: %s', async (thread) => {
+  const platform = await sourcePlatform(newDirectory());
+  const db = await start(platform, { thread, tuning: { memoryBudgetBytes: 256e6, maxRequestBytes: 4e6 } });
+  const sizes = [...Array<number>(600).fill(700), 0, 2_200_000, 20_000, 2_200_000, 100];
+  await Promise.all(sizes.map((size, i) => db.kv.put(`key/${1_000 + i}`, Buffer.alloc(size, i))));
+  const { header } = await db.kv.put('mark', '');
+  await db.kv.delete('key/1300');
+
+  const list = await db.kv.get('key/', { prefix: true, revision: header.revision, limit: 604 });
+  const rows = list.kvs.map(({ key, value }, i) => [String(key), value.equals(Buffer.alloc(sizes[i]!, i))]);
+  expect(rows).toEqual(Array.from({ length: 604 }, (_, i) => [`key/${1_000 + i}`, true]));
+  expect(list).toMatchObject({ count: 605, more: true });
+});
+
+test('a list needs only its own size in free memory, as after a large delete', async () => {
+  let usedBytes = 236e6;
+  const { db } = await startMeasured(() => usedBytes);
+  await Promise.all(Array.from({ length: 17 }, (_, i) => db.kv.put(`key/${i}`, Buffer.alloc(1e6))));
+  expect((await db.kv.get('key/', { prefix: true })).kvs).toHaveLength(17);
+  usedBytes = 240e6;
+  await expect(db.kv.get('key/', { prefix: true })).rejects.toMatchObject({ status: Status.RESOURCE_EXHAUSTED });
+});
+
+test('apply reports the entries and rows that leave garbage', async () => {
+  const { db, memory } = await startMeasured(() => 100e6);
+  await db.kv.txn({ success: Array.from({ length: 100 }, (_, i) => op.put(`key/${i}`, '')) });
+  const applied = vi.spyOn(memory, 'applied');
+  await db.kv.delete('key/', { prefix: true });
+  await db.kv.put('large', Buffer.alloc(100_000));
+  const total = (at: 0 | 1): number => applied.mock.calls.reduce((sum, given) => sum + given[at], 0);
+  expect([Math.round(total(0) / 1_000), Math.floor(total(1) / 10)]).toEqual([100, 10]);
+});
+
+test("with thread, a successful put frees its encoded request, and leaves the caller's value", async () => {
+  const db = await start(await sourcePlatform(newDirectory()), { thread: true });
+  const call = vi.spyOn(ThreadChannel.prototype, 'call');
+  onTestFinished(() => call.mockRestore());
+  await db.kv.put('first', '');
+  const value = Buffer.alloc(100_000, 1);
+  await db.kv.put('key', value);
+  expect([call.mock.lastCall![1].length, value.length]).toEqual([0, 100_000]);
+  expect(value.equals((await db.bytes.get('key'))!)).toBe(true);
+});
+
+test("a member's thread collects its garbage under a budget, without a warning", async () => {
+  const prelude = `
+    import vm from 'node:vm';
+    import { BroadcastChannel } from 'node:worker_threads';
+    const { measureMemory } = vm;
+    vm.measureMemory = async (options) => {
+      await measureMemory(options);
+      const channel = new BroadcastChannel('collections');
+      channel.postMessage(process.execArgv);
+      channel.close();
+    };
+    const kept = [];
+    setInterval(() => kept.push(Buffer.allocUnsafeSlow(1e6)), 10).unref();`;
+  const channel = new BroadcastChannel('collections');
+  onTestFinished(() => channel.close());
+  const collected = new Promise((resolve) => {
+    channel.onmessage = (event) => resolve((event as MessageEvent).data);
+  });
+  await start(await sourcePlatform(newDirectory(), prelude), { thread: true, tuning: { memoryBudgetBytes: 64e6 } });
+  expect(await collected).toEqual(['--disable-warning=ExperimentalWarning']);
+});
