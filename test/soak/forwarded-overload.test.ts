@@ -1,6 +1,6 @@
 /**
  * Overloads an embedded member that is limited to 256 MB with the calls of another process, through
- * a shared directory's socket and through a fleet's peer port. No call may fail.
+ * a shared directory's socket and through a fleet's peer port, with and without `thread`. No call may fail.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -42,11 +42,14 @@ const loads: Record<string, (db: Quorate) => Promise<unknown>> = {
   '50 lists of 20 MB': (db) => burst(50, () => db.kv.get('big/', { prefix: true }, patient)),
 };
 
-test.for(Object.entries(topologies))('the member of %s survives', { timeout: 1_200_000 }, async ([name, optionsIn]) => {
+const runs = Object.keys(topologies).flatMap((name) => [false, true].map((thread) => ({ name, thread })));
+
+test.for(runs)('the member of $name survives, thread: $thread', { timeout: 1_200_000 }, async ({ name, thread }) => {
   const directory = mkdtempSync(join(tmpdir(), 'forwarded-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const [memberOptions, callerOptions] = await optionsIn(directory);
-  const member = spawn(process.execPath, ['--input-type=module', '--eval', holder, JSON.stringify(memberOptions)], {
+  const [memberOptions, callerOptions] = await topologies[name]!(directory);
+  const options = JSON.stringify({ ...memberOptions, thread });
+  const member = spawn(process.execPath, ['--input-type=module', '--eval', holder, options], {
     cwd: import.meta.dirname,
     env: { ...process.env, ...limitedEnv },
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -54,12 +57,12 @@ test.for(Object.entries(topologies))('the member of %s survives', { timeout: 1_2
   onTestFinished(() => void member.kill('SIGKILL'));
   const peaks = enforceLimit([member]);
   await once(member.stdout, 'data');
-  const db = await open(callerOptions!);
+  const db = await open({ ...callerOptions!, thread });
   onTestFinished(() => db.close());
 
   for (const [load, run] of Object.entries(loads)) {
     await run(db);
-    console.log(JSON.stringify({ name, load, peakMegabytes: peaks[0] }));
+    console.log(JSON.stringify({ name, thread, load, peakMegabytes: peaks[0] }));
     expect([member.exitCode, member.signalCode]).toEqual([null, null]);
   }
 });

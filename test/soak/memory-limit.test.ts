@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { calm, KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
+import { calm, KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';
 
 const seconds = scaled(30);
 const limitBytes = 256_000_000;
@@ -21,8 +21,11 @@ const loads = [
   { callers: 12, valueBytes: 1024 * 1024 },
 ];
 
-test('members with a 256 MB limit survive sustained writes', { timeout: 7_200_000 }, async ({ skip }) => {
-  const cluster = await KvdCluster.create(3, [...calm, '--quota-backend-bytes', String(8 * 1024 ** 3)]);
+const programs = Object.keys(memberPrograms);
+
+test.for(programs)('%s members survive sustained writes', { timeout: 7_200_000 }, async (program, { skip }) => {
+  const flags = [...calm, '--quota-backend-bytes', String(8 * 1024 ** 3)];
+  const cluster = await KvdCluster.create(3, flags, memberPrograms[program]);
   const groups = cluster.members.map(({ name }) => limitedCgroup(`quorate-${process.pid}-${name}`));
   onTestFinished(async () => {
     await cluster.close();
@@ -55,7 +58,8 @@ test('members with a 256 MB limit survive sustained writes', { timeout: 7_200_00
     );
     clearInterval(sampler);
     const peakMegabytes = Math.round(peakBytes / 1e6);
-    console.log(JSON.stringify({ callers, valueBytes, putsPerSecond: Math.round(puts / seconds), peakMegabytes }));
+    const putsPerSecond = Math.round(puts / seconds);
+    console.log(JSON.stringify({ program, callers, valueBytes, putsPerSecond, peakMegabytes }));
     expect(cluster.members.map(({ endedBy }) => endedBy)).toEqual([undefined, undefined, undefined]);
     expect(outcomes.find(({ status }) => status === 'rejected')).toBeUndefined();
   }

@@ -1,7 +1,8 @@
 /**
  * Overloads three members that are limited to 256 MB each. In each scenario, no member may be
  * killed, the leader must stay, a renewed lease must not expire, and all calls of a light client
- * must succeed. Then all members are killed and must recover within the limit.
+ * must succeed. Then all members are killed and must recover within the limit. The members are kvd
+ * processes, or applications with `thread`.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +14,7 @@ import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { enforceLimit, limitedEnv as env } from '../support/servers/emulated-limit.ts';
-import { KvdCluster, type KvdProcess } from '../support/servers/kvd-process.ts';
+import { KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';
 
 const seconds = scaled(60);
 const megabyte = Buffer.alloc(1_000_000, 'v');
@@ -106,8 +107,14 @@ const scenarios: readonly Scenario[] = [
   },
 ];
 
-test.for(scenarios)('members survive $name', { timeout: 3_600_000 }, async (scenario) => {
-  const cluster = await KvdCluster.create(3, ['--quota-backend-bytes', String(16 * 1024 ** 3)]);
+const runs = Object.keys(memberPrograms).flatMap((program) => scenarios.map((scenario) => ({ ...scenario, program })));
+
+test.for(runs)('$program members survive $name', { timeout: 3_600_000 }, async ({ program, ...scenario }) => {
+  const cluster = await KvdCluster.create(
+    3,
+    ['--quota-backend-bytes', String(16 * 1024 ** 3)],
+    memberPrograms[program],
+  );
   onTestFinished(() => cluster.close());
   const peaks = enforceLimit(cluster.members);
   for (const member of cluster.members) member.start({ env });
@@ -135,7 +142,7 @@ test.for(scenarios)('members survive $name', { timeout: 3_600_000 }, async (scen
   isLoaded = false;
   const lightCalls = await probes;
   const lightMsMax = Math.round(Math.max(...lightCalls.map(({ slowestMs }) => slowestMs)));
-  console.log(JSON.stringify({ scenario: scenario.name, peakMegabytes: peaks, lightMsMax, outcomes }));
+  console.log(JSON.stringify({ program, scenario: scenario.name, peakMegabytes: peaks, lightMsMax, outcomes }));
 
   expect(cluster.members.map(({ endedBy }) => endedBy)).toEqual([undefined, undefined, undefined]);
   expect(await leadership(light)).toEqual(before);

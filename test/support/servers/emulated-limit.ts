@@ -3,13 +3,15 @@
  * killed when their anonymous memory exceeds it.
  */
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 
 const limitBytes = 256_000_000;
 
 /** The environment variables of a limited process. */
 export const limitedEnv: Readonly<Record<string, string>> = {
-  NODE_OPTIONS: `--max-old-space-size=256 --import=data:text/javascript,process.constrainedMemory=()=>${limitBytes}`,
+  NODE_OPTIONS: `--max-old-space-size=256 --require "${join(import.meta.dirname, 'emulated-limit.pnp.cjs')}"`,
+  QUORATE_EMULATED_LIMIT_BYTES: String(limitBytes),
 };
 
 /** Kills processes that exceed the limit. Returns their peak memory in MB, and keeps it current. */

@@ -12,6 +12,11 @@ export { waitFor } from '../launcher.ts';
 
 export const kvdProgram: string = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
 export const kvctlProgram: string = join(root, 'packages', 'kvctl', 'bin', 'kvctl.js');
+/** The programs that can run a member of a {@link KvdCluster}, by name. */
+export const memberPrograms: Readonly<Record<string, string>> = {
+  kvd: kvdProgram,
+  thread: join(import.meta.dirname, 'threaded-member.mjs'),
+};
 
 /**
  * Timing flags slow enough that a busy host causes no elections during calls that are not retried.
@@ -129,10 +134,10 @@ export class KvdCluster {
   }
 
   /** Reserves ports and directories without starting any member. */
-  static async create(size: number, flags: readonly string[] = []): Promise<KvdCluster> {
+  static async create(size: number, flags: readonly string[] = [], program?: string): Promise<KvdCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'kvd-test-'));
     const members = (await clusterLocations(size)).map(
-      (location) => new KvdProcess({ ...location, directory: join(directory, location.name), flags }),
+      (location) => new KvdProcess({ ...location, directory: join(directory, location.name), flags, program }),
     );
     return new KvdCluster(directory, members);
   }
