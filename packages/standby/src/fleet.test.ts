@@ -1,3 +1,4 @@
+import { op } from '@quorate/client';
 import { describe, expect, test } from 'vitest';
 import { StandbyAdmin } from './admin.ts';
 import { StandbyFleet, type StandbyMove } from './fleet.ts';
@@ -79,6 +80,21 @@ describe('StandbyFleet.overview', () => {
         text: expect.stringMatching(one.text),
       })),
     );
+  });
+
+  test('warns while a host that has left still holds its role', async () => {
+    const { world, fleet, client } = await setup({ db: [b, c] });
+    // This remains of a host that leaves the group after it has failed to release its role.
+    await world.during(
+      client.kv.txn({
+        success: [op.put('standby/db/known/a', '{"ended":true}'), op.put('standby/db/active/0', '{"name":"a"}')],
+      }),
+    );
+    const { groups } = await world.during(fleet.overview());
+    expect(groups[0]).toMatchObject({
+      level: 'warning',
+      problems: [{ text: 'a has stopped, but still holds its role' }],
+    });
   });
 
   test('includes a group with invalid settings', async () => {

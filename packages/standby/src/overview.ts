@@ -87,6 +87,12 @@ function groupSummary({ status, settingsProblem }: GroupState): StandbyGroupSumm
   if (members.length === 0) ofGroup.push(about('no member has joined yet'));
   else if (free.length > 0) ofGroup.push(about(freeText(free.length, slots.length), earliest(free)));
   else if (standby.length === 0) ofGroup.push(about('no standby is available'));
+  // A host whose release has failed can leave before its role is deleted or expires.
+  const mayBeRunning = (host: string): boolean =>
+    members.some(({ name, condition }) => name === host && condition !== 'stopped');
+  for (const { active } of slots)
+    if (active !== undefined && !mayBeRunning(active))
+      ofGroup.push(about(`${active} has stopped, but still holds its role`));
   const isDown = free.length > 0 && members.length > 0;
   const ofMembers = members.flatMap((member) => {
     // A standby's placement obstacle matters only while a role is vacant.
