@@ -43,8 +43,8 @@ export interface PendingTimer {
 export class ProcessEvents {
   /** The process that was entered last. The promises of a callback settle before the next one. */
   current: ProcessHandle | undefined;
-  /** Publishers skip their work while it is undefined. */
-  listener: ((event: ProcessEvent) => void) | undefined;
+  /** Returns true if the event has triggered a fault. Publishers skip their work while it is undefined. */
+  listener: ((event: ProcessEvent) => unknown) | undefined;
   /** The pending timers that were set while there was a listener. */
   readonly timers: Set<PendingTimer> = new Set();
 }

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, CompactedError, compare, Election, EventType, op, Session } from '@quorate/client';
+import { publish, subscribe } from '@quorate/recipes/pubsub';
 import { Queue } from '@quorate/recipes/queue';
 import type { SimulateOptions } from '@quorate/sim';
 
@@ -37,6 +38,10 @@ export const applicationBugs: readonly ApplicationBug[] = [
   { name: 'wallet: retries after an unknown outcome', options: wallet('retries-blindly'), symptom: /credited twice/ },
   { name: 'shop: acknowledges before its write resolves', options: shop(1, 'does-not-await'), symptom: /was lost/ },
   { name: 'shop replicas: acknowledge before the write', options: shop(3, 'does-not-await'), symptom: /was lost/ },
+  { name: 'ledger: writes without fencing', options: ledger(false, 'no-fencing'), symptom: /does not match/ },
+  { name: 'ledger replicas: write without fencing', options: ledger(true, 'no-fencing'), symptom: /does not match/ },
+  { name: 'prices: ignores gaps', options: prices(false, 'ignores-gaps'), symptom: /is stale/ },
+  { name: 'price replicas: ignore gaps', options: prices(true, 'ignores-gaps'), symptom: /is stale/ },
 ];
 
 export const correctApplications: Readonly<Record<string, Scenario>> = {
@@ -48,6 +53,8 @@ export const correctApplications: Readonly<Record<string, Scenario>> = {
   wallet: wallet(),
   shop: shop(1),
   'shop replicas': shop(3),
+  'ledger replicas': ledger(true),
+  'price replicas': prices(true),
 };
 
 /** Workers charge each order of a queue through a gateway that deduplicates by idempotency key. */
@@ -267,6 +274,77 @@ function shop(members: number, bug?: 'does-not-await'): Scenario {
     },
     async check({ db }, acknowledged) {
       for (const key of acknowledged) assert.equal(await db.text.get(key), 'paid', `${key} was lost`);
+    },
+  });
+}
+
+/** Three processes add deposits to a balance under a lock. */
+function ledger(embedded: boolean, bug?: 'no-fencing'): Scenario {
+  return scenario<void, boolean>({
+    embedded,
+    members: 3,
+    async run({ spawn }) {
+      const pending = Array.from({ length: 9 }, (_, i) => `deposit/${i}`);
+      const replicas = ['a', 'b', 'c'].map((name) =>
+        spawn(name, async ({ db, log }) => {
+          for (; pending.length > 0; await sleep(20)) {
+            const key = pending.shift()!;
+            await db
+              .withLock(
+                'ledger',
+                async (lock) => {
+                  const balance = (await db.json.get<number>('balance')) ?? 0;
+                  const success = [op.put('balance', `${balance + 1}`), op.put(key, '')];
+                  await db.kv.txn({ compare: bug === undefined ? [lock.isOwner()] : [], success });
+                },
+                { ttl: 5 },
+              )
+              .catch((error: Error) => log(error.message));
+          }
+        }),
+      );
+      await Promise.all(replicas);
+    },
+    async check({ db }) {
+      const { responses } = await db.kv.txn({ success: [op.get('balance'), op.get('deposit/', { prefix: true })] });
+      const [balance, deposits] = responses.map(({ responseRange }) => responseRange!.kvs);
+      assert.equal(Number(balance![0]?.value ?? 0), deposits!.length, 'the balance does not match the deposits');
+    },
+  });
+}
+
+/** Three processes cache prices, and drop an entry when a message announces its change. */
+function prices(embedded: boolean, bug?: 'ignores-gaps'): Scenario {
+  const keys = Array.from({ length: 10 }, (_, i) => `price/${i}`);
+  return scenario<Map<string, Set<string>>, boolean>({
+    embedded,
+    members: 3,
+    async run({ db, spawn }) {
+      const caches = new Map<string, Set<string>>();
+      for (const name of ['a', 'b', 'c']) {
+        void spawn(name, async ({ db }) => {
+          const cache = caches.set(name, new Set()).get(name)!;
+          const onGap = (): void => void (bug === undefined && cache.clear());
+          await retry(() => subscribe<string>(db, 'changes', (key) => cache.delete(key), { onGap }));
+          // Only a process that has subscribed before all changes caches anything.
+          if (!hasChanged) for (const key of keys) cache.add(key);
+          await new Promise(() => {});
+        });
+      }
+      let hasChanged = false;
+      await sleep(3_000);
+      hasChanged = true;
+      for (const key of keys) {
+        await retry(() => db.text.put(key, 'new'));
+        await retry(() => publish(db, 'changes', key));
+        await sleep(300);
+      }
+      return caches;
+    },
+    async check(_, caches) {
+      const staleName = (): string | undefined => [...caches].find(([, cache]) => cache.size > 0)?.[0];
+      for (let seconds = 0; seconds < 60 && staleName() !== undefined; seconds++) await sleep(1_000);
+      assert.equal(staleName(), undefined, `the cache of ${staleName()} is stale`);
     },
   });
 }

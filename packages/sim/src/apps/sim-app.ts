@@ -30,6 +30,8 @@ export interface AppOptions {
   readonly isReliable?: boolean;
   /** Wraps every callback into the process, for example to set its async context. */
   readonly enter?: (run: () => void, process: SimProcess, clock: Clock) => void;
+  /** Wraps the callback of each timer when that is set. */
+  readonly bind?: (run: () => void) => () => void;
   /** Called with a line for the timeline when a pause or a partition ends. */
   readonly log?: (text: string) => void;
   /** Runs at every start. A rejection fails the simulation. */
@@ -113,7 +115,7 @@ export class SimApp {
   start(): void {
     if (this.alive || this.#isDone) return;
     const { scheduler } = this.#network;
-    const { enter } = this.#options;
+    const { enter, bind, main } = this.#options;
     const simProcess: SimProcess = new SimProcess(
       scheduler,
       undefined,
@@ -121,7 +123,8 @@ export class SimApp {
     );
     this.#process = simProcess;
     const id = `${this.name}#${++this.#startCount}`;
-    const clock: Clock = nodeLikeClock(scheduler, simProcess, this.hostClock);
+    const guard: SimProcess['guard'] = bind ? (run) => simProcess.guard(bind(run)) : simProcess.guard;
+    const clock: Clock = nodeLikeClock(scheduler, { guard }, this.hostClock);
     const connect = (options?: Partial<ClientOptions>): Client =>
       new Client({
         endpoints: this.#network.endpoints(),
@@ -129,7 +132,6 @@ export class SimApp {
         transport: (endpoint) => simChannel(endpoint, this.link(endpoint.host, simProcess, clock), keepalive),
         ...options,
       });
-    const { main } = this.#options;
     let db: Client | undefined;
     const context: AppContext = {
       // An application with an embedded member needs no client.
@@ -142,7 +144,7 @@ export class SimApp {
       id,
       connect,
     };
-    clock.soon(() => {
+    simProcess.after(0, () => {
       main(context).then(
         () => {
           this.#isDone ||= simProcess.alive;

@@ -51,11 +51,11 @@ export class ClientTriggers {
     this.#events.listener = undefined;
   }
 
-  #observe(event: ProcessEvent): void {
+  #observe(event: ProcessEvent): boolean {
     const { source, kind, process } = event;
     if (source !== 'timer' && source !== 'write')
       this.#callers.set(process, event.connection ?? this.#callers.get(process));
-    else if (source === 'timer' && !this.#callers.has(process) && this.#isMember(process)) return;
+    else if (source === 'timer' && !this.#callers.has(process) && this.#isMember(process)) return false;
     const kinds = this.#counts.get(source) ?? new Map<string, number>();
     const count = (kinds.get(kind) ?? 0) + 1;
     const total = (this.totals.get(source) ?? 0) + 1;
@@ -67,6 +67,7 @@ export class ClientTriggers {
       ordinal === undefined ? random.below(1e6) < 1e6 * probability : ordinal <= total;
     const at = this.#waiters.findIndex((one) => one.source === source && isDue(one));
     if (at >= 0) this.#waiters.splice(at, 1)[0]!.fire({ ...event, connection: this.#callers.get(process) });
+    return at >= 0;
   }
 
   #isMember(process: ProcessHandle): boolean {

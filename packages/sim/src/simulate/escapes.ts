@@ -1,5 +1,6 @@
 /** Detects code in a simulated process that starts real I/O or a real timer. */
 import { createHook } from 'node:async_hooks';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Scheduler } from '../scheduler.ts';
 import { Patches } from './patches.ts';
 import { currentProcess } from './process-context.ts';
@@ -62,10 +63,18 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
       uses.push(withCallerStack(() => new EscapeError(current.name, suspect)));
     },
   }).enable();
-  // A pooled connection would create no new resource.
+  // A spy may call the real fetch, whose pooled connection would create no new resource.
+  const onRequest = (): void => {
+    const current = currentProcess.getStore();
+    if (current?.owner === owner) report(current.name, 'network I/O with fetch');
+  };
+  subscribe('undici:request:create', onRequest);
   const patches = new Patches();
-  patches.replace(globalThis, { fetch: ({ name }) => Promise.reject(report(name, 'network I/O with fetch')) });
+  // The source of the built-in fetch names its library. Any other function is a mock, and stays.
+  if (!/undici/i.test(String(globalThis.fetch))) patches.set(globalThis, 'fetch', globalThis.fetch);
+  else patches.replace(globalThis, { fetch: ({ name }) => Promise.reject(report(name, 'network I/O with fetch')) });
   return () => {
+    unsubscribe('undici:request:create', onRequest);
     hook.disable();
     patches.restore();
   };

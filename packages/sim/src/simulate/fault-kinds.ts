@@ -11,7 +11,7 @@ import { drawFaultTypes, planFaults } from '../faults/plan.ts';
 import { processFaults } from '../faults/process-faults.ts';
 import type { EventSource } from '../process-events.ts';
 import type { FaultKind, Settings } from './options.ts';
-import { clockSkew, lateWrite, lostResponse, missedHistory } from './targeted-faults.ts';
+import { clockSkew, lateWrite, longPause, lostResponse, missedHistory } from './targeted-faults.ts';
 
 /** What the run without random faults did, which shows where to place them. */
 export interface Baseline {
@@ -23,7 +23,7 @@ export interface Baseline {
 
 export const typeNamesByKind: Readonly<Record<FaultKind, readonly string[]>> = {
   'process-crash': ['app-crash'],
-  'process-pause': ['app-pause'],
+  'process-pause': ['app-pause', 'long-pause'],
   'process-partition': ['app-partition', 'late-write', 'lost-response'],
   'connection-reset': ['connection-reset', 'flaky-connections', 'message-reset'],
   'member-crash': ['crash', 'power-failure', 'outage', 'restart'],
@@ -40,7 +40,7 @@ const storageCrashes = processFaults.filter(({ name }) => name === 'crash-point'
 
 export function planOf(seed: number, settings: Settings, baseline: Baseline): PlannedFault[] {
   if (seed === 0) return [];
-  const { faults, embedded, clockSkewMs } = settings;
+  const { faults, embedded, members, clockSkewMs } = settings;
   const { runMs, hasWatchers } = baseline;
   const random = forkRandom(seed, 'aims');
   const names = typeNamesOf(settings);
@@ -57,8 +57,10 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     after(embedded ? ['request', 'commit'] : ['commit'], named('app-crash')),
     after([embedded ? 'request' : 'commit'], [lostResponse(resets)]),
     // A delay lets the result of a read become stale.
-    embedded ? after(['request'], storageCrashes) : after(['read'], [...named('app-pause'), lateWrite]),
-    embedded ? [] : after(['read', 'proposal'], [lateWrite]),
+    after(['read'], [...named('app-pause'), lateWrite]),
+    // A partitioned replica loses its write, and a second pause would only cost the replicas their quorum.
+    embedded ? after(['read'], [longPause]).slice(0, 1) : after(['read', 'proposal'], [lateWrite]),
+    embedded ? after(['request'], storageCrashes) : [],
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
     [
       ...(chance(random, 50) ? after(['request', 'response', 'timer'], [...own, ...connectionFaults]) : []),
@@ -66,8 +68,8 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     ],
   ].filter((group) => group.length > 0);
   // One fault can hide the damage of another: a crash, for example, reloads a stale cache. So the
-  // groups take turns, and half of the seeds have no other.
-  const isMixed = chance(random, 50);
+  // groups take turns, and half of the seeds have no other. Replicas do nothing while faults overlap.
+  const isMixed = chance(random, embedded && members > 1 ? 25 : 50);
   const chosen = groups.filter((_, i) => i === seed % groups.length || (isMixed && chance(random, 50)));
   const skews = planSpread(random, clockSkew(clockSkewMs), clockSkewMs > 0 ? 2 + random.below(4) : 0, runMs);
   // Some clocks are wrong from the start.

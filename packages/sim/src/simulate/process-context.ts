@@ -1,5 +1,5 @@
 /** Tracks which simulated process the running code belongs to, across callbacks and promises. */
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import type { Clock } from '@quorate/base';
 import type { SimApp } from '../apps/sim-app.ts';
 import type { SimProcess } from '../cluster/process.ts';
@@ -28,4 +28,18 @@ export function hasCrashed(current: CurrentProcess): boolean {
 /** Runs the simulator's own work, so that what it starts does not belong to the calling process. */
 export function outsideProcesses<Result>(run: () => Result): Result {
   return currentProcess.run(undefined, run);
+}
+
+/**
+ * Returns a function that runs callbacks with the application's present `AsyncLocalStorage` stores.
+ * They still belong to the process that invokes them.
+ */
+export function captureContext(): (run: () => void) => void {
+  const scope = new AsyncResource('QuorateVirtualCallback');
+  return (run) => scope.runInAsyncScope(currentProcess.run, currentProcess, currentProcess.getStore(), run);
+}
+
+/** Binds a callback to the context of {@link captureContext}, as Node.js does for a timer. */
+export function keepContext(run: () => void): () => void {
+  return captureContext().bind(undefined, run);
 }

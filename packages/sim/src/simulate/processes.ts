@@ -12,7 +12,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { type EmbeddedMembers, MemberApp } from './embedded-members.ts';
 import type { LivelockDetector } from './livelocks.ts';
 import type { ProcessContext, Service } from './options.ts';
-import { type CurrentProcess, currentProcess, outsideProcesses } from './process-context.ts';
+import { type CurrentProcess, currentProcess, keepContext, outsideProcesses } from './process-context.ts';
 import { ServiceNetwork } from './services.ts';
 import { watchers } from './targeted-faults.ts';
 import type { WriteAuthors, WriteCall } from './write-authors.ts';
@@ -91,7 +91,8 @@ export class Processes {
     }
     const { scheduler } = this.#options.cluster;
     const host: SimProcess = new SimProcess(scheduler, undefined, (run) => this.#enter(current, run));
-    const current = this.#describe(name, host, nodeLikeClock(scheduler, host), undefined);
+    const clock = nodeLikeClock(scheduler, { guard: (run) => host.guard(keepContext(run)) });
+    const current = this.#describe(name, host, clock, undefined);
     return this.#network.connect(name, methods, host);
   }
 
@@ -103,6 +104,7 @@ export class Processes {
       name,
       isReliable,
       log: (text) => trace.add(text),
+      bind: keepContext,
       enter: (run, simProcess, clock) => {
         if (current?.process !== simProcess)
           current = this.#describe(name, simProcess, clock, isReliable ? undefined : app);
@@ -147,7 +149,7 @@ export class Processes {
       };
       return guarded;
     };
-    return nodeLikeClock(scheduler, { guard }, app.hostClock);
+    return nodeLikeClock(scheduler, { guard: (run) => guard(keepContext(run)) }, app.hostClock);
   }
 
   #enter(current: CurrentProcess, run: () => void): void {
@@ -174,11 +176,15 @@ export class Processes {
           (response) => {
             call.response = response as NonNullable<WriteCall['response']>;
             const settle = simProcess.guard(() => resolve(response));
-            if (isWrite || app === undefined || embedded !== undefined) return settle();
+            if (isWrite || app === undefined) return settle();
             const text = `a ${method.path.split('/').at(-1)} response of ${name}`;
-            cluster.scheduler.processEvents.listener?.({ source: 'read', kind: text, text, process: simProcess });
+            const { listener } = cluster.scheduler.processEvents;
+            const hasTriggered = listener?.({ source: 'read', kind: text, text, process: simProcess });
             // A fault that this triggers comes first.
-            cluster.scheduler.after(0, settle);
+            if (embedded === undefined) return void cluster.scheduler.after(0, settle);
+            // An embedded member guarantees the order of its responses, so the later ones must wait too.
+            if (hasTriggered === true) simProcess.pause(0.001);
+            settle();
           },
           (error: unknown) => simProcess.guard(() => reject(error))(),
         );

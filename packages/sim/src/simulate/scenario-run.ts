@@ -66,8 +66,11 @@ export class ScenarioRun {
   #observed: Omit<Baseline, 'hasWatchers'> = { runMs: 0, eventTotals: new Map() };
 
   constructor(settings: Settings, options: RunOptions) {
-    const { seed, limit = livelockLimit, survives } = options;
-    const cluster = new SimCluster({ seed, size: settings.members, config: {}, variesDisks: settings.embedded });
+    const { seed, plan, limit = livelockLimit, survives } = options;
+    // The watchers of an embedded replica miss events only if it catches up from a snapshot.
+    const hasShortLog = settings.embedded && plan.some(({ type }) => type.name === 'missed-history');
+    const config = hasShortLog ? { snapshotCount: 2, snapshotCatchUpEntries: 1, keptLogBytes: 0 } : {};
+    const cluster = new SimCluster({ seed, size: settings.members, config, variesDisks: settings.embedded });
     this.#settings = settings;
     this.#options = options;
     this.#cluster = cluster;

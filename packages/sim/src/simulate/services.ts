@@ -8,12 +8,13 @@ import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { EventSource } from '../process-events.ts';
 import type { Service } from './options.ts';
-import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { type CurrentProcess, captureContext, currentProcess } from './process-context.ts';
 import { abbreviate } from './timeline.ts';
 
 interface OpenCall {
   readonly caller: CurrentProcess;
   readonly reject: (error: unknown) => void;
+  readonly inContext: (run: () => void) => void;
 }
 
 type Callback = (...args: unknown[]) => unknown;
@@ -23,6 +24,8 @@ const latencyMsMax = 10;
 
 /** The caller's object behind each copy that a service has received. */
 const originals = new WeakMap<object, object>();
+/** The latest call that passed each bound callback. */
+const latestCalls = new WeakMap<object, OpenCall>();
 
 export class ServiceNetwork {
   readonly #cluster: SimCluster;
@@ -79,7 +82,7 @@ export class ServiceNetwork {
     return new Promise((resolve, reject) => {
       const caller = currentProcess.getStore();
       if (caller === undefined) throw new Error(`${label} was called outside the simulation`);
-      const call = { caller, reject };
+      const call = { caller, reject, inContext: captureContext() };
       const publish = (source: EventSource): void => {
         const text = `a ${label} ${source} of ${caller.name}`;
         const { listener } = this.#cluster.scheduler.processEvents;
@@ -95,7 +98,7 @@ export class ServiceNetwork {
       };
       const deliver = (): void => {
         this.#cluster.trace.add(`${caller.name} calls ${label}(${describeArguments(args)})`);
-        const received = caller.app === undefined ? args : args.map((one) => this.#bind(one, caller, new Set()));
+        const received = caller.app === undefined ? args : args.map((one) => this.#bind(one, call, new Set()));
         host.guard(() => void invoke(received).then(respond(resolve), respond(reject)))();
         publish('request');
       };
@@ -107,11 +110,14 @@ export class ServiceNetwork {
     });
   }
 
-  /** Binds the callbacks in `value` to `owner`. Only objects that contain a callback are copied. */
-  #bind(value: unknown, owner: CurrentProcess, visited: Set<object>): unknown {
-    const bound = getOrInsert(this.#bound, owner, () => new WeakMap());
-    if (typeof value === 'function')
-      return getOrInsert(bound, value, () => bindToProcess(value as Callback, owner.process));
+  /** Binds the callbacks in `value` to their caller. Only objects that contain a callback are copied. */
+  #bind(value: unknown, call: OpenCall, visited: Set<object>): unknown {
+    const bound = getOrInsert(this.#bound, call.caller, () => new WeakMap());
+    if (typeof value === 'function') {
+      const callback = getOrInsert(bound, value, () => bindToProcess(value as Callback, call.caller.process));
+      latestCalls.set(callback, call);
+      return callback;
+    }
     if (!isPlain(value) || !containsCallback(value)) return value;
     const copy = bound.get(value) ?? (Array.isArray(value) ? [] : {});
     if (visited.has(value)) return copy;
@@ -119,7 +125,7 @@ export class ServiceNetwork {
     bound.set(value, copy);
     originals.set(copy, value);
     for (const key of Object.keys(copy)) Reflect.deleteProperty(copy, key);
-    for (const [key, item] of Object.entries(value)) Reflect.set(copy, key, this.#bind(item, owner, visited));
+    for (const [key, item] of Object.entries(value)) Reflect.set(copy, key, this.#bind(item, call, visited));
     return copy;
   }
 
@@ -159,18 +165,16 @@ function bindToProcess(callback: Callback, owner: SimProcess): Callback {
     };
     if (owner.alive) pending.add(interrupt);
     else interrupt();
-    owner.guard(
-      () =>
-        void run()
-          .then(resolve, reject)
-          .then(() => pending.delete(interrupt)),
-    )();
+    const finish = (): boolean => pending.delete(interrupt);
+    const { inContext } = latestCalls.get(proxy)!;
+    owner.guard(() => inContext(() => void run().then(resolve, reject).then(finish)))();
     if (immediate === undefined) return result;
     result.catch(() => {});
     if ('error' in immediate) throw immediate.error;
     return immediate.value;
   };
-  return new Proxy(callback, { apply });
+  const proxy: Callback = new Proxy(callback, { apply });
+  return proxy;
 }
 
 function isPlain(value: unknown): value is object {

@@ -1,5 +1,7 @@
-import { randomFillSync, randomUUID, scrypt } from 'node:crypto';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { randomBytes, randomFillSync, randomUUID, scrypt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
+import { channel } from 'node:diagnostics_channel';
 import { readFile } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { Readable } from 'node:stream';
@@ -10,8 +12,9 @@ import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
 import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
 import { processFaults } from '../faults/process-faults.ts';
+import { planOf, typeNamesByKind } from './fault-kinds.ts';
 import type { LivelockLimit } from './livelocks.ts';
-import { type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
+import { type FaultKind, type ProcessContext, type RunContext, type SimulateOptions, settingsOf } from './options.ts';
 import { ScenarioRun } from './scenario-run.ts';
 import { SimulationError, simulate } from './simulate.ts';
 
@@ -131,6 +134,63 @@ describe('virtual time', () => {
   test('names asynchronous crypto as a cause of a stuck run', async () => {
     const run = (): Promise<unknown> => new Promise(() => scrypt('', '', 8, { N: 2 }, () => {}));
     expect((await failureOf({ ...calm, timeLimitMs: 3_000, run })).message).toContain('test used a crypto operation');
+  });
+});
+
+test('callbacks keep the async context that scheduled them, and a process inherits none', async () => {
+  const tenant = new AsyncLocalStorage<string>();
+  restores.push(() => tenant.disable());
+  const stores: Record<string, string | undefined> = {};
+  const note = (name: string) => (): void => void Reflect.set(stores, name, tenant.getStore());
+  const run = async ({ spawn, service }: RunContext): Promise<void> => {
+    const later = service('later', { call: (callback: () => void) => sleep(5).then(callback) });
+    await spawn('app', async ({ db }) => {
+      note('main')();
+      const refreshed = tenant.run('acme', () => {
+        setInterval(note('interval'), 10);
+        setImmediate(note('immediate'));
+        AbortSignal.timeout(10).addEventListener('abort', note('signal'));
+        randomBytes(1, note('crypto'));
+        db.clock.after(10, note('client'));
+        void later.call(note('service'));
+        return setTimeout(note('timeout'), 10);
+      });
+      tenant.run('other', () => refreshed.refresh());
+      await sleep(100);
+    });
+  };
+  await simulate({ ...calm, run: (context) => tenant.run('test', run, context) });
+  const names = ['interval', 'immediate', 'signal', 'crypto', 'client', 'service', 'timeout'];
+  expect(stores).toStrictEqual({ main: undefined, ...Object.fromEntries(names.map((name) => [name, 'acme'])) });
+});
+
+describe('a mock that is installed before the simulation', () => {
+  afterEach(() => void vi.restoreAllMocks());
+
+  test('stays in place for fetch and the console', async () => {
+    vi.spyOn(globalThis, 'fetch').mockImplementation(async () => new Response('mocked'));
+    vi.spyOn(console, 'info').mockImplementation(() => {});
+    const info = () => Reflect.get(console, 'info');
+    await simulate({
+      ...calm,
+      run: ({ spawn }) => spawn('app', async () => info()(await (await fetch('data:,real')).text())),
+      check: () => expect(info()).toHaveBeenCalledExactlyOnceWith('mocked'),
+    });
+  });
+
+  test('must not pass a request on to the real fetch', async () => {
+    // A request on a pooled connection does nothing else that is visible.
+    const request = async (): Promise<never> => new Promise(() => channel('undici:request:create').publish({}));
+    vi.spyOn(globalThis, 'fetch').mockImplementation(request);
+    const { message } = await failureOf({ ...calm, run: () => fetch('data:,') });
+    expect(message).toContain('test escaped virtual time: it started network I/O with fetch');
+  });
+
+  test('is replaced for randomness, and a failure says where to install it', async () => {
+    vi.spyOn(Math, 'random').mockReturnValue(0.5);
+    const run = (): void => expect(Math.random()).toBe(0.5);
+    expect((await failureOf({ ...calm, run })).message).toContain('a mock of Math.random. To use that mock, install');
+    await simulate({ ...calm, setup: () => void Reflect.set(Math, 'random', () => 0.5), run });
   });
 });
 
@@ -764,6 +824,43 @@ describe('embedded members', () => {
       for (const { text } of timeline.events()) seen.add(/^(m1 crashes at|app restarts)/.exec(text)?.[1] ?? '');
     }
     expect([...seen].sort()).toEqual(['', 'app restarts', 'm1 crashes at']);
+  });
+
+  /** Runs three replicas with the first default plan that has only faults of the named type. */
+  async function runWithOnly(name: string, run: SimulateOptions<unknown, true>['run']): Promise<string> {
+    const options = { embedded: true, members: 3, longestFaultMs: 5_000, run } as SimulateOptions<unknown, boolean>;
+    const settings = settingsOf(options, Object.keys(typeNamesByKind) as FaultKind[]);
+    const baseline = await new ScenarioRun(settings, { seed: 0, plan: [] }).execute();
+    for (let seed = 1; seed <= settings.seeds; seed++) {
+      const plan = planOf(seed, settings, baseline);
+      if (plan.some(({ type }) => type.name !== name)) continue;
+      const { failure } = await new ScenarioRun(settings, { seed, plan }).execute();
+      if (failure !== undefined) return String(failure.error);
+    }
+    return 'no seed failed';
+  }
+
+  test('pause between a read and the code that acts on it', async () => {
+    const read = async ({ db }: ProcessContext<true>): Promise<void> => {
+      for (let i = 0; i < 5; i++) {
+        const startMs = Date.now();
+        await db.kv.get('k', { serializable: true });
+        if (Date.now() - startMs >= 5_000) throw new Error('the read is stale');
+      }
+    };
+    expect(await runWithOnly('long-pause', ({ spawn }) => spawn('app', read))).toContain('the read is stale');
+  });
+
+  test('make their watchers miss compacted history', async () => {
+    const failure = await runWithOnly('missed-history', async ({ spawn }) => {
+      void spawn('watcher', async ({ db }) => {
+        for await (const _ of db.watch('k'));
+      });
+      await spawn('writer', async ({ db }) => {
+        for (let i = 0; i < 20; i++) await Promise.all([db.text.put('k', '').catch(() => {}), sleep(500)]);
+      });
+    });
+    expect(failure).toMatch(/compacted/);
   });
 
   test('leave the parameter type of simulate that of a run with clients', () => {

@@ -10,7 +10,7 @@ import { type FaultKind, type Settings, type SimulateOptions, settingsOf } from 
 import { currentProcess } from './process-context.ts';
 import { nativePromiseWarning, needsNativePromise, runSeed, textOf } from './reruns.ts';
 import type { RunOptions, RunResult } from './scenario-run.ts';
-import { checkGlobals } from './virtual-globals.ts';
+import { checkGlobals, replacedMocks } from './virtual-globals.ts';
 
 /** The totals of a simulation in which all seeds passed. */
 export interface SimulationReport {
@@ -160,6 +160,8 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
       `${shared.unpausedName} kept running during its pause, because it awaited a promise of another process, ` +
       `which real ones cannot do. This may be why the seed failed. Model external systems with service().\n${advice}`;
   }
+  for (const name of replacedMocks())
+    advice = `simulate has replaced a mock of ${name}. To use that mock, install it in setup or run.\n${advice}`;
   const cause = failure!.error;
   const events = timeline.events();
   const faults = faultCount === 0 ? 'without faults' : `with ${faultCount} ${faultCount === 1 ? 'fault' : 'faults'}`;

@@ -25,6 +25,11 @@ export const lateWrite: FaultType = appFault('late-write', 1, (app, context) =>
   disturbProcess(context, 'partition', app),
 );
 
+/** Pauses a process for as long as a fault may last, which outlasts its leases and an election. */
+export const longPause: FaultType = appFault('long-pause', 1, (app, { cluster }) =>
+  pauseApp(app, { forMs: appsOf(cluster).faultMsMax }),
+);
+
 export function disturbProcess(context: TimedContext, fault: TimedFault, app: SimApp): string {
   if (fault !== 'partition') return (fault === 'crash' ? crashApp : pauseApp)(app, context);
   app.cut(context.forMs);

@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import type { Clock, Timer } from '@quorate/base';
 import { randomFraction, system } from '@quorate/client/internal';
 import { Patches } from './patches.ts';
-import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { type CurrentProcess, currentProcess, keepContext, outsideProcesses } from './process-context.ts';
 
 type Callback = (...args: unknown[]) => void;
 type TimerOptions = { readonly signal?: AbortSignal } | undefined;
@@ -20,6 +20,15 @@ type RandomTarget = ArrayBuffer | ArrayBufferView;
 
 /** Node.js replaces a longer delay with 1 ms. */
 const delayMsMax = 2 ** 31 - 1;
+
+const mockable = (): Record<string, unknown> => ({
+  'Date.now': Date.now,
+  'performance.now': performance.now,
+  'Math.random': Math.random,
+  'crypto.randomUUID': crypto.webcrypto.randomUUID,
+  'randomUUID of node:crypto': crypto.randomUUID,
+});
+const unmocked = mockable();
 
 /** Throws if a test runner's fake timers have replaced a global that cannot be virtualized again. */
 export function checkGlobals(): void {
@@ -30,6 +39,11 @@ export function checkGlobals(): void {
   );
 }
 
+/** Names the mocks of clocks and randomness, which a simulation replaces so that its seeds replay. */
+export function replacedMocks(): string[] {
+  return Object.entries(mockable()).flatMap(([name, value]) => (value === unmocked[name] ? [] : [name]));
+}
+
 /** Replaces the globals and module exports, and returns a function that restores them. */
 export function virtualizeGlobals(): () => void {
   const patches = new Patches();
@@ -37,7 +51,7 @@ export function virtualizeGlobals(): () => void {
   let timerCount = 0;
   const start = ({ clock }: CurrentProcess, kind: TimerKind, run: Callback, delayMs: number, args: unknown[]) => {
     if (typeof run !== 'function') throw new TypeError('the callback of a timer must be a function');
-    return new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: () => run(...args) });
+    return new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: keepContext(() => run(...args)) });
   };
   const clear = (_: CurrentProcess, timer: unknown): void => active.get(Number(timer))?.close();
   patches.replace(timerPromises.scheduler, {
@@ -69,11 +83,9 @@ export function virtualizeGlobals(): () => void {
   replaceRandomness(patches);
   // A test runner's console uses real timers and I/O, which must not count as the process's own.
   for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
-    const original = Reflect.get(globalThis.console, name) as Callback;
-    patches.replace(globalThis.console, {
-      [name]: (_: CurrentProcess, ...args: unknown[]) =>
-        currentProcess.run(undefined, () => original.apply(globalThis.console, args)),
-    });
+    const apply = (log: Callback, _: unknown, args: unknown[]) => outsideProcesses(() => log.apply(console, args));
+    // A proxy keeps the properties of a spy.
+    patches.set(console, name, new Proxy(Reflect.get(console, name) as Callback, { apply }));
   }
   syncBuiltinESMExports();
   return () => {
