@@ -24,6 +24,8 @@ const forwardedKeptMs = 3_000;
 export class ProposalQueue {
   readonly #options: ProposalQueueOptions;
   #own: Proposal[] = [];
+  /** The newest own proposal that was passed to Raft. */
+  #last: Proposal | undefined;
   /**
    * Requests forwarded by followers, and when they first had to wait. A leader accepts no proposals
    * during a leadership transfer.
@@ -33,6 +35,15 @@ export class ProposalQueue {
 
   constructor(options: ProposalQueueOptions) {
     this.#options = options;
+  }
+
+  /**
+   * Whether a leader change may have lost own proposals. Later ones then wait until the new term's
+   * first entry is applied, because they would overtake those that are proposed again.
+   */
+  get isInDoubt(): boolean {
+    const last = this.#last;
+    return last?.waiting === true && last.term > 0 && last.term < this.#options.rawNode.term;
   }
 
   add(proposal: Proposal): void {
@@ -69,14 +80,17 @@ export class ProposalQueue {
     const { rawNode } = this.#options;
     const { term } = rawNode;
     const isLeader = rawNode.role === Role.leader;
-    for (const proposal of this.#own) proposal.stampTerm(term, !isLeader);
-    const batch = this.#forwarded.concat(this.#own.map(dataOf));
+    const own = this.isInDoubt ? [] : this.#own;
+    if (this.#last?.term !== term) own.sort((a, b) => a.firstId - b.firstId);
+    for (const proposal of own) proposal.stampTerm(term, !isLeader);
+    const batch = this.#forwarded.concat(own.map(dataOf));
     if (batch.length === 0 || !this.#reachesLeader() || !rawNode.proposeBatch(batch)) {
       this.#keepForwarded();
       return;
     }
-    for (const proposal of this.#own) proposal.term = term;
-    this.#own = [];
+    for (const proposal of own) proposal.term = term;
+    this.#last = own.at(-1) ?? this.#last;
+    if (own === this.#own) this.#own = [];
     this.#forwarded = [];
     this.#forwardedMs = undefined;
   }

@@ -45,6 +45,8 @@ export type ProposalDone = (outcome: ApplyResult | KvError, data: Buffer) => voi
 export class Proposal {
   /** Sequence number within this process, starting at 1. The request ID is derived from it. */
   id: number;
+  /** The ID of its first attempt, which orders it among the others. */
+  readonly firstId: number;
   /** The encoded request. The proposal owns this buffer, which becomes the entry's data. */
   data: Buffer;
   /** The only term in which {@link data} may be applied, or 0 for any term. */
@@ -69,6 +71,7 @@ export class Proposal {
 
   constructor(id: number, request: EncodedRequest, startedMs: number, done: ProposalDone) {
     this.id = id;
+    this.firstId = id;
     this.data = request.data;
     this.leaderTerm = request.leaderTerm;
     this.isBound = request.isBound;

@@ -262,6 +262,7 @@ export class RaftNode {
     this.#stepInbox();
     this.#stepOffers();
     const wasBacklogged = this.#isBacklogged;
+    const wasInDoubt = this.#queue.isInDoubt;
     if (wasBacklogged) {
       this.#queue.postpone();
     } else {
@@ -281,7 +282,8 @@ export class RaftNode {
     // Pause only while apply can progress. A pending snapshot stops it, and needs a log write.
     this.#isBacklogged = (hasReady || this.#unapplied.length > 0) && this.#exceedsBacklog();
     this.#groups.save();
-    if (hasReady || this.#inbox.length > 0 || (wasBacklogged && !this.#isBacklogged)) this.wake();
+    const canPropose = (wasBacklogged && !this.#isBacklogged) || (wasInDoubt && !this.#queue.isInDoubt);
+    if (hasReady || this.#inbox.length > 0 || canPropose) this.wake();
     if (this.#unapplied.length > 0) this.#continueApplying();
   }
 
