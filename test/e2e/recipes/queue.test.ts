@@ -264,6 +264,24 @@ describe('a backlog', () => {
     await db.close();
   });
 
+  test('is drained while puts of its handle keep waiting for space', async () => {
+    const db = await open(small());
+    const queue = new Queue<Task>(db, 'tasks');
+    await queue.addAll([...Array(20).keys()].map((n) => ({ n })));
+    const value = 'x'.repeat(1_000_000);
+    let isDrained = false;
+    let rejected = 0;
+    const overfill = async (): Promise<void> => {
+      for (let i = 0; !isDrained; i++) await db.text.put(`filler/${i}`, value).catch(() => rejected++);
+    };
+    const filling = overfill();
+    await waitFor('a full store', 30_000, async () => (rejected > 0 ? true : undefined));
+    await expectDrained(queue);
+    isDrained = true;
+    await filling;
+    await db.close();
+  });
+
   test.each(['drained', 'cleared'])('with which 0.9.0 filled the store can be %s', needsRelease, async (how) => {
     const options = small();
     const old = await (await released!.load<{ open: typeof open }>('quorate')).open(options);
