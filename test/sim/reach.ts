@@ -51,7 +51,8 @@ export class Reach {
     for (const target of targets.filter((one) => !this.#seeds.has(one))) {
       const { workload } = parseTarget(target);
       const tried = [...this.#seeds.keys()].filter((other) => parseTarget(other).workload === workload);
-      weights[target] = tried.length === 0 ? 1 : Math.max(...tried.map((other) => measured[other] ?? 0));
+      // No measured weight exceeds the number of points.
+      weights[target] = tried.length === 0 ? points.length : Math.max(...tried.map((other) => measured[other] ?? 0));
     }
     return weights;
   }
