@@ -1,25 +1,33 @@
 /**
- * Runs one test file against each mutant in turn, in a single process that caches compiled modules.
- * Mutations are applied at load time, so the files on disk are unchanged. run.ts starts this script
- * with the test and the mutant ids, and receives each verdict as an IPC message.
+ * Runs tests against one mutation after another, in a single process that caches compiled modules.
+ * Mutations are applied at load time, so the files on disk are unchanged. `TestProcess` starts this
+ * script with the files that get probes, sends it trials, and receives their verdicts.
  */
+import { on } from 'node:events';
 import { join } from 'node:path';
 import { createVitest, type TestRunResult } from 'vitest/node';
-import { mutants } from './all.ts';
-import { checkApplies, type Mutant, mutationPlugin } from './mutant.ts';
+import { probePlugin } from '../sim/code-coverage.ts';
+import type { Hits } from '../sim/hits.ts';
+import { checkApplies, type Mutation, mutationPlugin } from './mutant.ts';
 
-export interface Verdict {
-  /** The mutant id. Undefined for the baseline run. */
-  readonly id: string | undefined;
-  /** Description of the failure. Undefined if all tests passed. */
-  readonly failure: string | undefined;
+export interface Trial {
+  /** A test file, or a folder of them. */
+  readonly test: string;
+  readonly mutation?: Mutation;
 }
 
-const [, , test = '', ...ids] = process.argv;
+export interface Verdict {
+  /** Description of the failure. Undefined if all tests passed. */
+  readonly failure: string | undefined;
+  readonly hits: Hits;
+  /** CPU time of the slowest test file. */
+  readonly cpuSeconds: number;
+}
+
+const trials = on(process, 'message') as AsyncIterable<[Trial]>;
+process.on('disconnect', () => process.exit(0));
 const root = process.cwd();
-let active: Mutant | undefined;
-// This slow test detects a mutant in its first few runs or not at all.
-if (test.includes('crash-replay')) process.env['QUORATE_SCALE'] ??= '0.2';
+let active: Mutation | undefined;
 
 const fromSource = { conditions: ['kvsource'] };
 const vitest = await createVitest(
@@ -33,7 +41,7 @@ const vitest = await createVitest(
     pool: 'forks',
     reporters: [{}],
     include: ['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'],
-    setupFiles: 'test/support/vitest/byte-equality.ts',
+    setupFiles: ['test/support/vitest/byte-equality.ts', 'test/mutants/record-usage.ts'],
     testTimeout: 600_000,
     hookTimeout: 600_000,
   },
@@ -41,23 +49,24 @@ const vitest = await createVitest(
     logLevel: 'error',
     resolve: fromSource,
     ssr: { resolve: fromSource },
-    plugins: [mutationPlugin(root, () => active)],
+    plugins: [mutationPlugin(root, () => active), probePlugin(root, process.argv.slice(2))],
   },
 );
-const specifications = await vitest.globTestSpecifications([test]);
-if (specifications.length === 0) throw new Error(`no test matches ${test}`);
-for (const id of [undefined, ...ids]) {
-  setActive(mutants.find((mutant) => mutant.id === id));
-  const failure = failureOf(await vitest.runTestSpecifications(specifications));
-  process.send?.({ id, failure } satisfies Verdict);
-  if (id === undefined && failure !== undefined) break;
+for await (const [{ test, mutation }] of trials) {
+  // This slow test detects a mutant in its first few runs or not at all.
+  if (test.includes('crash-replay')) process.env['QUORATE_SCALE'] ??= '0.2';
+  const specifications = await vitest.globTestSpecifications([test]);
+  if (specifications.length === 0) throw new Error(`no test matches ${test}`);
+  setActive(mutation);
+  // The result would otherwise include the files and the errors of earlier trials.
+  vitest.state.filesMap.clear();
+  vitest.state.clearErrors();
+  const result = await vitest.runTestSpecifications(specifications);
+  process.send!({ failure: failureOf(result), ...usageOf(result) } satisfies Verdict);
 }
-await vitest.close();
-// Overrides the exit code that vitest set for the failed tests.
-process.exit(0);
 
 /** Activates a mutant and invalidates the cached modules of the previous and the new one. */
-function setActive(next: Mutant | undefined): void {
+function setActive(next: Mutation | undefined): void {
   for (const mutant of [active, next]) if (mutant !== undefined) vitest.invalidateFile(join(root, mutant.file));
   // Validate the mutation now, because an error at load time would count as a detected mutant.
   if (next !== undefined) checkApplies(root, next);
@@ -69,4 +78,17 @@ function failureOf({ testModules, unhandledErrors }: TestRunResult): string | un
   if (tests[0] !== undefined) return tests[0].fullName;
   if (testModules.some((module) => !module.ok())) return 'the test file failed to load, or one of its hooks failed';
   return unhandledErrors.length > 0 ? String(unhandledErrors[0]) : undefined;
+}
+
+/** Combines what record-usage.ts has attached to the tests. */
+function usageOf({ testModules }: TestRunResult): Omit<Verdict, 'failure'> {
+  const hits: Record<string, readonly number[]> = {};
+  let cpuSeconds = 0;
+  for (const test of testModules.flatMap((module) => [...module.children.allTests()])) {
+    const usage = test.meta() as Partial<Verdict>;
+    cpuSeconds = Math.max(cpuSeconds, usage.cpuSeconds ?? 0);
+    for (const [file, units] of Object.entries(usage.hits ?? {}))
+      hits[file] = [...new Set([...(hits[file] ?? []), ...units])];
+  }
+  return { hits, cpuSeconds };
 }
