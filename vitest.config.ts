@@ -16,6 +16,7 @@ import { join } from 'node:path';
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config';
 import { testScale } from './packages/base/src/testing/seed-and-scale.ts';
 import './packages/proto/scripts/generate.mjs';
+import { shrinkableLimits } from './scripts/shrinkable-limits.mjs';
 import { quickDirectory } from './test/support/quick-directory.ts';
 import { LongestFirst } from './test/support/vitest/durations.ts';
 import { otherNodes, processPool } from './test/support/vitest/process-pool.ts';
@@ -34,7 +35,11 @@ const newerNode = otherNodes()[0]?.program ?? defaultNode;
 const compileCache = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules', '.cache', 'compiled') };
 
 /** Unit tests import the sources of other packages through this condition, so they need no build. */
-const fromSource = { resolve: { conditions: ['kvsource'] }, ssr: { resolve: { conditions: ['kvsource'] } } };
+const fromSource = {
+  resolve: { conditions: ['kvsource'] },
+  ssr: { resolve: { conditions: ['kvsource'] } },
+  plugins: [shrinkableLimits],
+};
 
 // Property tests can take ten times as long on a busy host.
 const group0: Settings = { sequence: { groupOrder: 0 }, testTimeout: timeoutOf(60_000), hookTimeout: 60_000 };

@@ -23,6 +23,7 @@ import '../packages/proto/scripts/generate.mjs';
 import { bundleDashboard, dashboardModule } from './dashboard.mjs';
 import { bundlePrograms, inOneFile, isThirdParty, isWorkspace, programInputs } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
+import { shrinkableLimits } from './shrinkable-limits.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
@@ -91,7 +92,8 @@ async function bundle(directory) {
   const first = join(output, isPage ? dashboardModule : (exported[0]?.replace(/\.ts$/, '.js') ?? 'index.js'));
   // The dashboard's bundle also contains code from other packages.
   const inputs = [...files.map((file) => join(source, file)), ...(isPage ? allSources() : [])];
-  if (isNewer(first, [fileURLToPath(import.meta.url), ...inputs])) return;
+  if (isNewer(first, [fileURLToPath(import.meta.url), join(root, 'scripts', 'shrinkable-limits.mjs'), ...inputs]))
+    return;
   if (isPage) {
     await bundleDashboard(directory);
     return;
@@ -102,6 +104,8 @@ async function bundle(directory) {
     input: Object.fromEntries(entries.map((file) => [file.slice(0, -'.ts'.length), join(source, file)])),
     platform: 'node',
     external: (id) => isThirdParty(id) || isWorkspace(id),
+    // The simulator runs these bundles. Users get those of package.mjs.
+    plugins: [shrinkableLimits],
     output: { dir: output, sourcemap: true, comments: false, chunkFileNames: '[name].js' },
     logLevel: 'warn',
   });

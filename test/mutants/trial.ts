@@ -6,6 +6,7 @@
 import { on } from 'node:events';
 import { join } from 'node:path';
 import { createVitest, type TestRunResult } from 'vitest/node';
+import { limitsPlugin } from '../sim/bundle.ts';
 import { probePlugin } from '../sim/code-coverage.ts';
 import type { Hits } from '../sim/hits.ts';
 import { checkApplies, type Mutation, mutationPlugin } from './mutant.ts';
@@ -49,7 +50,7 @@ const vitest = await createVitest(
     logLevel: 'error',
     resolve: fromSource,
     ssr: { resolve: fromSource },
-    plugins: [mutationPlugin(root, () => active), probePlugin(root, process.argv.slice(2))],
+    plugins: [mutationPlugin(root, () => active), probePlugin(root, process.argv.slice(2)), await limitsPlugin(root)],
   },
 );
 for await (const [{ test, mutation }] of trials) {

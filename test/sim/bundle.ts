@@ -2,6 +2,7 @@
 import { mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { build } from 'rolldown';
 import type { SourcePlugin } from '../mutants/mutant.ts';
 
@@ -23,11 +24,16 @@ export async function bundle(root: string, inputs: readonly string[], plugin?: S
     platform: 'node',
     external: /^(?![./\0]|@quorate\/|quorate(?:\/|$))/,
     resolve: { conditionNames: ['kvsource', 'node', 'import'] },
-    plugins: [plugin],
+    plugins: [plugin, await limitsPlugin(root)],
     output: { dir: directory, entryFileNames: '[name].mjs', chunkFileNames: '[name].mjs' },
     logLevel: 'silent',
   });
   return { directory, sources: output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : [])) };
+}
+
+/** Loads the plugin that lets seeds shrink limits. The build uses it too, so it is not TypeScript. */
+export async function limitsPlugin(root: string): Promise<SourcePlugin> {
+  return (await import(pathToFileURL(join(root, 'scripts', 'shrinkable-limits.mjs')).href)).shrinkableLimits;
 }
 
 function createScratch(root: string): string {

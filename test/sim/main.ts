@@ -32,7 +32,8 @@ const usage = `Usage: npm run sim -- [options]
   --workload NAME   make this the main workload of every seed: ${workloadTypes.map(({ name }) => name).join(', ')}
   --local-reads     turn local reads on in every seed, with their workload where it fits
   --tiny-budget     shrink the members' byte budgets in every seed that allows it, so that calls wait
-  --only LIST       with --seed, run only these workloads and fault numbers
+  --small-limits    shrink the limits of the client and the recipes in every seed that allows it
+  --only LIST       with --seed, keep only these workloads, modules with small limits and fault numbers
   --no-shrink       print a failure without shrinking it
   --keep-going      continue after a failure, and print one line for each
   --sometimes       print how often each "sometimes" assertion was reached
@@ -63,8 +64,8 @@ if (flags.uncovered !== undefined && flags.coverage !== true) reject('--uncovere
 const changed = flags.changed === undefined ? undefined : pointsChangedIn(flags.changed);
 const measured = changed ?? (flags.coverage === true ? packagePoints(root) : undefined);
 const sim = measured === undefined ? built : await loadWithProbes(measured);
-const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget } = flags;
-const runner = new SeedRunner(sim, first, { kind, workload, localReads, tinyBudget, only });
+const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget, 'small-limits': smallLimits } = flags;
+const runner = new SeedRunner(sim, first, { kind, workload, localReads, tinyBudget, smallLimits, only });
 const reach = new Reach();
 const sometimes = new sim.SometimesTotals();
 const totals = new Map([
@@ -125,6 +126,7 @@ function parseFlags() {
     only: { type: 'string' },
     'local-reads': { type: 'boolean' },
     'tiny-budget': { type: 'boolean' },
+    'small-limits': { type: 'boolean' },
     'no-shrink': { type: 'boolean' },
     'keep-going': { type: 'boolean' },
     sometimes: { type: 'boolean' },

@@ -17,12 +17,13 @@ import { shrink } from '../faults/shrink.ts';
 import type { Workload } from '../workloads/workload.ts';
 import { RecoveryDrills } from './recovery-drills.ts';
 import { drawSettings, type ForcedSettings, type SeedSettings } from './settings.ts';
+import { withLimits } from './small-limits.ts';
 
 export interface SeedOptions extends ForcedSettings {
   readonly seed: number;
   /** The main workload, to which the seed adds others. Default: a random one. */
   readonly workload?: string | undefined;
-  /** The workload names and fault numbers to run, as shrinking found them. Default: all. */
+  /** The workloads, modules with small limits and fault numbers to keep, as shrinking found them. Default: all. */
   readonly only?: readonly string[] | undefined;
   /** Receives the cluster before it starts. */
   readonly onCluster?: ((cluster: SimCluster) => void) | undefined;
@@ -53,6 +54,7 @@ export class SeedFailure extends Error {
       `members: ${settings.size}; workloads: ${settings.workloads.map(({ name }) => name).join(', ') || 'none'}`,
       ...(settings.tinyBudget === undefined ? [] : [`budget: ${JSON.stringify(settings.tinyBudget)}`]),
       ...(settings.kind === 'remote' ? [`load: ${JSON.stringify(settings.load)}`] : []),
+      ...settings.limits.map(({ module, values }) => `limits of ${module.id}: ${JSON.stringify(values)}`),
       cluster.trace.timeline(),
       `at ${(cluster.scheduler.nowMs / 1_000).toFixed(3)} s: ${cluster.describe()}`,
       `replay: ${replayCommand(options)}`,
@@ -65,12 +67,14 @@ export class SeedFailure extends Error {
 }
 
 /** Returns the command that runs a seed with these options. */
-export function replayCommand({ seed, kind, workload, localReads, tinyBudget, only }: SeedOptions): string {
+export function replayCommand(options: SeedOptions): string {
+  const { seed, kind, workload, localReads, tinyBudget, smallLimits, only } = options;
   const flags = [`--seed ${seed}`];
   if (kind !== undefined) flags.push(`--kind ${kind}`);
   if (workload !== undefined) flags.push(`--workload ${workload}`);
   if (localReads === true) flags.push('--local-reads');
   if (tinyBudget === true) flags.push('--tiny-budget');
+  if (smallLimits === true) flags.push('--small-limits');
   if (only !== undefined) flags.push(`--only ${only.join() || 'none'}`);
   return `npm run sim -- ${flags.join(' ')}`;
 }
@@ -85,23 +89,29 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   const plan = all.plan.filter(
     ({ id, type }) => (only?.includes(String(id)) ?? true) && known.some(({ name }) => name === type.name),
   );
-  const settings = { ...all, workloads, plan };
+  const limits = all.limits.filter(({ module }) => only?.includes(module.id) ?? true);
+  const settings = { ...all, workloads, plan, limits };
   const run = new SeedRun(seed, settings);
   options.onCluster?.(run.cluster);
   try {
-    await run.cluster.simulate(() => run.runPhases());
+    await withLimits(limits, () => run.cluster.simulate(() => run.runPhases()));
   } catch (error) {
     throw new SeedFailure(options, settings, run.cluster, error);
   }
   return run.report();
 }
 
-/** Removes as many faults and workloads as possible from a failing seed. */
+/** Removes as many faults, small limits and workloads as possible from a failing seed. */
 export async function shrinkSeed(failure: SeedFailure): Promise<SeedFailure> {
   const { options } = failure;
-  const { workloads, plan } = drawSettings(options.seed, options.workload, options);
+  const { workloads, limits, plan } = drawSettings(options.seed, options.workload, options);
+  const parts = [
+    ...workloads.map(({ name }) => name),
+    ...limits.map(({ module }) => module.id),
+    ...plan.map(({ id }) => String(id)),
+  ];
   let smallest = failure;
-  await shrink(options.only ?? [...workloads.map(({ name }) => name), ...plan.map(({ id }) => String(id))], (only) =>
+  await shrink(options.only ?? parts, (only) =>
     runSeed({ ...options, only }).then(
       () => false,
       (error: unknown) => {

@@ -16,6 +16,7 @@ import { calmWorkload } from '../workloads/topology/calm.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
 import { workloadTypes } from '../workloads/workload-types.ts';
 import { drawWorkloads, kindsFor, type SeedKind } from './seed-kinds.ts';
+import { drawSmallLimits, type SmallLimits } from './small-limits.ts';
 
 export interface SeedSettings {
   readonly kind: SeedKind;
@@ -24,6 +25,7 @@ export interface SeedSettings {
   readonly isLowLatency: boolean;
   readonly variesDisks: boolean;
   readonly tinyBudget: TinyBudget | undefined;
+  readonly limits: readonly SmallLimits[];
   readonly workloads: readonly WorkloadType[];
   readonly load: LoadShape;
   readonly faultsMs: number;
@@ -37,6 +39,8 @@ export interface ForcedSettings {
   readonly localReads?: boolean | undefined;
   /** Shrinks the members' byte budgets, so that calls wait for memory. */
   readonly tinyBudget?: boolean | undefined;
+  /** Shrinks the limits of the client, the recipes, the RPC layer and the embedding. */
+  readonly smallLimits?: boolean | undefined;
 }
 
 /** Cluster sizes. One member is the cheapest, so client workloads that need more ask for them. */
@@ -106,8 +110,12 @@ export function drawSettings(seed: number, workload?: string, forced: ForcedSett
     (chance(budgetRandom, 37) || forced.tinyBudget === true) &&
     !workloads.some((type) => type.needsFullBudget === true);
   const tinyBudget = isTiny ? drawTinyBudget(budgetRandom) : undefined;
+  // Calm seeds bound the latency of calls, which small batches and pages multiply.
+  const mayShrink = testsClient && !workloads.includes(calmWorkload);
+  const shrinks = mayShrink && (chance(forkRandom(seed, 'limits'), 50) || forced.smallLimits === true);
+  const limits = shrinks ? drawSmallLimits(seed) : [];
   const faultsMs = activeMs + idleMs;
-  return { kind, size, config, isLowLatency, variesDisks, tinyBudget, workloads, load, faultsMs, plan };
+  return { kind, size, config, isLowLatency, variesDisks, tinyBudget, limits, workloads, load, faultsMs, plan };
 }
 
 /** Joins two lists of fault types, so that both have the same total weight. */
