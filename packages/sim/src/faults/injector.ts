@@ -47,7 +47,7 @@ export interface PlannedFault {
   readonly seed: number;
   /** Prefers the leader as the victim, or spares it so that no election resets its state. */
   readonly aim?: 'leader' | 'follower' | undefined;
-  /** Delays the fault until this event, and aims it at the sender or receiver of its message. */
+  /** Delays the fault until this event, and aims it at the members involved. */
   readonly trigger?: Trigger | undefined;
   /** Delays the fault until such an event of a client, and aims it at the processes involved. */
   readonly clientTrigger?: EventSource | undefined;
@@ -76,7 +76,9 @@ export class FaultInjector {
   readonly counts: Map<string, number> = new Map();
   readonly #cluster: SimCluster;
   readonly #conditions = new Map<Condition, Timer>();
-  /** Members whose state the last {@link #refresh} set. */
+  /** The conditions that only their owner ends. */
+  readonly #kept = new Set<() => void>();
+  /** Members whose state the last {@link refresh} set. */
   readonly #affected = new Set<SimMember>();
   readonly #detector = new TriggerDetector();
   #clientTriggers: ClientTriggers | undefined;
@@ -110,11 +112,34 @@ export class FaultInjector {
 
   /** Starts a condition that ends after `forMs`, unless {@link heal} makes it permanent. */
   hold(condition: Condition, forMs: number): void {
-    const timer = this.#cluster.scheduler.after(forMs, () => this.#end([condition]));
+    const timer = this.#cluster.scheduler.after(forMs, () => {
+      this.#end([condition]);
+      this.recovering(condition.members);
+    });
     this.#conditions.set(condition, timer);
     // A triggered fault can strike a member that has just left the cluster.
     for (const member of condition.members) this.#affected.add(member);
-    this.#refresh();
+    this.refresh();
+  }
+
+  /** Starts a condition that outlasts {@link heal}. Returns the function that ends it. */
+  keep(apply: () => void): () => void {
+    this.#kept.add(apply);
+    this.refresh();
+    return () => {
+      this.#kept.delete(apply);
+      this.refresh();
+    };
+  }
+
+  /** Announces a step of a recovery, such as a restart of `involved`. A fault that waits for one follows. */
+  recovering(involved: readonly SimMember[] = []): void {
+    const fault = this.#takeWaiting(['recovery']);
+    if (fault === undefined) return;
+    const { members, scheduler } = this.#cluster;
+    // The other members are those that the recovery depends on.
+    const among = involved.length > 0 && fault.aim === undefined ? involved : members;
+    scheduler.after(2 ** (fault.seed % 10), () => this.inject(fault, among));
   }
 
   /** Holds a condition for each of `links`. */
@@ -148,6 +173,23 @@ export class FaultInjector {
     this.#end([...this.#conditions.keys()].filter((condition) => condition.members.every(isHealed)));
   }
 
+  /** Allows faults again after {@link heal}. */
+  resume(): void {
+    this.#isInjecting = true;
+  }
+
+  /** Recomputes the state of all hosts and links, which extends the conditions to new hosts. */
+  refresh(): void {
+    const { members, network } = this.#cluster;
+    for (const member of members) this.#affected.add(member);
+    network.calm();
+    network.clearLinks();
+    for (const member of this.#affected) member.clearConditions();
+    for (const condition of this.#conditions.keys()) condition.apply?.();
+    for (const apply of this.#kept) apply();
+    for (const member of this.#affected) member.enforceConditions();
+  }
+
   /** Injects a fault now, unless {@link heal} has been called. */
   inject(
     { type, seed, aim }: Pick<PlannedFault, 'type' | 'seed' | 'aim'>,
@@ -173,15 +215,19 @@ export class FaultInjector {
   #sent(message: Message, from: string, to: string | undefined): void {
     if (!this.#isInjecting) return;
     const { members, scheduler } = this.#cluster;
-    const triggers = this.#detector.triggersOf(message);
-    // A broadcast triggers only one fault.
-    if (scheduler.nowMs === this.#triggeredMs) return;
-    const at = this.#waiting.findIndex(({ trigger }) => triggers.includes(trigger!));
-    if (at < 0) return;
-    const [fault] = this.#waiting.splice(at, 1);
-    this.#triggeredMs = scheduler.nowMs;
+    const fault = this.#takeWaiting(this.#detector.triggersOf(message));
+    if (fault === undefined) return;
     const ends = members.filter(({ url }) => url === from || url === to);
-    scheduler.after(reactionMs(fault!), () => this.inject(fault!, ends));
+    scheduler.after(reactionMs(fault), () => this.inject(fault, ends));
+  }
+
+  #takeWaiting(triggers: readonly Trigger[]): PlannedFault | undefined {
+    const { nowMs } = this.#cluster.scheduler;
+    const at = this.#waiting.findIndex(({ trigger }) => triggers.includes(trigger!));
+    // A broadcast, or the end of a partition, triggers only one fault.
+    if (at < 0 || nowMs === this.#triggeredMs) return undefined;
+    this.#triggeredMs = nowMs;
+    return this.#waiting.splice(at, 1)[0];
   }
 
   #react(fault: PlannedFault, event: ProcessEvent): void {
@@ -198,18 +244,8 @@ export class FaultInjector {
       this.#conditions.delete(condition);
       condition.end?.();
     }
-    this.#refresh();
+    this.refresh();
     this.#restart();
-  }
-
-  #refresh(): void {
-    const { members, network } = this.#cluster;
-    for (const member of members) this.#affected.add(member);
-    network.calm();
-    network.clearLinks();
-    for (const member of this.#affected) member.clearConditions();
-    for (const condition of this.#conditions.keys()) condition.apply?.();
-    for (const member of this.#affected) member.enforceConditions();
   }
 
   #supervise(): void {
@@ -220,7 +256,10 @@ export class FaultInjector {
   }
 
   #restart(): void {
-    for (const member of this.#cluster.members) if (!member.conditions.isDown) member.start();
+    for (const member of this.#cluster.members.filter(({ alive, conditions }) => !alive && !conditions.isDown)) {
+      member.start();
+      if (member.alive) this.recovering([member]);
+    }
   }
 }
 

@@ -64,6 +64,18 @@ export function planReactions(
     }));
 }
 
+/** Plans faults that each wait for a step of the recovery from an earlier one. */
+export function planOverlaps(random: Random, options: PlanOptions, firstId = 0): PlannedFault[] {
+  return planFaults(random, options).map((fault) => ({
+    ...fault,
+    id: firstId + fault.id,
+    // Those that start to wait together strike at consecutive steps.
+    atMs: logUniform(random, 1, options.durationMs),
+    aim: pick(random, [undefined, undefined, 'leader', 'follower'] as const),
+    trigger: 'recovery',
+  }));
+}
+
 /**
  * Makes some faults of `plan` wait for events of clients, and adds up to a few per second of
  * `types`, which should be cheap to recover from. Types and events are paired at random.

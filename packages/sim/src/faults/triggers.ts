@@ -12,8 +12,9 @@ import {
   MessageType,
 } from '@quorate/proto';
 
-/** The sending of a Raft message of one type, or of a log entry of one kind. */
+/** The sending of a Raft message of one type or a log entry of one kind, or a step of a recovery. */
 export type Trigger =
+  | 'recovery'
   | keyof typeof MessageType
   | keyof typeof ConfChangeType
   | keyof InternalRaftRequest

@@ -10,7 +10,7 @@ import type { SimConfig } from '../cluster/sim-cluster.ts';
 import { drawTinyBudget, type TinyBudget } from '../cluster/tiny-budget.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
-import { addClientTriggers, drawFaultTypes, planFaults, planReactions } from '../faults/plan.ts';
+import { addClientTriggers, drawFaultTypes, planFaults, planOverlaps, planReactions } from '../faults/plan.ts';
 import { drawLoadShape, type LoadShape, steadyLoad } from '../workloads/client/load-shape.ts';
 import { calmWorkload } from '../workloads/topology/calm.ts';
 import type { WorkloadType } from '../workloads/workload.ts';
@@ -96,6 +96,8 @@ export function drawSettings(seed: number, workload?: string, forced: ForcedSett
   if (chance(random, 50) && plan.length > 0) plan.push({ ...plan.pop()!, atMs: activeMs - logUniform(random, 1, 300) });
   if (reacts) plan.push(...planReactions(random, { types, durationMs: activeMs }, plan.length));
   if (testsClient) plan = addClientTriggers(random, plan, { types: connectionFaults, durationMs: activeMs });
+  const overlaps = { types, durationMs: activeMs, count: pick(random, [0, 0, 1, 2, 4]) };
+  plan.push(...planOverlaps(random, overlaps, plan.length));
   if (workloads.includes(calmWorkload)) plan = [];
   const load = isRemote ? drawLoadShape(random, activeMs) : steadyLoad;
   // No planned fault starts in an idle period, so that sessions and connections can grow old.
