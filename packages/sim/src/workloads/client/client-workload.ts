@@ -27,6 +27,8 @@ export interface Actor extends Handle {
   readonly space: Namespace;
   /** Scales its think times and critical sections during the fault phase. */
   readonly pace: number;
+  /** Whether its handlers fail every job, as a bad release does. All processes of an application agree. */
+  readonly isBroken: boolean;
 }
 
 /** Something that a process does repeatedly. */
@@ -182,18 +184,44 @@ export abstract class ClientWorkload implements Workload {
     return this.context.cluster.clockDrift === 0;
   }
 
-  /** Starts `count` applications. `main` runs in each of their processes. */
-  protected spawn(role: string, count: number, main: (actor: Actor) => unknown, isReliable = false): void {
-    const { load } = this.context;
-    for (let i = 1; i <= count; i++) {
+  /**
+   * Starts `count` applications. `main` runs in each of their processes. All but one may leave for
+   * good when their process exits, so that no fresh process repairs what they left behind.
+   */
+  protected spawn(role: string, count: number, main: (actor: Actor, i: number) => unknown, isReliable = false): void {
+    const { load, trace } = this.context;
+    const departurePercent = pick(this.random, [0, 0, 20, 100]);
+    const departed = new Set<number>();
+    for (let i = 0; i < count; i++) {
+      const name = `${role}${i + 1}`;
       const pace = Math.min(2, load.pace * (load.skew > 1 ? logUniform(this.random, 1, load.skew) : 1));
-      this.topology.run({
-        name: `${role}${i}`,
-        isReliable,
-        main: async (handle) => void (await main({ ...handle, pace, space: this.#spaceOf(handle, isReliable) })),
-      });
+      const isBroken = chance(this.random, 15);
+      let startCount = 0;
+      const start = async (handle: Handle): Promise<void> => {
+        const percent = this.phase === 'faults' ? departurePercent : 75;
+        if (startCount++ > 0 && departed.size < count - 1 && chance(this.random, percent)) departed.add(i);
+        if (departed.has(i)) trace.addFault(`${name} has left for good`);
+        else await main({ ...handle, pace, isBroken, space: this.#spaceOf(handle, isReliable) }, i);
+      };
+      this.topology.run({ name, isReliable, main: start });
     }
   }
+
+  /**
+   * Declares a path that makes up for a fault. It would equally hide a bug in the normal path, so
+   * a seed without faults may take it only `countMax` times.
+   */
+  protected fallback(what: string, countMax = 0): MarkReached {
+    let count = 0;
+    return (condition = true) => {
+      if (!condition || this.calm?.isUndisturbedSince(this.nowMs - promptMs) !== true) return;
+      this.expect(++count <= countMax, () => `without any fault, ${what} (${count} times)`);
+    };
+  }
+
+  /** The `onProblem` listener of every recipe. Nothing impairs one in a seed without faults. */
+  protected readonly onProblem = (problem: unknown): void =>
+    this.fallback(`a recipe reported ${problem}`)(problem !== undefined);
 
   /** Declares a rare path that at least `percentMin` of this workload's seeds reach. */
   protected sometimes(what: string, percentMin?: number): MarkReached {

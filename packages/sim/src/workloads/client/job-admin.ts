@@ -53,7 +53,7 @@ class Operators extends ClientWorkload {
       if (chance(this.random, 60)) throw new Error('the handler failed');
       this.#handled.add(data);
     };
-    queue.work(handler, { ttl: 2, onFailed() {}, onProblem() {} });
+    queue.work(handler, { ttl: 2, onFailed() {}, onProblem: this.onProblem });
     // A pause with an unknown outcome can take effect at any later time.
     for (; ; await this.rest(actor, 3_000)) {
       if (isPaused(this.history)) await this.attempt(queue.resume());

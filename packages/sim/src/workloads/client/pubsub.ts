@@ -85,7 +85,7 @@ class PubSub extends ClientWorkload {
       reader.owedFrom = this.#stored.length;
     };
     const handler = (message: string, from: string): Promise<void> | undefined => this.#receive(reader, message, from);
-    reader.subscription = await subscribe(actor.space, channel, handler, { prefix, onGap, onProblem: () => {} });
+    reader.subscription = await subscribe(actor.space, channel, handler, { prefix, onGap, onProblem: this.onProblem });
     reader.owedFrom = this.#stored.length;
     this.#readers.set(actor, reader);
   }

@@ -66,6 +66,9 @@ class Dispatch extends ClientWorkload {
   readonly #tookOver = this.sometimes('a worker takes over from the coordinator', 10);
   readonly #revoked = this.sometimes('an offer is revoked', 10);
   readonly #aborted = this.sometimes('a running job is canceled', 5);
+  /** Message delays and long jobs cause a few of both. */
+  readonly #takeover = this.fallback('a worker took over from the coordinator', 5);
+  readonly #revocation = this.fallback('an offer was revoked', 60);
   #bulkJobsLeft = bulkJobsMax;
   #hasLongJob = false;
 
@@ -81,7 +84,7 @@ class Dispatch extends ClientWorkload {
       this.repeat(actor, 'adding jobs', () => this.#add(actor, queue), 3_000);
       if (this.#hasControls) this.repeat(actor, 'canceling jobs', () => this.#cancel(actor, queue), 2_000);
     });
-    for (const [i, slots] of this.#slots.entries()) this.spawn(`worker${i}-`, 1, (actor) => this.#work(actor, slots));
+    this.spawn('worker', this.#slots.length, (actor, i) => this.#work(actor, this.#slots[i]!));
   }
 
   protected override missing(): string | undefined {
@@ -171,7 +174,13 @@ class Dispatch extends ClientWorkload {
       this.expect(job.end === 'other' && !job.isReported, () => `job ${id} is wrongly reported as completed`);
       job.isReported = true;
     };
-    const worker = queue.work(handler, { concurrency: slots, ttl: 2, onCompleted, onFailed() {}, onProblem() {} });
+    const worker = queue.work(handler, {
+      concurrency: slots,
+      ttl: 2,
+      onCompleted,
+      onFailed() {},
+      onProblem: this.onProblem,
+    });
     const open: OpenWorker = { actor, worker, runningCount: 0, changeCount: 0, changedMs: this.nowMs };
     this.#workers.add(open);
     const control = (isPaused: boolean, concurrency: number): void => {
@@ -210,7 +219,8 @@ class Dispatch extends ClientWorkload {
     const isCanceled = signal.reason instanceof JobCanceledError;
     this.#aborted(isCanceled);
     this.expect(!isCanceled || tracked.end === 'canceled', () => `job ${id} is aborted, but was not canceled`);
-    if (this.#hasControls && chance(random, job.attempt === 1 ? 8 : 60)) throw new Error('the handler failed');
+    const failurePercent = actor.isBroken ? 100 : job.attempt === 1 ? 8 : 60;
+    if (this.#hasControls && chance(random, failurePercent)) throw new Error('the handler failed');
   }
 
   async #update(job: ActiveJob<Step>): Promise<void> {
@@ -253,17 +263,20 @@ class Dispatch extends ClientWorkload {
     else if (group === 'dead') this.#deadChanged(change);
     else if (group === 'progress' && value !== undefined)
       this.#checkUpdate(name, JSON.parse(value), JSON.parse(previous?.value ?? '{}'));
-    else if (group === 'inbox' && kind === 'offer') this.#revoked(value === '');
-    else if (group === 'inbox' && value !== undefined) {
+    else if (group === 'inbox' && kind === 'offer') {
+      this.#revoked(value === '');
+      this.#revocation(value === '');
+    } else if (group === 'inbox' && value !== undefined) {
       const { running } = this.#jobs.get(canceledId)!;
       const isAborted = (): boolean => [...running].every(({ signal }) => signal.aborted);
       // The attempts of a process that has exited never end.
-      if (running.size === 1 && this.#workers.size === this.#slots.length)
+      if (running.size === 1 && this.#workers.size === this.#liveWorkers().length)
         this.expectWithin(promptMs, isAborted, `aborting job ${canceledId}`);
       this.expectWithin(4 * promptMs, () => !this.history.live.has(key), `deleting ${key}`);
     } else if (group === 'worker') {
       const termOf = (text: string | undefined): number => JSON.parse(text || '{}').term ?? 0;
       this.#tookOver(termOf(value) > termOf(previous?.value));
+      this.#takeover(termOf(value) > termOf(previous?.value));
       // A new coordinator starts a new count.
       for (const entry of this.#ready.values()) entry.overtakes = 0;
     }

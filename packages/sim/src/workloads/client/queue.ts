@@ -94,6 +94,7 @@ class Jobs extends ClientWorkload {
   readonly #reused = this.sometimes('an ID is used again', 5);
   readonly #expired = this.sometimes('a result expires', 3);
   readonly #overlapped = this.sometimes('a worker dies before the jobs of another are recovered', 10);
+  readonly #monopolized = this.sometimes('a failing worker gets every attempt of a job', 1);
   /** Shares of the jobs that keep their result and that reuse an ID, and of the workers that close. */
   readonly #percents = {
     keep: pick(this.random, [20, 70]),
@@ -118,7 +119,7 @@ class Jobs extends ClientWorkload {
       this.repeat(actor, 'adding jobs', () => this.#addSome(actor, queue), 2_500);
     });
     // A single worker has no other one to make up for its mistakes.
-    this.spawn('worker', pick(this.random, [1, 2, 2]), (actor) => this.#work(actor));
+    this.spawn('worker', pick(this.random, [1, 2, 2, 3]), (actor) => this.#work(actor));
     if (chance(this.random, 70))
       this.spawn('stubs', 1, (actor) => this.repeat(actor, 'crashing workers', () => this.#crashStubs(actor)), true);
     if (chance(this.random, 50)) this.spawn('admin', 1, (actor) => this.#operate(actor));
@@ -314,7 +315,7 @@ class Jobs extends ClientWorkload {
         this.expect(!isDead || this.#jobs.get(data)!.wasDead === true, () => `job ${data} is reported as dead`);
         this.#checkReportedOnce(`the failure of job ${data} with token ${token}`, String(error).endsWith(' died'));
       };
-      const listeners = { onCompleted, onFailed, onProblem: () => {} };
+      const listeners = { onCompleted, onFailed, onProblem: this.onProblem };
       // The checks of `concurrency` and `close` also cover handlers that a pause keeps running.
       const worker = queue.work(handler, { concurrency, ttl: 2, waitForTimedOutHandlers: true, ...listeners });
       this.#workers.add(open);
@@ -367,7 +368,7 @@ class Jobs extends ClientWorkload {
     while (this.#isFilling) await sleep(actor.clock, 50);
     const isOverdue = this.nowMs > timeoutAtMs && this.hasAccurateClocks && this.hasRunSince(actor, startedMs);
     this.expect(!isOverdue || job.signal.aborted, () => `job ${job.data} has outlasted its timeout`);
-    const dice = this.random.below(this.#isDeep ? 30 : 10);
+    const dice = actor.isBroken ? 0 : this.random.below(this.#isDeep ? 30 : 10);
     if (dice < 2) {
       run.state = 'failed';
       if (!job.signal.aborted) run.failedMs = this.nowMs;
@@ -479,6 +480,12 @@ class Jobs extends ClientWorkload {
     this.context.tally(`${job.end} jobs`);
     if (dead !== undefined) {
       job.wasDead = true;
+      // The queue does not promise that a retry reaches another worker.
+      this.#monopolized(
+        job.runs.length > 2 &&
+          job.runs.every(({ actor }) => actor.isBroken) &&
+          this.#liveWorkers().some(({ actor }) => !actor.isBroken),
+      );
       const { failed } = JSON.parse(dead.value!) as { failed: number };
       const isFinal = job.runs.some((run) => run.isUnrecoverable === true && run.job.attempt === failed);
       const isExhausted = failed === job.attempts;

@@ -90,7 +90,7 @@ class Schedules extends ClientWorkload {
   }
 
   async #participate(actor: Actor): Promise<void> {
-    const listeners = { onProblem() {}, onFailed() {} };
+    const listeners = { onProblem: this.onProblem, onFailed() {} };
     const options = { missed: this.#missed, ttl: 2, attempts: this.#attempts, backoffMs: 5, ...listeners };
     const isStopped = (): boolean => this.phase === 'stopped';
     this.#open.add(actor);
@@ -155,7 +155,7 @@ class Schedules extends ClientWorkload {
       await sleep(actor.clock, this.random.below(longRunMsMax));
     this.#running.delete(run);
     const isFlaky = this.phase === 'faults' && this.#attempts < manyAttempts;
-    if (chance(this.random, isFlaky ? 40 : 10)) throw new Error('the run failed');
+    if ((isFlaky && actor.isBroken) || chance(this.random, isFlaky ? 40 : 10)) throw new Error('the run failed');
     const success = [op.put(requestedMs === undefined ? 'completed' : 'requested', String(dueMs)), ...run.finishOps()];
     await actor.space.kv.txn({ compare: [run.isOwner()], success }, { retry: 'always' });
   }

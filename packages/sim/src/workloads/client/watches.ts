@@ -166,7 +166,7 @@ class Watches extends ClientWorkload {
     const floor = this.#acknowledged;
     const map = await actor.space.text.follow('k/', {
       timeoutMs: Number.POSITIVE_INFINITY,
-      onProblem: () => {},
+      onProblem: this.onProblem,
       onChange: ({ key, value, previous }) => {
         const isNext = notified === undefined || notified.get(key) === previous;
         this.expect(isNext, () => `${actor.id} missed a change of ${key}`);
