@@ -19,15 +19,12 @@ import {
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
 import { Member } from '@quorate/server';
-import { appsOf, drawnOperations, routineOperations, SimCluster, type SimMember } from '@quorate/sim';
+import { appsOf, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import type { Quorate } from 'quorate/internal';
 import { afterEach, describe, expect, type MockInstance, test, vi } from 'vitest';
 import { at, type Case, errors, override, responses, type Tamper, unsent, violationOf } from './tampering.ts';
 
-type OperationContext = Parameters<(typeof deployerOperations)[number]['run']>[0];
-
-const deployerOperations = [...drawnOperations, ...routineOperations];
 const { put, range, txn } = services.kv.methods;
 const { leaseGrant, leaseKeepAlive, leaseLeases, leaseTimeToLive } = services.lease.methods;
 const { memberAdd, memberList, memberPromote, memberRemove } = services.cluster.methods;
@@ -161,32 +158,7 @@ const workloadCases: Record<string, Case[]> = {
       () => vi.spyOn(Queue.prototype, 'work').mockReturnValue(undefined as never),
     ],
   ],
-  deployer: [
-    [/waiting for \w+ to become ready/, stallStartups, 3],
-    [/waiting for the script to open/, duringOperation('a host that once ran alone', stallStartups), 3],
-    [/waiting for \w+ to reject its directory/, duringOperation('a host that once ran alone', hideStartErrors), 3],
-    [/waiting for 3 voters/, insteadOfOperations(({ site }) => override(site.checks, 'votersAmong', () => [])), 3],
-    [/waiting for the member list to have the address/, insteadOfOperations(forgetAddresses), 3],
-    [
-      /waiting for \w+ to become a voter or a client/,
-      insteadOfOperations(({ site }) => override(site.containers[0]!, 'db', undefined)),
-      3,
-    ],
-    [/waiting for calls through \w+ to succeed/, stallWritesAfter(0), 3],
-    [/waiting for calls to end/, stallWritesAfter(1), 3],
-    [
-      /waiting for a spare to replace/,
-      duringOperation('a hung disk', ({ site }) => override(site, 'hold', () => () => {})),
-      3,
-    ],
-    [
-      /does not report canLoseZone/,
-      insteadOfOperations(({ site }) => {
-        for (const { db } of site.containers) override(db!.cluster, 'fleetStatus', () => Promise.resolve({} as never));
-      }),
-      3,
-    ],
-  ],
+  deployer: [[/waiting for \w+ to become ready/, stallStartups, 3]],
   embedded: [
     [
       /waiting for \S+ to open/,
@@ -439,12 +411,6 @@ function everyHost(change: (host: SimMember) => void): Tamper {
   };
 }
 
-function hideStartErrors({ site }: OperationContext): void {
-  const create = site.create.bind(site);
-  const hidden = { get: () => undefined, set: () => {} };
-  site.create = (...args) => Object.defineProperty(create(...args), 'startError', hidden);
-}
-
 /** Makes the startup of every host hang that is no longer a member. */
 function stallRemovedMembers(cluster: SimCluster): void {
   if (vi.isMockFunction(Member.start)) return;
@@ -452,48 +418,6 @@ function stallRemovedMembers(cluster: SimCluster): void {
   vi.spyOn(Member, 'start').mockImplementation((config, runtime) =>
     cluster.members.some(({ name }) => name === config.name) ? start.call(Member, config, runtime) : never(),
   );
-}
-
-/** Replaces every operation of the deployer, so that a case does not depend on which are drawn. */
-function insteadOfOperations(run: (context: OperationContext) => unknown): Tamper {
-  return () => {
-    for (const operation of deployerOperations)
-      vi.spyOn(operation, 'run').mockImplementation(async (context) => void (await run(context)));
-  };
-}
-
-/** Runs only the deployer's operation `name`, each time after `change`. */
-function duringOperation(name: string, change: (context: OperationContext) => void): Tamper {
-  const { run } = deployerOperations.find((operation) => operation.name === name)!;
-  return insteadOfOperations((context) => {
-    change(context);
-    return run(context);
-  });
-}
-
-function forgetAddresses({ site: { checks } }: OperationContext): void {
-  override(
-    checks,
-    'members',
-    checks.members.map((member) => ({ ...member, peerUrls: [] })),
-  );
-}
-
-/** Lets each of the deployer's replicas finish `count` writes after the faults, and no more. */
-function stallWritesAfter(count: number): Tamper {
-  return insteadOfOperations(({ site: { checks, cluster } }) => {
-    const write = checks.write.bind(checks);
-    const counts = new Map<Quorate, number>();
-    const stall = async (db: Quorate): Promise<void> => {
-      counts.set(db, (counts.get(db) ?? 0) + 1);
-      await (counts.get(db)! > count ? never() : write(db));
-    };
-    // The workloads require progress once the leader has been stable for two election timeouts.
-    const stableMs = 2 * cluster.config.electionMs;
-    at(healed, () => cluster.scheduler.after(count === 0 ? 0 : stableMs, () => override(checks, 'write', stall)))(
-      cluster,
-    );
-  });
 }
 
 /** An application that embeds a member. */

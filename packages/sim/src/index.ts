@@ -16,6 +16,5 @@ export {
 } from './swarm/run-seed.ts';
 export { kindsFor, type SeedKind, seedKinds } from './swarm/seed-kinds.ts';
 export { drawSettings } from './swarm/settings.ts';
-export { operations as drawnOperations, routineOperations } from './workloads/deployer/operations.ts';
 export { Client } from './workloads/kv.ts';
 export { workloadTypes } from './workloads/workload-types.ts';

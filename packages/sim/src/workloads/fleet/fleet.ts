@@ -1,188 +1,232 @@
 /**
- * The topology of a fleet of identical replicas that scales up and down and loses hosts and disks,
- * without an operator. When the faults end, one more replica leaves or is lost. The fleet must then
- * have exactly the target number of voters, the other replicas must hold no data, and every replica
- * must serve calls.
+ * Creates, stops and deletes the replicas of one application, as Kubernetes or ECS would, and takes
+ * their hosts away in outages. A replica runs at any address on any volume, so a restore or a clone
+ * passes a {@link Fleet.snapshot} to {@link Fleet.create}.
  */
 import type { Random } from '@quorate/base';
-import { chance, logUniform, pick, pickByWeight } from '../../cluster/random.ts';
+import type { ClusterOptions } from 'quorate/internal';
+import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import type { SimMember } from '../../cluster/sim-member.ts';
-import { genericFaults } from '../../faults/fault-types.ts';
-import type { FaultContext, FaultType } from '../../faults/injector.ts';
+import { Volume } from '../../cluster/volume.ts';
 import { namesOf } from '../../faults/network-faults.ts';
-import { processFaults } from '../../faults/process-faults.ts';
-import { calmOf } from '../topology/calm.ts';
-import { handleFaults, interruptWrites } from '../topology/handle-faults.ts';
-import { embeddedTraits } from '../topology/static-topologies.ts';
-import type { WorkloadType } from '../workload.ts';
-import { FleetDrills } from './fleet-drills.ts';
-import type { ReplicaHost } from './replica-host.ts';
-import { checkSpares, expectStatus, unsettled } from './settled-fleet.ts';
-import { SimFleet } from './sim-fleet.ts';
+import { EmbeddedTopology } from '../topology/embedded-topology.ts';
+import { ServiceCheck, serviceMsMax } from '../topology/service-check.ts';
+import type { WorkloadContext } from '../workload.ts';
+import { FleetChecks } from './fleet-checks.ts';
+import { Replica, type ReplicaSpec, type ShutdownCode } from './replica.ts';
 
-const sparesMax = 3;
-const crashFault = processFaults.find(({ name }) => name === 'crash')!;
-const fleets = new WeakMap<SimCluster, SimFleet>();
+const pollMs = 50;
+/** Faults can leave a snapshot transfer, a learner and a bootstrap to time out, one after another. */
+const afterFaultsMsMax = 90_000;
 
-export const fleetTopology: WorkloadType = {
-  ...embeddedTraits,
-  name: 'fleet',
-  sizes: [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5],
-  faultsMsMin: 8_000,
-  faults: [
-    fleetFault('scale-up', 10, scaleUp),
-    fleetFault('leave', 30, leave),
-    fleetFault('lose-host', 12, (fleet, { random }) => destroy(fleet, random)),
-    fleetFault('long-absence', 12, longAbsence),
-    fleetFault('isolated-newcomers', 3, isolateNewcomers),
-    ...handleFaults,
-  ],
-  start(context) {
-    const { cluster, scheduler, random, faultsMs } = context;
-    const voters = cluster.members.length;
-    const fleet = new SimFleet(context, { voters, graceMs: logUniform(random, 2_000, 5_000) });
-    fleets.set(cluster, fleet);
-    const spreadMs = pick(random, [1, 1, 500, 2_000]);
-    fleet.addHost();
-    for (let i = voters + pick(random, [0, 1, 1, 1, 2]); i > 1; i--)
-      scheduler.after(random.below(spreadMs), () => fleet.addHost());
-    let hasLastLoss = chance(random, 35);
-    const loseLastHost = async (): Promise<void> => {
-      await cluster.waitFor(() => unsettled(fleet));
-      cluster.trace.addFault(destroy(fleet, random));
-      hasLastLoss = false;
-    };
-    scheduler.after(faultsMs, () => {
-      fleet.isDisturbed = false;
-      fleet.afterHandover = undefined;
-      fleet.onStep = undefined;
-      for (const { sim } of fleet.hosts) sim.disarm();
-      if (hasLastLoss) cluster.spawn(loseLastHost());
-      else cluster.trace.addFault(startLeaving(fleet, random));
-    });
-    if (chance(random, 40)) interruptWrites(context);
-    calmOf(cluster)?.planHandovers(() => (fleet.isIdle ? startLeaving(fleet, random) : undefined));
-    const { site } = fleet;
-    const drills = new FleetDrills(context, fleet);
-    return {
-      healed: () => site.healed(),
-      waitingFor: () => unsettled(fleet) ?? (hasLastLoss ? 'the loss of a host' : site.waitingFor()),
-      stop: () => site.stop(),
-      async probe() {
-        await site.probe();
-        if (chance(random, 30)) await expectStatus(fleet, random);
-      },
-      async check() {
-        await cluster.waitFor(() => unsettled(fleet));
-        return [...(await site.check()), ...(await checkSpares(fleet))];
-      },
-      drill: () => drills.run(),
-    };
-  },
-};
+export class Fleet {
+  readonly context: WorkloadContext;
+  readonly cluster: SimCluster;
+  readonly random: Random;
+  readonly site: EmbeddedTopology<Replica>;
+  readonly checks: FleetChecks;
+  /** The application's `cluster` option. */
+  readonly options: ClusterOptions & { readonly voters: number; readonly voterGraceMs: number };
+  /** The application's shutdown code. */
+  readonly code: ShutdownCode;
+  /** The zones of the hosts. Empty if the application does not know them. */
+  readonly zones: readonly string[];
+  /** Share of the new replicas whose first attempts to open are disturbed. */
+  roughStartPercent = 0;
+  /** Whether there has been no random fault since the fleet last settled. */
+  isHealthy = false;
+  /** Whether faults may add and remove replicas, which would upset most operations. */
+  mayResize = true;
+  /** Whether faults can hit all replicas. Afterward, `cluster.members` has only those with a seat. */
+  isDisturbed = true;
+  /** Returns the replicas that the name in `join` resolves to. */
+  listed: () => readonly Replica[] = () => this.site.hosts;
+  /** A snapshot of a volume from when it held the only member, if the fleet grew from one. */
+  beforeGrowth: { readonly of: Volume; readonly snapshot: Volume } | undefined;
+  /** Share of the hosts on which two processes share the directory. */
+  readonly #sharedPercent: number;
+  /** Whether a new replica can get the address of an earlier one. */
+  readonly #reusesAddresses: boolean;
+  readonly #usedAddresses: string[] = [];
+  #service: ServiceCheck | undefined;
 
-function fleetFault(
-  name: string,
-  weight: number,
-  inject: (fleet: SimFleet, context: FaultContext) => string | undefined,
-): FaultType {
-  return {
-    name,
-    weight,
-    inject: (context) => {
-      const fleet = fleets.get(context.cluster)!;
-      disturbHandovers(fleet, context);
-      return inject(fleet, context);
-    },
-  };
-}
+  constructor(context: WorkloadContext, zones: readonly string[] = []) {
+    const { cluster, random } = context;
+    const [voters, voterGraceMs] = [cluster.members.length, logUniform(random, 2_000, 6_000)];
+    this.context = context;
+    this.cluster = cluster;
+    this.random = random;
+    this.zones = zones;
+    this.options = { join: ['peers'], voters, voterGraceMs, listenPeerUrls: ['http://0.0.0.0:2380'] };
+    this.code = { leaves: chance(random, 60), drainMs: logUniform(random, 1, 2_000), graceMs: 30_000 };
+    this.#sharedPercent = pick(random, [0, 0, 50]);
+    this.#reusesAddresses = chance(random, 50);
+    this.site = new EmbeddedTopology(context, 'fleet');
+    this.checks = new FleetChecks(context, this.options, this.site.hosts);
+    this.#poll();
+  }
 
-/** Injects further faults right after the next steps of any handover, which random times miss. */
-function disturbHandovers(fleet: SimFleet, context: FaultContext): void {
-  const { cluster, random, injector } = context;
-  const strike = (): void => {
-    const victim = (chance(random, 60) ? cluster.leader() : undefined) ?? pick(random, fleet.hosts).sim;
-    const type = chance(random, 60) ? crashFault : pickByWeight(random, genericFaults);
-    cluster.trace.addFault(type.inject({ ...context, victim }));
-  };
-  let left = random.below(4);
-  fleet.onStep = () => {
-    if (chance(random, 50) && left-- > 0) injector.after(logUniform(random, 1, 100), strike);
-  };
-}
+  /** The replicas that are not away, oldest first. */
+  get replicas(): Replica[] {
+    return this.site.hosts.filter(({ isAway }) => !isAway);
+  }
 
-function scaleUp(fleet: SimFleet): string | undefined {
-  if (fleet.hosts.length >= fleet.settings.voters + sparesMax) return undefined;
-  return `${fleet.addHost().sim.name} is added to the fleet`;
-}
+  get voters(): Replica[] {
+    return this.checks.votersAmong(this.replicas);
+  }
 
-/** Removes a host gracefully. Once `leave()` has resolved, the fleet must survive another loss. */
-function leave(fleet: SimFleet, { random }: FaultContext): string | undefined {
-  const text = startLeaving(fleet, random);
-  if (text !== undefined && chance(random, 30)) {
-    fleet.afterHandover = () => {
-      fleet.afterHandover = undefined;
-      fleet.cluster.trace.addFault(destroy(fleet, random));
+  get spares(): Replica[] {
+    const { voters } = this;
+    return this.replicas.filter((replica) => !voters.includes(replica));
+  }
+
+  resolve(): readonly string[] {
+    return this.listed().map(({ name }) => name);
+  }
+
+  /** Returns an address that no replica has, and that is not one of `reserved`. */
+  freeAddress(reserved: readonly string[] = []): string {
+    const used = this.#usedAddresses;
+    const free = used.filter((one) => !this.site.hosts.some(({ name }) => name === one) && !reserved.includes(one));
+    if (this.#reusesAddresses && free.length > 0) return pick(this.random, free);
+    // Names sort in no relation to their age.
+    used.push(`${'mzafrc'[used.length % 6]}${used.length + 1}`);
+    return used.at(-1)!;
+  }
+
+  /**
+   * Creates a replica, which starts once its image has been pulled. By default it has a new address
+   * and an empty disk, in the zone with the fewest replicas.
+   */
+  create(spec: Partial<ReplicaSpec> = {}, pullMs = 0): Replica {
+    const { address = this.freeAddress(), volume = new Volume(), zone = this.#emptiestZone() } = spec;
+    const defaults = { cluster: this.options, processCount: chance(this.random, this.#sharedPercent) ? 2 : 1 };
+    const replica = new Replica(this, { ...defaults, ...spec, address, volume, zone });
+    replica.isStopped = pullMs > 0;
+    if (pullMs > 0) this.cluster.scheduler.after(pullMs, () => replica.resume());
+    this.checks.created(replica);
+    this.site.add(replica);
+    this.#exposeMembers();
+    this.context.injector.refresh();
+    return replica;
+  }
+
+  /** Terminates a replica, and keeps its disk. */
+  async stop(replica: Replica, code: Partial<ShutdownCode> = {}): Promise<void> {
+    this.cluster.trace.addFault(`${replica.name} gets SIGTERM`);
+    await replica.terminate({ ...this.code, ...code });
+    this.site.remove(replica);
+    this.#exposeMembers();
+  }
+
+  /** Copies the volume of a replica, which is stopped for that and starts again after `downMs`. */
+  async snapshot(replica: Replica, downMs = 0): Promise<{ snapshot: Volume; restarted: Replica }> {
+    await this.stop(replica, { leaves: false });
+    return { snapshot: await replica.spec.volume.clone(), restarted: this.create(replica.spec, downMs) };
+  }
+
+  /** Terminates a replica, and deletes its disk. */
+  async destroy(replica: Replica, code?: Partial<ShutdownCode>): Promise<void> {
+    await this.stop(replica, code);
+    this.discard(replica);
+  }
+
+  /** Takes a replica away for good, with its disk and without warning. */
+  discard(replica: Replica): void {
+    this.cluster.trace.addFault(`the disk of ${replica.name} is deleted`);
+    this.checks.deleted(replica);
+    if (!replica.isRemoved) this.site.remove(replica);
+    this.#exposeMembers();
+  }
+
+  /** Discards a replica on which `leave()` has resolved, at the latest when that handle closes. Until then, it is a client. */
+  async left(replica: Replica, isClosing: () => boolean): Promise<void> {
+    const { scheduler, injector, tally } = this.context;
+    const exitMs = scheduler.nowMs + (chance(this.random, 50) ? 0 : logUniform(this.random, 100, 4_000));
+    tally('replicas that left');
+    do {
+      this.checks.left(replica);
+      await scheduler.sleep(Math.min(pollMs, exitMs - scheduler.nowMs));
+    } while (scheduler.nowMs < exitMs && !isClosing());
+    if (!replica.isRemoved) this.discard(replica);
+    injector.recovering();
+  }
+
+  /** Turns off the hosts of `lost`, or cuts them off from `others`, by default also from future ones. Returns the repair. */
+  takeAway(lost: readonly Replica[], how: 'lose power' | 'are cut off', others?: readonly Replica[]): () => void {
+    const { cluster, injector, trace } = this.context;
+    const hostsOf = (replicas: readonly Replica[]) => replicas.map(({ sim }) => sim);
+    trace.addFault(`${namesOf(lost)} ${how}${others === undefined ? '' : ` from ${namesOf(others)}`}`);
+    for (const replica of lost) replica.isAway = true;
+    for (const replica of how === 'lose power' ? lost : []) {
+      replica.losePower();
+      replica.suspend();
+    }
+    const cut = (): void => cluster.network.partition(hostsOf(lost), hostsOf(others ?? this.site.hosts));
+    const reconnect = how === 'are cut off' ? injector.keep(cut) : undefined;
+    return () => {
+      trace.addFault(`the outage of ${namesOf(lost)} ends`);
+      reconnect?.();
+      for (const replica of lost) replica.isAway = false;
+      for (const replica of lost) replica.resume();
+      injector.recovering(hostsOf(lost));
     };
   }
-  return text;
-}
 
-function startLeaving(fleet: SimFleet, random: Random): string | undefined {
-  const host = pickHost(fleet, random);
-  if (host?.hasJoined !== true) return undefined;
-  if (fleet.staying.length <= fleet.settings.voters) fleet.addHost();
-  host.leave();
-  return `${host.sim.name} calls leave()`;
-}
-
-/** Destroys a host or its disk. No cluster survives that for more than a minority at a time. */
-function destroy(fleet: SimFleet, random: Random): string | undefined {
-  const host = pickHost(fleet, random);
-  if (host === undefined || !fleet.isIdle) return undefined;
-  if (chance(random, 50)) {
-    fleet.loseDisk(host);
-    host.interruptStartup();
-    return `${host.sim.name} restarts with an empty disk`;
+  /**
+   * Resolves once `missing` returns undefined. The time limit starts when the random faults end. By
+   * default it allows for moving one seat, during which a new leader can restart the grace period.
+   */
+  async waitFor(
+    missing: () => string | undefined,
+    limitMs: number = 2 * this.options.voterGraceMs + serviceMsMax,
+  ): Promise<void> {
+    const { cluster, injector } = this.context;
+    await cluster.waitFor(() => (injector.isInjecting ? missing() : undefined), Number.POSITIVE_INFINITY);
+    // A new voter first needs a snapshot, which some seeds send very slowly.
+    const { snapshotBytesPerSecond } = cluster.config;
+    const sizeBytes = cluster.leader()?.serving?.state.backend.sizeInUseBytes() ?? 0;
+    const snapshotMs = snapshotBytesPerSecond > 0 ? Math.ceil((1_000 * sizeBytes) / snapshotBytesPerSecond) : 0;
+    await cluster.waitFor(missing, Math.max(limitMs, this.isHealthy ? 0 : afterFaultsMsMax) + snapshotMs);
   }
-  if (fleet.staying.length <= fleet.settings.voters || chance(random, 30)) fleet.addHost().interruptStartup();
-  fleet.removeHost(host);
-  return `${host.sim.name} disappears without calling leave()`;
-}
 
-/** Keeps a host down or partitioned for around the grace period. */
-function longAbsence(fleet: SimFleet, context: FaultContext): string | undefined {
-  const { random, injector } = context;
-  const host = pickHost(fleet, random);
-  if (host === undefined) return undefined;
-  const { sim } = host;
-  const forMs = Math.round((fleet.settings.graceMs * (50 + random.below(200))) / 100);
-  if (chance(random, 50)) return isolate(fleet, [sim], { ...context, forMs });
-  sim.crash('process');
-  injector.impose(sim, { isDown: true }, forMs);
-  return `${sim.name} crashes and is down for ${forMs} ms`;
-}
+  /** Resolves when all of `replicas` that still exist are ready at the same time. */
+  ready(replicas: readonly Replica[]): Promise<void> {
+    return this.waitFor(() => replicas.find(({ db, isRemoved }) => !db && !isRemoved)?.name.concat(' to become ready'));
+  }
 
-/** Adds enough empty hosts for a cluster of their own, which can reach only each other. */
-function isolateNewcomers(fleet: SimFleet, context: FaultContext): string | undefined {
-  const { voters } = fleet.settings;
-  if (fleet.hosts.length > voters + 1) return undefined;
-  const newcomers = Array.from({ length: voters }, () => fleet.addHost().sim);
-  return `new hosts ${isolate(fleet, newcomers, { ...context, forMs: 4_000 + context.forMs })}`;
-}
+  /** Requires that each replica completes a write, and that its watch from the previous check delivers all of them. */
+  expectService(when: string): Promise<void> {
+    this.#service ??= new ServiceCheck(this.cluster, (missing) => this.waitFor(missing, serviceMsMax));
+    const apps = this.replicas.flatMap(({ apps }) => apps);
+    return this.#service.expect(apps, when);
+  }
 
-function isolate({ hosts, cluster }: SimFleet, side: readonly SimMember[], { injector, forMs }: FaultContext): string {
-  const all = hosts.map(({ sim }) => sim);
-  injector.hold({ members: [], apply: () => cluster.network.partition(side, all) }, forMs);
-  return `${namesOf(side)} cannot reach or hear the other hosts for ${forMs} ms`;
-}
+  /** Cancels the watches of {@link expectService}. */
+  cancelWatches(): void {
+    this.#service?.close();
+    this.#service = undefined;
+  }
 
-/** Picks a host that is not leaving, usually a voter and often the leader. */
-function pickHost(fleet: SimFleet, random: Random): ReplicaHost | undefined {
-  const voters = fleet.voterHosts.filter(({ isLeaving }) => !isLeaving);
-  const leader = voters.find(({ sim }) => sim === fleet.cluster.leader());
-  if (leader !== undefined && chance(random, 30)) return leader;
-  const hosts = voters.length > 0 && chance(random, 75) ? voters : fleet.staying;
-  return hosts.length === 0 ? undefined : pick(random, hosts);
+  #emptiestZone(): string | undefined {
+    const sizeOf = (zone: string): number => this.site.hosts.filter(({ spec }) => spec.zone === zone).length;
+    return shuffled(this.random, this.zones).sort((a, b) => sizeOf(a) - sizeOf(b))[0];
+  }
+
+  #poll(): void {
+    this.cluster.scheduler.after(pollMs, () => this.#poll());
+    this.checks.poll(pollMs);
+    for (const replica of this.site.hosts) if (replica.isLeaving) replica.leave();
+    this.#exposeMembers();
+  }
+
+  #exposeMembers(): void {
+    const { hosts } = this.site;
+    const seated = this.isDisturbed ? [] : hosts.filter((replica) => this.checks.memberOn(replica) !== undefined);
+    this.cluster.members.splice(
+      0,
+      Number.POSITIVE_INFINITY,
+      ...(seated.length > 0 ? seated : hosts).map(({ sim }) => sim),
+    );
+  }
 }

@@ -2,9 +2,10 @@
 import { SimulatedCrash } from '@quorate/base';
 import { services, type WatchResponse } from '@quorate/proto';
 import { vi } from 'vitest';
-import { SimCluster } from '../../cluster/sim-cluster.ts';
+import { SimCluster, type SimClusterOptions } from '../../cluster/sim-cluster.ts';
 import { FaultInjector } from '../../faults/injector.ts';
 import { steadyLoad } from '../client/load-shape.ts';
+import type { WorkloadContext } from '../workload.ts';
 import { workloadTypes } from '../workload-types.ts';
 
 /** Breaks the product with mocks, which are restored after each seed. */
@@ -60,6 +61,14 @@ export function often(act: (cluster: SimCluster) => unknown): Saboteur {
   };
 }
 
+/** Returns the context of a workload in a new cluster, without planned faults. */
+export function contextOf(options: SimClusterOptions, faultsMs: number): WorkloadContext {
+  const cluster = new SimCluster(options);
+  const { scheduler, trace, random } = cluster;
+  const injector = new FaultInjector(cluster);
+  return { cluster, scheduler, trace, random, injector, load: steadyLoad, faultsMs, tally() {} };
+}
+
 /** Runs workloads without faults, and collects violations until `isDone`. */
 async function violationsOf(
   seed: number,
@@ -68,20 +77,11 @@ async function violationsOf(
   isDone: (violations: readonly string[]) => boolean,
   { size = 1, healedMs, runMs = 6_000, endMs = 90_000 }: SabotageOptions,
 ): Promise<string[]> {
-  const cluster = new SimCluster({ seed, size, config: { exactlyOnce: 'on' } });
-  const { scheduler, trace } = cluster;
+  const context = contextOf({ seed, size, config: { exactlyOnce: 'on' } }, runMs);
+  const { cluster, scheduler } = context;
   const violations: string[] = [];
   const report = (error: unknown): void => void violations.push(error instanceof Error ? error.message : String(error));
   scheduler.fail = (error) => error instanceof SimulatedCrash || report(error);
-  const context = {
-    cluster,
-    scheduler,
-    trace,
-    injector: new FaultInjector(cluster),
-    load: steadyLoad,
-    faultsMs: runMs,
-    tally() {},
-  };
   saboteur(cluster);
   const workloads = workloadTypes
     .filter(({ name }) => name === 'client-calm' || names.includes(name))

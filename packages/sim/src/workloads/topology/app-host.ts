@@ -1,13 +1,16 @@
 /** A simulated host: a data directory, and the applications that open it. */
 import type { Random } from '@quorate/base';
-import type { Member, MemberConfig } from '@quorate/server';
+import type { MemberConfig } from '@quorate/server';
+import type { ClusterOptions } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
 import type { Direction } from '../../apps/sim-app.ts';
 import { SimDirectory } from '../../apps/sim-directory.ts';
+import type { Host } from '../../apps/sim-platform.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
+import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { WorkloadContext } from '../workload.ts';
-import { type EmbeddedHandle, HostedApp, type TopologyHost } from './hosted-app.ts';
+import { type EmbeddedHandle, HostedApp } from './hosted-app.ts';
 
 /** What all hosts have in common. */
 export interface Site {
@@ -19,27 +22,35 @@ export interface Site {
 
 export interface HostSpec {
   readonly config: MemberConfig;
-  readonly options: TopologyHost['options'];
+  readonly options: { readonly shared: boolean; readonly name?: string; readonly cluster?: ClusterOptions };
   readonly processCount: number;
+  /** The network of its member, if not that of the cluster. */
+  readonly network?: SimNetwork | undefined;
 }
 
-export class AppHost implements TopologyHost {
+export class AppHost implements Host {
   readonly cluster: SimCluster;
   readonly random: Random;
   readonly directory: SimDirectory;
-  readonly options: TopologyHost['options'];
+  readonly options: HostSpec['options'];
   readonly ports: Map<string, ClientPort>;
   readonly apps: readonly HostedApp[];
+  readonly started: Host['started'] = () => {};
+  /** Whether the host is gone for good. */
   isRemoved = false;
+  /** Whether the supervisor leaves its processes down. */
+  isStopped = false;
+  /** Whether it may serve a cluster that a forced recovery has superseded. */
+  isStale = false;
   readonly #site: Site;
 
-  constructor(site: Site, { config, options, processCount }: HostSpec) {
+  constructor(site: Site, { config, options, processCount, network }: HostSpec) {
     this.#site = site;
     this.cluster = site.context.cluster;
     this.random = site.context.random;
     this.options = options;
     this.ports = site.ports;
-    this.directory = new SimDirectory(this.cluster, this.random, config);
+    this.directory = new SimDirectory(this.cluster, this.random, config, network);
     const nameOf = (i: number): string => (options.shared ? `${config.name}/p${i + 1}` : config.name);
     this.apps = Array.from({ length: processCount }, (_, i) => new HostedApp(this, nameOf(i)));
   }
@@ -58,6 +69,7 @@ export class AppHost implements TopologyHost {
     return this.#site.hosts.map(({ sim }) => sim.name);
   }
 
+  /** Blocks the traffic between this host and the named ones, or all others. */
   partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void {
     const { injector } = this.#site.context;
     const others = this.#site.hosts
@@ -74,5 +86,10 @@ export class AppHost implements TopologyHost {
     this.#site.opened(handle);
   }
 
-  started(_member: Member, _isClosing: () => boolean): void {}
+  /** Called when a process starts. Returns further options for its `open`. */
+  starting?(app: HostedApp): { timeoutMs?: number };
+  /** Called when a process exits with an error. Returns whether the host's state explains it. */
+  failed?(error: unknown): boolean;
+  /** Called when a replica stops trusting its data. Returns whether the host's state explains it. */
+  quarantined?(): boolean;
 }

@@ -4,7 +4,6 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { SimDirectory } from '../../apps/sim-directory.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import { ReplicaHost } from '../fleet/replica-host.ts';
 import { type Saboteur, unreported } from '../testing/sabotage.ts';
 import { HostedApp } from './hosted-app.ts';
 
@@ -30,9 +29,4 @@ test.for<[string, (owner: HostedApp) => unknown]>([
   ['before its member stopped', () => vi.spyOn(Member.prototype, 'stop').mockResolvedValue()],
 ])('reports "%s"', async ([violation, sabotage]) => {
   expect(await unreported('shared-directory', beforeClosing(sabotage), [violation])).toEqual([]);
-});
-
-test('reports a spare that keeps data', async () => {
-  const keepData = (): void => void vi.spyOn(ReplicaHost.prototype, 'hasData').mockResolvedValue(true);
-  expect(await unreported('fleet', keepData, ['has data but no seat'], { size: 3, runMs: 2_100 })).toEqual([]);
 });

@@ -32,17 +32,17 @@ const placementWaitMs = 1_000;
 /** Time within which a running process must take over. It covers a stalled socket. */
 const takeoverMsMax = 5_000;
 
-export class EmbeddedTopology implements Topology, Site, Workload {
+export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topology, Site, Workload {
   readonly isRemote = false;
   readonly usesRequestIds: boolean;
   readonly context: WorkloadContext;
   /** The hosts that exist, oldest first. */
-  readonly hosts: AppHost[] = [];
+  readonly hosts: Host[] = [];
   readonly ports: Map<string, ClientPort> = new Map();
   downtimeMs = 0;
   readonly #name: string;
   readonly #placements = new Map<Role, HostedApp | undefined>();
-  readonly #acknowledged: string[] = [];
+  #acknowledged: string[] = [];
   /** The handles through which a read and a write have succeeded since the faults ended. */
   readonly #served = new WeakSet<EmbeddedHandle>();
   readonly #busy = new WeakSet<EmbeddedHandle>();
@@ -76,7 +76,7 @@ export class EmbeddedTopology implements Topology, Site, Workload {
   }
 
   /** Starts the applications of a new host. */
-  add(host: AppHost): void {
+  add(host: Host): void {
     this.hosts.push(host);
     for (const app of host.apps) {
       appsOf(this.context.cluster).all.push(app);
@@ -86,7 +86,7 @@ export class EmbeddedTopology implements Topology, Site, Workload {
   }
 
   /** Takes a host away for good. The code of the workloads moves to other hosts. */
-  remove(host: AppHost): void {
+  remove(host: Host): void {
     host.isRemoved = true;
     host.losePower();
     this.hosts.splice(this.hosts.indexOf(host), 1);
@@ -125,21 +125,40 @@ export class EmbeddedTopology implements Topology, Site, Workload {
   }
 
   async check(): Promise<string[]> {
-    const { cluster } = this.context;
-    await cluster.waitFor(() => this.#wrongStatus());
-    return this.#acknowledged
-      .filter((key) => cluster.truth.at(key, cluster.truth.lastRevision) === undefined)
-      .map((key) => `${key} is lost`);
+    await this.context.cluster.waitFor(() => this.#wrongStatus());
+    return this.#acknowledged.filter((key) => !this.#exists(key)).map((key) => `${key} is lost`);
   }
 
-  #enter(phase: 'healed' | 'stopped', messageFaults: MessageFaults): void {
-    if (this.#phase === phase) return;
-    this.#phase = phase;
+  /** Rejects unless a read finds the last acknowledged write. */
+  async expectLastWrite({ db, id }: EmbeddedHandle): Promise<void> {
+    const last = this.#acknowledged.at(-1);
+    const isMissing = last !== undefined && (await db.kv.get(last)).kvs.length === 0;
+    if (isMissing && this.#acknowledged.includes(last)) throw new Error(`${id} does not find ${last}`);
+  }
+
+  /** Gives up the acknowledged writes that a forced recovery has removed from the history. */
+  rolledBack(): void {
+    this.#acknowledged = this.#acknowledged.filter((key) => this.#exists(key));
+  }
+
+  /** Replaces the faults of all applications. */
+  setMessageFaults(messageFaults: MessageFaults): void {
     this.#messageFaults = messageFaults;
     for (const app of this.apps) {
       app.heal();
       app.messageFaults = messageFaults;
     }
+  }
+
+  #exists(key: string): boolean {
+    const { truth } = this.context.cluster;
+    return truth.at(key, truth.lastRevision) !== undefined;
+  }
+
+  #enter(phase: 'healed' | 'stopped', messageFaults: MessageFaults): void {
+    if (this.#phase === phase) return;
+    this.#phase = phase;
+    this.setMessageFaults(messageFaults);
   }
 
   #poll(): void {
@@ -209,13 +228,14 @@ export class EmbeddedTopology implements Topology, Site, Workload {
     }
   }
 
-  async #call({ db, id }: EmbeddedHandle): Promise<void> {
+  async #call(handle: EmbeddedHandle): Promise<void> {
     const { random, tally } = this.context;
-    const last = this.#acknowledged.at(-1);
-    if (last !== undefined && (await db.kv.get(last)).kvs.length === 0) throw new Error(`${id} does not find ${last}`);
+    const [{ db }, { host }] = [handle, handle.app];
+    const wasStale = host.isStale;
+    if (!wasStale) await this.expectLastWrite(handle);
     const key = `${this.#name}/${++this.#writeCount}`;
     await db.kv.put(key, 'written');
-    this.#acknowledged.push(key);
+    if (!wasStale && !host.isStale) this.#acknowledged.push(key);
     tally('calls through replicas', 2);
     if (this.#phase === 'faults' && chance(random, 3)) await db.compact();
   }

@@ -2,12 +2,14 @@
  * The application of the embedded topologies, whose handles run the code of the workloads. A
  * supervisor restarts it after it crashes or shuts down.
  */
-import type { ClusterOptions, Quorate } from 'quorate/internal';
+import type { Quorate } from 'quorate/internal';
 import { EmbeddedApp } from '../../apps/embedded-app.ts';
 import type { AppContext, Direction } from '../../apps/sim-app.ts';
-import type { Host } from '../../apps/sim-platform.ts';
+import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import { isInjected } from '../../cluster/sim-disk.ts';
+import type { AppHost } from './app-host.ts';
 import { ProductTimers } from './product-timers.ts';
 import type { Handle } from './topology.ts';
 
@@ -18,22 +20,13 @@ export interface EmbeddedHandle extends Handle {
   readonly startedMs: number;
 }
 
-export interface TopologyHost extends Host {
-  readonly options: { readonly shared: boolean; readonly cluster?: ClusterOptions };
-  /** Whether the host is gone for good. */
-  readonly isRemoved: boolean;
-  /** Blocks the traffic between this host and the named ones, or all others. */
-  partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void;
-  opened(handle: EmbeddedHandle): void;
-}
-
 /** The share of each cluster's processes that open their member with `thread`. Default: none. */
 export const threadPercents: WeakMap<SimCluster, number> = new WeakMap();
 
-export class HostedApp extends EmbeddedApp<TopologyHost> {
+export class HostedApp extends EmbeddedApp<AppHost> {
   #handle: EmbeddedHandle | undefined;
 
-  constructor(host: TopologyHost, name: string) {
+  constructor(host: AppHost, name: string) {
     super(host, { name, main: (context) => this.#main(context) });
   }
 
@@ -46,12 +39,20 @@ export class HostedApp extends EmbeddedApp<TopologyHost> {
   }
 
   override start(): void {
-    if (!this.host.isRemoved) super.start();
+    if (!this.host.isRemoved && !this.host.isStopped) super.start();
   }
 
   /** Partitions the whole host. The socket of a shared directory is not affected. */
   override cut(durationMs: number, members?: readonly string[], direction: Direction = 'both'): void {
     this.host.partition(durationMs, members, direction);
+  }
+
+  protected override fail(simProcess: SimProcess, error: unknown): void {
+    if (simProcess.alive) super.fail(simProcess, error, this.host.failed?.(error) === true || isInjected(error));
+  }
+
+  protected override quarantined(reason: unknown): void {
+    if (this.host.quarantined?.() !== true) super.quarantined(reason);
   }
 
   #main({ clock: ownClock, process: simProcess, id }: AppContext): Promise<void> {
@@ -61,7 +62,8 @@ export class HostedApp extends EmbeddedApp<TopologyHost> {
     const timers = new ProductTimers(ownClock);
     const thread = threadPercents.has(cluster) && chance(random, threadPercents.get(cluster)!);
     simProcess.onDeath(() => scheduler.after(logUniform(random, 10, 1_000), () => this.start()));
-    return this.serve({ ...options, name: directory.sim.name, thread }, timers.clock, (db) => {
+    const all = { name: directory.sim.name, ...options, thread, ...this.host.starting?.(this) };
+    return this.serve(all, timers.clock, (db) => {
       // A plain embedded member has the clock of its host.
       const clock = db.clock === timers.clock ? ownClock : db.clock;
       // A fatal error rejects the calls in flight, whose callers still run in the same turn.

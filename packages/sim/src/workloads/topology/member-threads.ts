@@ -50,12 +50,11 @@ function start(context: WorkloadContext): Workload {
  */
 async function freezeApplication({ cluster, random, trace }: WorkloadContext): Promise<void> {
   const topology = embeddedTopologies.get(cluster);
-  // The drills of a fleet can leave hosts that are about to be removed.
-  if (!(topology instanceof EmbeddedTopology) || topology.hosts.some(({ options }) => options.cluster?.voters)) return;
+  if (!(topology instanceof EmbeddedTopology)) return;
   const { apps } = topology;
   const service = new ServiceCheck(cluster);
   await service.expect(apps, 'before an application freezes');
-  const candidates = threadedApps(topology);
+  const candidates = threadedApps(topology).filter(({ host }) => host.sim.running !== undefined);
   if (candidates.length > 0) {
     const frozen = pick(random, candidates);
     const { process: application } = frozen.handle!;

@@ -23,16 +23,24 @@ export class ServiceCheck {
   /** The revision up to which the watch of each handle has delivered. */
   readonly #watched = new Map<EmbeddedHandle, number>();
   readonly #stop = new AbortController();
+  readonly #waitFor: (missing: () => string | undefined) => Promise<void>;
 
-  constructor(cluster: SimCluster) {
+  /** `waitFor` enforces the time limit. */
+  constructor(
+    cluster: SimCluster,
+    waitFor: (missing: () => string | undefined) => Promise<void> = (missing) => cluster.waitFor(missing, serviceMsMax),
+  ) {
     this.#cluster = cluster;
+    this.#waitFor = waitFor;
   }
 
   /** Rejects unless all of `apps` serve in time. A process that exits during the check is excused. */
   async expect(apps: readonly HostedApp[], when: string): Promise<void> {
     const waitFor = (missing: () => string | undefined): Promise<void> =>
-      this.#cluster.waitFor(() => missing()?.concat(` ${when}`), serviceMsMax);
-    await waitFor(() => apps.find(({ handle }) => handle === undefined)?.name.concat(' to open'));
+      this.#waitFor(() => missing()?.concat(` ${when}`));
+    await waitFor(() =>
+      apps.find(({ handle, host }) => handle === undefined && !host.isRemoved)?.name.concat(' to open'),
+    );
     const handles = apps.flatMap(({ handle }) => handle ?? []);
     const revisions = new Map<EmbeddedHandle, number>();
     for (const handle of handles) {

@@ -10,71 +10,68 @@ import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { type Endpoint, type Newcomer, SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
-import { Container } from './container.ts';
-import type { DeploymentChecks } from './deployment-checks.ts';
-import type { Operation, OperationContext } from './operation.ts';
-import { settled, sparesOf, votersOf } from './settled.ts';
+import type { Fleet } from './fleet.ts';
+import type { FleetChecks } from './fleet-checks.ts';
+import type { Operation } from './operation.ts';
+import { Replica } from './replica.ts';
+import { settled } from './settled.ts';
 
 export const forcedRecoveries: readonly Operation[] = [
   { name: 'a recovery from one voter', weight: 4, needsHealth: true, run: recoverFromOneVoter },
-  { name: 'a forced copy in staging', needsHealth: true, run: forceCopy },
+  { name: 'a forced copy in staging', weight: 1, needsHealth: true, run: forceCopy },
 ];
 
 /** Follows the manual, except that the operator cannot keep the lost hosts from returning. */
-async function recoverFromOneVoter(context: OperationContext): Promise<void> {
-  const { site, traffic, random, code } = context;
-  const { cluster, fleet } = site;
-  const { scheduler, trace, network } = cluster;
-  const [survivor, ...lostVoters] = shuffled(random, votersOf(site));
-  const lost = [...lostVoters, ...sparesOf(site).filter(() => chance(random, 30))];
-  const recovered = (): Container[] => site.containers.filter((container) => !lost.includes(container));
-  const isPartition = chance(random, 60);
-  trace.addFault(`${lost.map(({ sim }) => sim.name).join(', ')} ${isPartition ? 'are cut off' : 'lose power'}`);
-  const repair = isPartition ? site.partition(lost) : site.powerOff(lost);
-  for (const container of lost) traffic.stale.add(container);
-  await scheduler.sleep(logUniform(random, 500, 2 * fleet.voterGraceMs!));
+async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
+  const { cluster, random, options, checks, site } = fleet;
+  const { scheduler, network } = cluster;
+  const [survivor, ...lostVoters] = shuffled(random, fleet.voters);
+  const lost = [...lostVoters, ...fleet.spares.filter(() => chance(random, 30))];
+  const repair = fleet.takeAway(lost, chance(random, 60) ? 'are cut off' : 'lose power');
+  for (const replica of lost) replica.isStale = true;
+  // Several seats move in a row, and a watch is not promised to survive.
+  fleet.isHealthy = false;
+  fleet.cancelWatches();
+  await scheduler.sleep(logUniform(random, 500, 2 * options.voterGraceMs));
 
-  await site.stop(survivor!, { ...code, leaves: false });
-  await forceNewCluster(cluster, survivor!.spec.volume, (member, replayed) => site.checks.recovered(member, replayed));
-  site.create(survivor!.spec);
+  await fleet.stop(survivor!, { leaves: false });
+  await forceNewCluster(cluster, survivor!.spec.volume, (member, replayed) => checks.recovered(member, replayed));
+  site.rolledBack();
+  fleet.create(survivor!.spec);
   if (chance(random, 75)) {
-    while (recovered().length < fleet.voters!) site.create();
-    await settled(site, recovered());
+    while (fleet.replicas.length < options.voters) fleet.create();
+    await settled(fleet);
   }
-  await traffic.expectService(recovered());
-  await haveReported(cluster, recovered());
+  await fleet.expectService('after a forced recovery');
+  await haveReported(fleet);
 
-  const stopped = chance(random, 40) ? shuffled(random, recovered()) : [];
-  const restarts = stopped.map((container) => site.powerOff([container]));
-  trace.addFault(`the lost hosts return${stopped.length > 0 ? ', and the others restart one by one' : ''}`);
+  const stopped = chance(random, 40) ? shuffled(random, fleet.replicas) : [];
+  const restarts = stopped.map((replica) => fleet.takeAway([replica], 'lose power'));
   repair();
   for (const restart of restarts) {
     await scheduler.sleep(logUniform(random, 200, 6_000));
     restart();
   }
-  await site.ready(recovered());
-  await cluster.waitFor(() => {
+  await fleet.waitFor(() => {
     const stale = lost.find(({ db, sim }) => !db || network.branches.isSuperseded(sim.running?.identity.memberId));
-    return stale && `${stale.sim.name} to leave the superseded cluster`;
+    return stale && `${stale.name} to leave the superseded cluster`;
   });
-  await settled(site);
-  traffic.stale.clear();
-  await traffic.expectService(site.containers);
+  await settled(fleet);
+  for (const replica of lost) replica.isStale = false;
+  await fleet.expectService('after the lost hosts have returned');
   for (const { sim } of lostVoters) {
     const kept = await Promise.all(
       ['superseded', 'replaced'].map((kind) => sim.backends.exists(`${storeName}.${kind}`)),
     );
     if (!kept.includes(true)) throw new Error(`${sim.name} has not kept its data`);
   }
-  await settled(site);
-  for (const spare of sparesOf(site).slice(1)) await site.destroy(spare, code);
 }
 
 /** A spare learns of a recovery from the response to its report, which can come after its first calls. */
-async function haveReported(cluster: SimCluster, replicas: readonly Container[]): Promise<void> {
+async function haveReported({ cluster, replicas }: Fleet): Promise<void> {
   await cluster.retry('the reports of the recovered replicas', async () => {
     const status = await replicas[0]!.db?.cluster.fleetStatus().catch(() => undefined);
-    const isListed = ({ sim }: Container): boolean =>
+    const isListed = ({ sim }: Replica): boolean =>
       status?.replicas.some(({ peerURLs }) => peerURLs.includes(sim.url)) === true;
     return replicas.every(isListed) ? { response: status } : { error: 'timeout' };
   });
@@ -83,31 +80,23 @@ async function haveReported(cluster: SimCluster, replicas: readonly Container[])
 }
 
 /** The copy has the options of production, so its `join` leads there, but not the other way. */
-async function forceCopy({ site, traffic, random, code }: OperationContext): Promise<void> {
-  const { cluster, fleet } = site;
-  const original = pick(random, votersOf(site));
-  await site.stop(original, { ...code, leaves: false });
-  const volume = await original.spec.volume.clone();
-  await forceNewCluster(cluster, volume, () => {});
+async function forceCopy(fleet: Fleet): Promise<void> {
+  const { cluster, random, options, code } = fleet;
+  const original = pick(random, fleet.voters);
   // While the original is down, nothing tells the copy that it is one.
-  site.create(original.spec, chance(random, 50) ? logUniform(random, 100, 4_000) : 0);
+  const { snapshot: volume } = await fleet.snapshot(original, chance(random, 50) ? logUniform(random, 100, 4_000) : 0);
+  await forceNewCluster(cluster, volume, () => {});
   const network = new OutsideNetwork(cluster);
-  const copy = new Container({ address: 'staging', volume, cluster: fleet, isScript: true, network }, site);
-  cluster.trace.addFault(`a forced copy of ${original.sim.name} starts in staging`);
-  for (let starts = 1 + random.below(3); starts > 0; starts--) {
-    copy.start();
-    await cluster.scheduler.sleep(logUniform(random, 1_000, 6_000));
-  }
-  await traffic.expectService(site.containers);
+  const copy = new Replica(fleet, { address: 'staging', volume, cluster: options, isScript: true, network });
+  cluster.trace.addFault(`a forced copy of ${original.name} starts in staging`);
+  copy.resume();
+  await cluster.scheduler.sleep(logUniform(random, 1_000, 12_000));
+  await fleet.expectService('next to a forced copy');
   await copy.terminate({ ...code, leaves: false });
 }
 
 /** Runs kvd with its default settings on `volume`, and stops it once it is ready. */
-async function forceNewCluster(
-  cluster: SimCluster,
-  volume: Volume,
-  onReady: DeploymentChecks['recovered'],
-): Promise<void> {
+async function forceNewCluster(cluster: SimCluster, volume: Volume, onReady: FleetChecks['recovered']): Promise<void> {
   const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true };
   const run = async (host: ProgramHost): Promise<void> => {
     const replayed = new Map<number, readonly Change[]>();
