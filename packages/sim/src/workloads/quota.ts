@@ -5,9 +5,10 @@
  */
 import { op } from '@quorate/client';
 import { type ResponseHeader, services } from '@quorate/proto';
-import { pick } from '../cluster/random.ts';
+import { chance, pick } from '../cluster/random.ts';
 import type { Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import type { MarkReached } from '../cluster/sometimes.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const { put, txn, deleteRange } = services.kv.methods;
@@ -42,7 +43,8 @@ export const quotaWorkload: WorkloadType = {
       }
     };
     const burst = async (): Promise<void> => {
-      for (; healthy === undefined; await scheduler.sleep(random.below(200))) overtaken(await checkWriteOrder(context));
+      for (; healthy === undefined; await scheduler.sleep(random.below(200)))
+        await checkWriteOrder(context, { rejected, overtaken });
     };
     cluster.spawn(fill());
     cluster.spawn(burst());
@@ -60,16 +62,20 @@ export const quotaWorkload: WorkloadType = {
 
 /**
  * Starts writes of random kinds and sizes on one connection, and reports those that take effect out
- * of order. It uses the leader, because the simulated network reorders forwarded proposals. Resolves
- * with whether a write that needs no space overtook one that does, which is the only exception.
+ * of order. It uses the leader, because the simulated network reorders forwarded proposals. Only a
+ * write that needs no space may overtake one that does.
  */
-async function checkWriteOrder({ cluster, scheduler, random }: WorkloadContext): Promise<boolean> {
+async function checkWriteOrder(
+  { cluster, scheduler, random }: WorkloadContext,
+  { rejected, overtaken }: Record<'rejected' | 'overtaken', MarkReached>,
+): Promise<void> {
   const { requests } = cluster;
   const leader = cluster.leader();
-  if (leader === undefined) return false;
+  if (leader === undefined) return;
   const { term } = leader;
   const key = Buffer.from('fill/ordered');
-  const value = (): Buffer => Buffer.alloc(pick(random, [1, 500, 4_000]));
+  // The largest value exceeds the quota.
+  const value = (): Buffer => Buffer.alloc(chance(random, 2) ? 60_000 : pick(random, [1, 500, 4_000]));
   const kinds: { name: string; isFree?: true; send(): Promise<Result<{ header: ResponseHeader | undefined }>> }[] = [
     { name: 'put', send: () => requests.send(leader, put, { key, value: value(), prevKv: random.below(2) === 0 }) },
     { name: 'transaction', send: () => requests.send(leader, txn, { success: [op.put(key, value())] }) },
@@ -83,16 +89,15 @@ async function checkWriteOrder({ cluster, scheduler, random }: WorkloadContext):
   ];
   const writes = Array.from({ length: 2 + random.below(5) }, () => pick(random, kinds));
   const results = await Promise.all(requests.onOneConnection(() => writes.map(({ send }) => send())));
-  if (leader.term !== term) return false;
+  rejected(results.some(({ error }) => error === 'noSpace'));
+  if (leader.term !== term) return;
   const headers = results.map(({ response }) => response?.header);
-  let hasOvertaken = false;
   for (const [i, earlier] of writes.entries()) {
     for (const [j, later] of writes.entries()) {
       const [first, second] = [headers[i], headers[j]];
       if (j <= i || first === undefined || second === undefined || second.revision >= first.revision) continue;
-      if (later.isFree && !earlier.isFree) hasOvertaken = true;
+      if (later.isFree && !earlier.isFree) overtaken();
       else scheduler.report(`quota: a ${later.name} overtook the ${earlier.name} at revision ${first.revision}`);
     }
   }
-  return hasOvertaken;
 }
