@@ -1,6 +1,7 @@
 /** Applies the memory budget setting to this process. */
 import { memoryLimitBytes, memoryUse, nodeClock } from '@quorate/base/node';
 import { MemberMemory } from '@quorate/server';
+import { collectGarbage } from './platform/collect-garbage.ts';
 
 /** Returns the limit of a member for the setting `memoryBudgetBytes`, or undefined if it has none. */
 export function memberLimitBytes(budgetBytes: number): number | undefined {
@@ -15,7 +16,8 @@ export function memberLimitBytes(budgetBytes: number): number | undefined {
 export function processMemory(budgetBytes: number, hasThread = false): MemberMemory | undefined {
   const limitBytes = memberLimitBytes(budgetBytes);
   if (limitBytes === undefined) return undefined;
-  return new MemberMemory(nodeClock, { limitBytes, hasThread, usedBytes: budgetBytes > 0 ? undefined : memoryUse() });
+  const usedBytes = budgetBytes > 0 ? undefined : memoryUse();
+  return new MemberMemory(nodeClock, { limitBytes, usedBytes, collect: collectGarbage, hasThread });
 }
 
 /**

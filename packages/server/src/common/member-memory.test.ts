@@ -98,3 +98,21 @@ test.for([
   const sizes = Array.from({ length: megabytes(memory.idleResponseBytesMax) }, (_, i) => i + 1);
   expect(sizes.findLast((size) => memory.fitsWholeResponse(size * 1e6))).toBe(largest);
 });
+
+test.for([
+  { rows: 100_000, used: 230, collections: [5] },
+  { rows: 100_000, used: 150, collections: [] },
+  { rows: 10_000, used: 230, collections: [] },
+])('collects once after a large write that leaves little memory: %o', ({ rows, used, collections }) => {
+  const clock = new ManualClock();
+  const startedMs = clock.nowMs();
+  const seconds: number[] = [];
+  const collect = (): void => void seconds.push((clock.nowMs() - startedMs) / 1_000);
+  const memory = new MemberMemory(clock, { limitBytes: 256e6, usedBytes: () => used * 1e6, collect });
+  memory.applied(100, rows);
+  for (let i = 0; i < 20; i++) {
+    clock.advance(1_000);
+    memory.tick();
+  }
+  expect(seconds).toEqual(collections);
+});

@@ -28,6 +28,8 @@ export interface MemoryLimit {
   readonly limitBytes: number;
   /** Measures the memory that counts toward the limit. Default: only the member uses it. */
   readonly usedBytes?: (() => number) | undefined;
+  /** Starts a full garbage collection. Default: V8 decides when. */
+  readonly collect?: (() => void) | undefined;
   /** Whether the member runs in a thread of its own. Default: false. */
   readonly hasThread?: boolean | undefined;
 }
@@ -44,6 +46,10 @@ const smallLimitBytes = 256_000_000;
 const bufferGarbageBytes = 64 * 1024 * 1024;
 /** The objects that staging and committing one row leave behind. */
 const rowGarbageBytes = 128;
+/** Only a single large write stages this many rows in one step. */
+const largeWriteRows = 30_000;
+/** After this time, a large write has normally been committed. */
+const collectionDelayMs = 5_000;
 const sampleIntervalMs = 1_000;
 /** The part of the garbage allowance that remains after each sample. */
 const garbageDecay = 0.95;
@@ -63,6 +69,8 @@ export class MemberMemory {
   #garbageBytes = 0;
   /** What recently applied entries have left behind. Most of them had no call on this member. */
   #appliedGarbageBytes = 0;
+  /** When the garbage of the last large write is due for a collection. */
+  #collectAtMs = Number.POSITIVE_INFINITY;
   #sampledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, limit: MemoryLimit) {
@@ -84,6 +92,7 @@ export class MemberMemory {
   applied(entryBytes: number, rowCount: number): void {
     // A value exists as an entry and as a row. The keys of tombstones stay in use, so they are no garbage.
     this.#appliedGarbageBytes += 2 * entryBytes + rowGarbageBytes * rowCount;
+    if (rowCount >= largeWriteRows) this.#collectAtMs = this.#clock.nowMs() + collectionDelayMs;
   }
 
   /**
@@ -105,6 +114,10 @@ export class MemberMemory {
     this.#restingBytes = Math.min(Math.max(this.#restingBytes, usedBytes - this.#garbageBytes), usedBytes);
     this.#sizes = memorySizes(limitBytes, this.#restingBytes, usedBytes, hasThread);
     this.budget.resize(this.#sizes);
+    if (nowMs < this.#collectAtMs) return;
+    this.#collectAtMs = Number.POSITIVE_INFINITY;
+    // An idle process may keep that garbage indefinitely, and a buffer cannot reuse its pages.
+    if (limitBytes - usedBytes < this.idleResponseBytesMax) this.#limit.collect?.();
   }
 
   /** Returns `writeBytes` from a new measurement, because a large write may just have taken much. */
