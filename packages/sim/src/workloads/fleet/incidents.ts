@@ -53,6 +53,8 @@ async function loseHosts(fleet: Fleet): Promise<void> {
   const hasQuorum = 2 * ids.length < options.voters;
   // Without pre-vote, a voter that still reaches a learner can depose each leader.
   const isPartial = lost.length === 1 && ids.length === 1 && cluster.config.preVote && chance(random, 50);
+  // The victim could reach the successor of a voter that leaves, and keep its seat.
+  if (isPartial) fleet.mayResize = false;
   const how = isPartial || chance(random, 50) ? 'are cut off' : 'lose power';
   const repair = fleet.takeAway(lost, how, isPartial ? voters : undefined);
   const isLong = hasQuorum && chance(random, 75);
