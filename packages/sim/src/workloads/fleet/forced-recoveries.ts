@@ -75,8 +75,8 @@ async function haveReported({ cluster, replicas }: Fleet): Promise<void> {
       status?.replicas.some(({ peerURLs }) => peerURLs.includes(sim.url)) === true;
     return replicas.every(isListed) ? { response: status } : { error: 'timeout' };
   });
-  // Time to record the response on the slowest disk.
-  await cluster.scheduler.sleep(1_000);
+  // A spare records the response only after a search in progress, which waits for the lost hosts.
+  await cluster.scheduler.sleep(5_000);
 }
 
 /** The copy has the options of production, so its `join` leads there, but not the other way. */
