@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import { nodeClock } from '@quorate/runtime';
-import { MemberMemory } from '@quorate/server';
+import { MemberMemory, type MemoryLimit } from '@quorate/server';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { op } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
@@ -29,8 +29,11 @@ async function start(platform: Platform, options: Pick<OpenOptions, 'thread' | '
 }
 
 /** Opens a member under a limit of 256 MB, of which `usedBytes` are in use. */
-async function startMeasured(usedBytes: () => number): Promise<{ db: Quorate; memory: MemberMemory }> {
-  const memory = new MemberMemory(nodeClock, { limitBytes: 256e6, usedBytes });
+async function startMeasured(
+  usedBytes: () => number,
+  more: Partial<MemoryLimit> = {},
+): Promise<{ db: Quorate; memory: MemberMemory }> {
+  const memory = new MemberMemory(nodeClock, { limitBytes: 256e6, usedBytes, ...more });
   const startMember: Platform['startMember'] = (config, runtime) =>
     nodePlatform.startMember(config, { ...runtime, memory });
   return { db: await start({ ...nodePlatform, startMember }), memory };
@@ -57,6 +60,19 @@ test('a list needs only its own size in free memory, as after a large delete', a
   expect((await db.kv.get('key/', { prefix: true })).kvs).toHaveLength(17);
   usedBytes = 240e6;
   await expect(db.kv.get('key/', { prefix: true })).rejects.toMatchObject({ status: Status.RESOURCE_EXHAUSTED });
+});
+
+test("a list waits for a collection if the garbage of the member's thread is in its way", async () => {
+  let usedBytes = 100e6;
+  const collect = vi.fn(() => {
+    usedBytes = 200e6;
+  });
+  const { db, memory } = await startMeasured(() => usedBytes, { hasThread: true, collect });
+  vi.spyOn(memory, 'tick').mockReturnValue();
+  await Promise.all(Array.from({ length: 14 }, (_, i) => db.kv.put(`key/${i}`, Buffer.alloc(1e6))));
+  usedBytes = 250e6;
+  expect((await db.kv.get('key/', { prefix: true })).kvs).toHaveLength(14);
+  expect(collect).toHaveBeenCalledOnce();
 });
 
 test('apply reports the entries and rows that leave garbage', async () => {

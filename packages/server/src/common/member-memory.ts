@@ -71,6 +71,7 @@ export class MemberMemory {
   #appliedGarbageBytes = 0;
   /** When the garbage of the last large write is due for a collection. */
   #collectAtMs = Number.POSITIVE_INFINITY;
+  #collectedAtMs = Number.NEGATIVE_INFINITY;
   #sampledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, limit: MemoryLimit) {
@@ -136,6 +137,19 @@ export class MemberMemory {
     const certainBytes = hasThread ? this.#ordinaryResponseBytesMax : this.#sizes.responseBytesMax;
     if (measure === undefined || sizeBytes <= certainBytes) return true;
     return sizeBytes <= 0.95 * (limitBytes - measure());
+  }
+
+  /**
+   * Requests a collection in the member's own thread for a response that does not fit, at most once
+   * per second. Returns false if garbage cannot be the reason, so that waiting is pointless.
+   */
+  collectFor(sizeBytes: number): boolean {
+    if (this.#limit.hasThread !== true || sizeBytes > this.#sizes.responseBytesMax) return false;
+    const nowMs = this.#clock.nowMs();
+    if (nowMs - this.#collectedAtMs < sampleIntervalMs) return true;
+    this.#collectedAtMs = nowMs;
+    this.#limit.collect?.();
+    return true;
   }
 
   observe(meter: Meter): void {

@@ -71,6 +71,8 @@ const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
 const listThreadsFreeBytesMin = 400_000_000;
 /** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
 const measuredKeysMax = 2_000;
+/** How often, and how many times, a whole list checks whether garbage has been collected for it. */
+const garbageWait = { intervalMs: 100, checksMax: 30 } as const;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
 /**
@@ -184,6 +186,8 @@ export class RangeServer {
     /** The size of the rows, if they are to become a {@link WholeList}. */
     let wholeBytes = 0;
     let whole: WholeList | undefined;
+    /** How often the list has waited for memory. Undefined unless it has yet to fit. */
+    let waits: number | undefined;
     const pieces: Buffer[] = [];
     let bytes = 0;
     const addPiece = (piece: Buffer): void => {
@@ -223,8 +227,14 @@ export class RangeServer {
           wholeBytes = measured.value;
           reserved.bytesMax = measuredBytesMax;
           reserved.reserve(wholeBytes, 'final');
-          if (!memory.fitsWholeResponse(wholeBytes)) throw responseTooLarge();
+          waits = 0;
         } else if (measured !== undefined) reserved!.reserve(measured.value, 'final');
+        if (waits !== undefined && !memory!.fitsWholeResponse(wholeBytes)) {
+          if (waits++ === garbageWait.checksMax || !memory!.collectFor(wholeBytes)) throw responseTooLarge();
+          clock.after(garbageWait.intervalMs, step);
+          return;
+        }
+        waits = undefined;
         const isRead = scan.step(limits);
         limits = slice;
         reserved?.reserve(bytes + scan.sorterBytes, 'growing');
