@@ -40,7 +40,7 @@ export {
   writeKeyValue,
 } from './key-value.ts';
 export type { AnyMethod, FileDescriptor, MethodInfo, RequestOf, ResponseOf, ServiceInfo } from './method-info.ts';
-export { attachPath, orderedWritePaths, parkedPaths } from './method-sets.ts';
+export { attachPath, leavePaths, orderedWritePaths, parkedPaths } from './method-sets.ts';
 export { nestingMax, Reader } from './reader.ts';
 export { methodsByPath, services } from './services.ts';
 export {

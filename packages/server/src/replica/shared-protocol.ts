@@ -3,7 +3,7 @@
  * unknown fields. An incompatible change needs new paths, to which other versions respond with
  * UNIMPLEMENTED.
  */
-import { attachPath } from '@quorate/proto';
+import { attachPath, leavePaths } from '@quorate/proto';
 import type { LeaveMode, ReplicaStatus } from './replica.ts';
 
 /** The options that a process opened the directory with, by name. */
@@ -24,9 +24,7 @@ export type Operation = 'compacted' | LeaveMode;
 export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
   attach: attachPath,
   compacted: '/quoratepb.SharedDirectory/Compacted',
-  leave: '/quoratepb.SharedDirectory/Leave',
-  leaveIfSpare: '/quoratepb.SharedDirectory/LeaveIfSpare',
-  awaitSafeExit: '/quoratepb.SharedDirectory/AwaitSafeExit',
+  ...leavePaths,
 };
 
 export const emptyMessage: Buffer = Buffer.alloc(0);
