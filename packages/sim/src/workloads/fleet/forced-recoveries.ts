@@ -6,7 +6,7 @@ import type { Change } from '@quorate/mvcc';
 import { Member, standalonePeerUrl, storeName } from '@quorate/server';
 import { standaloneTransport } from 'quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
-import type { SimCluster } from '../../cluster/sim-cluster.ts';
+import { assertNoViolations, type SimCluster } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { type Endpoint, type Newcomer, SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
@@ -14,7 +14,7 @@ import type { Fleet } from './fleet.ts';
 import type { FleetChecks } from './fleet-checks.ts';
 import type { Operation } from './operation.ts';
 import { Replica } from './replica.ts';
-import { settled } from './settled.ts';
+import { checkSettled, settled } from './settled.ts';
 
 export const forcedRecoveries: readonly Operation[] = [
   { name: 'a recovery from one voter', weight: 4, needsHealth: true, run: recoverFromOneVoter },
@@ -56,7 +56,7 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
     const stale = lost.find(({ db, sim }) => !db || network.branches.isSuperseded(sim.running?.identity.memberId));
     return stale && `${stale.name} to leave the superseded cluster`;
   });
-  await settled(fleet);
+  assertNoViolations(await checkSettled(fleet));
   for (const replica of lost) replica.isStale = false;
   await fleet.expectService('after the lost hosts have returned');
   for (const { sim } of lostVoters) {
