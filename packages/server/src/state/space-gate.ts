@@ -36,14 +36,20 @@ export interface SpaceGateOptions {
   readonly timeoutMs: number;
 }
 
+interface Wait {
+  readonly untilMs: number;
+  /** All the writes that the same connection has queued. */
+  readonly queued: Iterable<Write>;
+}
+
 /** How long the leader waits before disarming another member's alarm, and between attempts. */
 const othersMs = 10_000;
 const othersAgainMs = 60_000;
 
 export class SpaceGate {
   readonly #options: SpaceGateOptions;
-  /** The waiting writes, at most one per connection, with their deadlines. */
-  readonly #waiting = new Map<Write, number>();
+  /** The waiting writes, at most one per connection. */
+  readonly #waiting = new Map<Write, Wait>();
   /** Whether a proposal to raise or disarm the alarm is in flight. */
   #isChangingAlarm = false;
   #isStopped = false;
@@ -62,25 +68,24 @@ export class SpaceGate {
    * cannot use any space. A member that is not serving rejects the write later.
    */
   admits(cost: number, id?: RequestId): boolean {
-    const { disarms, isServing, memberId, quota, state } = this.#options;
+    const { disarms, isServing, memberId, state } = this.#options;
     if (cost === 0 || id?.isOverQuota === true || !isServing()) return true;
-    const { backend, alarms } = state();
-    if (!quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)) return false;
-    return !disarms || !alarms.has(memberId, AlarmType.NOSPACE);
+    return this.#fits(cost) && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE));
   }
 
   /**
    * Resumes a write that was not admitted once it fits, or rejects it one timeout after `sinceMs`.
    * If no space can be freed, first raises the cluster-wide alarm, so that every member rejects the
-   * next write, and then rejects this one.
+   * next write, and then rejects this one and those in `queued` that do not fit either.
    */
-  wait(write: Write, sinceMs: number): void {
+  wait(write: Write, sinceMs: number, queued: Iterable<Write> = [write]): void {
     const { clock, timeoutMs } = this.#options;
+    const untilMs = sinceMs + timeoutMs;
     write.isWaiting = true;
     if (this.#isStopped) write.resume(new KvError('stopped'));
-    else if (sinceMs + timeoutMs <= clock.nowMs()) reject(write);
+    else if (write.hasFoundNoSpace || untilMs <= clock.nowMs()) reject(write);
     // If other writes were already waiting, space is already being freed.
-    else if (this.#waiting.set(write, sinceMs + timeoutMs).size === 1) this.check();
+    else if (this.#waiting.set(write, { untilMs, queued }).size === 1) this.check();
   }
 
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
@@ -103,11 +108,11 @@ export class SpaceGate {
     if (this.#isChangingAlarm) return;
     if ((!isRaised && this.#waiting.size === 0) || freeSpace()) {
       const nowMs = clock.nowMs();
-      this.#take((_write, untilMs) => untilMs <= nowMs).forEach(reject);
+      this.#take((_write, { untilMs }) => untilMs <= nowMs).forEach(reject);
     } else if (isRaised) {
       this.#take().forEach(reject);
     } else {
-      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, () => this.#take().forEach(reject));
+      this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, () => this.#rejectOversized());
     }
   }
 
@@ -128,6 +133,25 @@ export class SpaceGate {
     this.#isStopped = true;
     this.#settle();
     for (const write of this.#take()) write.resume(new KvError('stopped'));
+  }
+
+  #fits(cost: number): boolean {
+    const { quota, state } = this.#options;
+    const { backend } = state();
+    return quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes);
+  }
+
+  /**
+   * Rejects every queued write that does not fit, each in its turn, so that a burst raises the alarm
+   * only once. The others lack space only because of the alarm, which may be disarmed immediately.
+   */
+  #rejectOversized(): void {
+    if (!this.#options.isServing()) return;
+    for (const { queued } of this.#waiting.values()) {
+      for (const write of queued) write.hasFoundNoSpace ||= !this.#fits(write.cost);
+    }
+    this.#take((write) => write.hasFoundNoSpace).forEach(reject);
+    if (this.#waiting.size > 0) this.check();
   }
 
   /**
@@ -188,7 +212,7 @@ export class SpaceGate {
   }
 
   /** Removes and returns the waiting writes that match. */
-  #take(matches: (write: Write, untilMs: number) => boolean = () => true): Write[] {
+  #take(matches: (write: Write, wait: Wait) => boolean = () => true): Write[] {
     const writes = [...this.#waiting].filter((entry) => matches(...entry)).map(([write]) => write);
     for (const write of writes) this.#waiting.delete(write);
     return writes;

@@ -34,19 +34,19 @@ let isBacklogged: boolean;
 /** The outcomes of the tracked calls, in the order of their responses. */
 let outcomes: string[];
 
-async function start(memoryLimitBytes?: number): Promise<void> {
+async function start(memoryLimitBytes?: number, quotaBytes = quotaBackendBytes): Promise<void> {
   const initialCluster = [{ name: 'm1', peerUrls: ['http://127.0.0.1:2380'] }];
-  const config = { ...memberDefaults, name: 'm1', initialCluster, advertiseClientUrls: [], quotaBackendBytes };
+  const config = { ...memberDefaults, name: 'm1', initialCluster, advertiseClientUrls: [] };
   host = manualMember(
-    { ...config, disarmNoSpace: true },
+    { ...config, quotaBackendBytes: quotaBytes, disarmNoSpace: true },
     new MemoryBackendFactory(),
     new MemoryDisk(),
     memoryLimitBytes,
   );
   member = await host.start();
   await host.until(member.published());
-  [freeBytes, isCompacting, isBacklogged, outcomes] = [quotaBackendBytes, true, false, []];
-  member.state.backend.sizeInUseBytes = () => quotaBackendBytes - freeBytes;
+  [freeBytes, isCompacting, isBacklogged, outcomes] = [quotaBytes, true, false, []];
+  member.state.backend.sizeInUseBytes = () => quotaBytes - freeBytes;
   vi.spyOn(HistoryCompactor.prototype, 'freeSpace').mockImplementation(() => isCompacting);
   vi.spyOn(Proposals.prototype, 'isBacklogged', 'get').mockImplementation(() => isBacklogged);
 }
@@ -160,6 +160,22 @@ describe.for([
     track('delete', calls.unary(deleteRange, { key }));
     expect(await outcomesAfter(50)).toEqual([...Array(3).fill('put: noSpace'), 'delete']);
   });
+});
+
+test('a burst that does not fit raises the alarm once, and the writes that fit succeed', async () => {
+  await start(undefined, 1e6);
+  [freeBytes, isCompacting] = [80_000, false];
+  const calls = connect();
+  const { alarms } = member.state;
+  const activate = alarms.activate.bind(alarms);
+  const raised = vi.spyOn(alarms, 'activate').mockImplementationOnce((...args) => {
+    queueMicrotask(() => track('other', networkPut('b', small)));
+    return activate(...args);
+  });
+  for (const request of [large, large, small, large, small, large])
+    track(request === large ? 'large' : 'small', calls.unary(put, request));
+  expect((await outcomesAfter()).sort()).toEqual([...Array(4).fill('large: noSpace'), 'other', 'small', 'small']);
+  expect(raised).toHaveBeenCalledOnce();
 });
 
 describe('network calls near the quota', () => {

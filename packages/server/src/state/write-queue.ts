@@ -99,6 +99,12 @@ class WriteQueue {
     return this.#withoutSpace.length > 0;
   }
 
+  /** Yields the writes that the quota has not admitted yet. */
+  *[Symbol.iterator](): IterableIterator<Write> {
+    yield* this.#withoutSpace;
+    yield* this.#arrived;
+  }
+
   add(call: WriteCall | undefined, request: InternalRaftRequest, reply: Reply<unknown>, cost: number): void {
     const write = new Write(call, request, reply, cost, this.#resumed);
     this.#arrived.push(write);
@@ -155,7 +161,7 @@ class WriteQueue {
       const oldest = firstOf(this.#withoutSpace);
       if (oldest?.isWaiting === false) {
         if (space.admits(oldest.cost, oldest.call?.requestId)) return this.#withoutSpace.shift();
-        space.wait(oldest, Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs));
+        space.wait(oldest, Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs), this);
         continue;
       }
       const write = firstOf(this.#arrived);

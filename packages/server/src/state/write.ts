@@ -20,6 +20,8 @@ export class Write {
   heldSinceMs: number | undefined = undefined;
   /** Set by the gate that will call {@link resume}. */
   isWaiting = false;
+  /** Whether it did not fit when no space could be freed, so that it does not wait for space again. */
+  hasFoundNoSpace = false;
   /** Whether the member has caught up with the leader since the write arrived. */
   isCurrent = false;
   /** Whether it has been proposed, rejected or canceled. */
