@@ -30,6 +30,8 @@ export interface WriteCost {
   readonly addedBytes: number;
   /** What revoking the largest lease that it attaches new keys to would take afterward. */
   readonly leaseBytes: number;
+  /** The ID of that lease. */
+  readonly lease: LeaseId;
 }
 
 /** What a deleted key takes without its bytes: its version, its change and lmdb's instruction. */
@@ -44,7 +46,7 @@ const valueCopies = 3;
 /** Smaller leases fit under any limit, so their keys are not looked up. */
 const smallLeaseBytes = 1024 * 1024;
 
-const free: WriteCost = { applyBytes: 0, addedBytes: 0, leaseBytes: 0 };
+const free: WriteCost = { applyBytes: 0, addedBytes: 0, leaseBytes: 0, lease: noLease };
 
 /** Returns the cost of `request`. It stops counting once `applyBytes` exceeds `bytesMax`. */
 export function writeCostOf(
@@ -72,6 +74,7 @@ class CostCounter implements WriteCost {
   applyBytes = 0;
   addedBytes = 0;
   leaseBytes = 0;
+  lease: LeaseId = noLease;
   private readonly view: ReadTxn;
   private readonly leases: LeaseKeys;
   private readonly bytesMax: number;
@@ -92,8 +95,9 @@ class CostCounter implements WriteCost {
     }
     if (lease === noLease) return;
     const leaseBytes = deletionBytes(this.leases.totalsOf(lease)) + this.addedBytes;
-    if (leaseBytes > smallLeaseBytes && this.leases.leaseOf(keyOf(key)) !== lease)
-      this.leaseBytes = Math.max(this.leaseBytes, leaseBytes);
+    if (leaseBytes <= Math.max(smallLeaseBytes, this.leaseBytes) || this.leases.leaseOf(keyOf(key)) === lease) return;
+    this.leaseBytes = leaseBytes;
+    this.lease = lease;
   }
 
   deleteRange({ key, rangeEnd }: DeleteRangeRequest): void {

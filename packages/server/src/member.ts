@@ -260,7 +260,9 @@ export class Member implements MemberServices {
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
-    const writes = new WriteQueues({ ...calls, space, memory: memory && new MemoryGate({ ...calls, memory }) });
+    const notices = runtime.spaceNotices?.logger ?? logger;
+    const memoryGate = memory && new MemoryGate({ ...calls, memory, notices });
+    const writes = new WriteQueues({ ...calls, space, memory: memoryGate });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,

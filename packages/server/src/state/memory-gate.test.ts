@@ -131,6 +131,22 @@ test('bounds a lease by the limit instead of the free memory, and still allows u
   expect(countOf('leased/')).toBe(0);
 });
 
+test('warns once a minute about a lease whose expiry would not fit in the free memory', async () => {
+  const id = 0xabn;
+  await host.until(send((reply, call) => member.leases.grant(LeaseGrantRequest.create({ id, ttl: 600 }), reply, call)));
+  await host.clock.run(60_000);
+  const before = host.notices.length;
+  await host.until(Promise.all(putLongKeys('warned/', 11, id)));
+  expect(host.notices.slice(before)).toEqual([]);
+  for (const prefix of ['a', 'b', 'c']) await host.until(Promise.all(putLongKeys(`warned/${prefix}`, 1, id)));
+  expect(host.notices.slice(before)).toEqual([
+    {
+      message: expect.stringContaining('spread its keys over several leases'),
+      fields: { lease: 'ab', expiryBytes: 120 * (320 + 4.25 * 16_500), availableBytes: 8 * mib },
+    },
+  ]);
+});
+
 test('rejects a delete whose response cannot fit, and keeps its keys', async () => {
   await putValues('outbox/', 9);
   await expect(host.until(drain('outbox/', true))).rejects.toMatchObject(exhausted('the response does not fit'));

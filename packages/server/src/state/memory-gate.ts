@@ -8,18 +8,21 @@
  * | has a large response | waits until that is reserved |
  * | fits, but not together with the writes in flight | waits for them |
  */
-import { responseSizeOf, writeCostOf } from '@quorate/apply';
-import { type Clock, Fifo } from '@quorate/base';
+import { responseSizeOf, type WriteCost, writeCostOf } from '@quorate/apply';
+import { type Clock, Fifo, formatId, type Logger } from '@quorate/base';
 import { type InternalRaftRequest, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import type { Access } from '../auth/access.ts';
 import type { MemberMemory } from '../common/member-memory.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
+import { ThrottledWarnings } from '../peers/throttled-warnings.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Write } from './write.ts';
 
 export interface MemoryGateOptions {
   readonly clock: Clock;
+  /** Receives the warnings that must be visible without a logger. */
+  readonly notices: Logger;
   readonly access: Pick<Access, 'check'>;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   /** Returns the state machine. Throws KvError while a snapshot is being installed. */
@@ -34,6 +37,7 @@ const largeBytes = 4 * 1024 * 1024;
 
 export class MemoryGate {
   readonly #options: MemoryGateOptions;
+  readonly #warnings: ThrottledWarnings;
   /** The cost of the counted writes that have been proposed and have not completed. */
   #inFlightBytes = 0;
   /** The writes that wait for those, in order. The first one stays here while it is resumed. */
@@ -41,6 +45,7 @@ export class MemoryGate {
 
   constructor(options: MemoryGateOptions) {
     this.#options = options;
+    this.#warnings = new ThrottledWarnings({ clock: options.clock, logger: options.notices });
   }
 
   /** Whether `request` is a put that takes no memory beyond itself. */
@@ -73,12 +78,23 @@ export class MemoryGate {
     if (responseBytes > responseBytesMax) return this.#reject(write, responseAdvice);
     if (applyBytes > writeBytes) return this.#reject(write, writeAdvice);
     if (cost.leaseBytes > sizes.leaseBytes) return this.#reject(write, leaseAdvice);
+    if (cost.leaseBytes > sizes.writeBytes) this.#warnAboutLease(cost, sizes.writeBytes);
     if (responseBytes > sizes.lightBytes && call?.memory?.tryReserve(responseBytes) === false) {
       call.memory.reserve(responseBytes, () => write.resume());
       return false;
     }
     const leftBytes = Math.min(writeBytes - applyBytes - cost.addedBytes, sizes.leaseBytes - cost.leaseBytes);
     return this.#count(write, Math.ceil(cost.applyBytes + cost.addedBytes), Math.max(leftBytes, 0));
+  }
+
+  /** Only warns, because the member cannot tell whether the shortage will last until the lease expires. */
+  #warnAboutLease({ lease, leaseBytes }: WriteCost, availableBytes: number): void {
+    const fields = {
+      lease: formatId(lease),
+      expiryBytes: Math.ceil(leaseBytes),
+      availableBytes: Math.floor(availableBytes),
+    };
+    this.#warnings.warn('leases', leaseWarning, fields);
   }
 
   /** Counts `bytes` as in flight, unless the other writes take more than `bytesMax` or came first. */
@@ -131,5 +147,7 @@ const writeAdvice =
   "the write does not fit in the member's memory limit; delete smaller ranges, or change fewer keys per request";
 const responseAdvice =
   "the response does not fit in the member's memory limit; paginate with a limit on each range, or delete smaller ranges";
+const leaseWarning =
+  'the expiry of a lease would not fit in the free memory: spread its keys over several leases, or raise the memory limit';
 const leaseAdvice =
   "the lease has too many keys for its expiry to fit in the member's memory limit; attach further keys to another lease";

@@ -1,18 +1,21 @@
 /** A member for tests, with a manual clock and stubbed peers. */
 
 import type { BackendFactory } from '@quorate/backend';
-import { type Disk, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
+import { type Disk, type LogFields, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { crc32c } from '@quorate/wal';
 import { MemberMemory } from '../common/member-memory.ts';
 import type { MemberConfig } from '../config.ts';
 import { Member } from '../member.ts';
 import type { PeerHandler, PeerTransport, SnapshotStream } from '../peers/peer-transport.ts';
+import { kvdAdvice } from '../state/space-watch.ts';
 
 export interface ManualMember {
   readonly clock: ManualClock;
   /** Fatal errors that would have terminated the process. */
   readonly failures: readonly unknown[];
+  /** The warnings about space and memory that are visible without a logger. */
+  readonly notices: readonly { readonly message: string; readonly fields: LogFields | undefined }[];
   /** Advances the clock until `wanted` settles. */
   readonly until: <T>(wanted: Promise<T>) => Promise<T>;
   readonly start: () => Promise<Member>;
@@ -28,6 +31,8 @@ export function manualMember(
 ): ManualMember {
   const clock = new ManualClock();
   const failures: unknown[] = [];
+  const notices: ManualMember['notices'][number][] = [];
+  const warn = (message: string, fields?: LogFields): void => void notices.push({ message, fields });
   let handler: PeerHandler | undefined;
   let clusterId = 0n;
   const unavailable = (): Promise<never> => Promise.reject(new Error('not available in this test'));
@@ -60,6 +65,7 @@ export function manualMember(
     random: new SeededRandom(1),
     checksum: crc32c,
     logger: silentLogger,
+    spaceNotices: { logger: { ...silentLogger, warn }, advice: kvdAdvice },
     meter: silentMeter,
     crash: noCrashPoints,
     passwords: { hash: unavailable, matches: unavailable },
@@ -80,6 +86,7 @@ export function manualMember(
   return {
     clock,
     failures,
+    notices,
     until,
     start: () => until(Member.start(config, runtime)),
     clusterId: () => clusterId,
