@@ -262,7 +262,7 @@ export class Member implements MemberServices {
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
     const notices = runtime.spaceNotices?.logger ?? logger;
     const memoryGate = memory && new MemoryGate({ ...calls, memory, notices });
-    const writes = new WriteQueues({ ...calls, space, memory: memoryGate });
+    const writes = new WriteQueues({ ...calls, maxTxnOps, space, memory: memoryGate });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,

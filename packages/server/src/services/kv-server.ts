@@ -1,11 +1,10 @@
 /**
- * The KV service. Validates each request, then passes writes to their connection's queue, and checks
- * the permissions of reads and sends the linearizable ones through {@link LocalReads}. A request
- * without a `call` is anonymous.
+ * The KV service. Passes writes to their connection's queue, which validates those that can need
+ * space. Validates reads, checks their permissions and sends the linearizable ones through
+ * {@link LocalReads}. A request without a `call` is anonymous.
  */
 import {
   checkDeleteRangeRequest,
-  checkPutRequest,
   checkRangeRequest,
   checkTxnRequest,
   isReadonlyTxn,
@@ -121,7 +120,6 @@ export class KvServer {
 
   put(request: PutRequest, reply: Reply<PutResponse>, call?: WriteCall): void {
     try {
-      checkPutRequest(request);
       this.#options.writes.propose(call, InternalRaftRequest.create({ put: request }), reply);
     } catch (error) {
       reply.fail(error);
@@ -139,11 +137,11 @@ export class KvServer {
 
   txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: WriteCall & ReadCall): void {
     try {
-      checkTxnRequest(request, this.#options.maxTxnOps);
       if (!isReadonlyTxn(request)) {
         this.#options.writes.propose(call, InternalRaftRequest.create({ txn: request }), reply);
         return;
       }
+      checkTxnRequest(request, this.#options.maxTxnOps);
       const timed = this.#times.readonlyTxn(reply);
       const memory = call?.memory;
       const read = (out: Reply<TxnResponse>): void => this.#readonlyTxn(request, out, call);

@@ -154,6 +154,18 @@ describe.for([
     expect((await outcomesAfter()).sort()).toEqual(['100000: noSpace', '100000: noSpace', '5', '5', 'delete']);
   });
 
+  test('an invalid write is validated only if it fits', async () => {
+    const duplicates = (value: Buffer) => ({ success: [op.put('k', value), op.put('k', value)] });
+    track('put', calls.unary(put, { value: small.value }));
+    track('txn', calls.unary(txn, duplicates(small.value)));
+    track('network', networkPut('a', { value: small.value }));
+    expect((await outcomesAfter()).sort()).toEqual(['network: emptyKey', 'put: emptyKey', 'txn: duplicateKey']);
+    isCompacting = false;
+    track('put', calls.unary(put, { value: large.value }));
+    track('txn', calls.unary(txn, duplicates(large.value)));
+    expect(await outcomesAfter()).toEqual(['put: noSpace', 'txn: noSpace']);
+  });
+
   test('a full store rejects all waiting writes without delay, and still deletes', async () => {
     isCompacting = false;
     for (const request of [large, small, large]) track('put', calls.unary(put, request));

@@ -2,7 +2,7 @@
  * Proposes the writes of each connection in order, and holds them while they wait for capacity,
  * space or memory. See docs/internals/write-order.md for the invariants.
  */
-import { costOf } from '@quorate/apply';
+import { checkPutRequest, checkTxnRequest, costOf } from '@quorate/apply';
 import { type Clock, Fifo } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
@@ -13,6 +13,7 @@ import { Write, type WriteCall } from './write.ts';
 
 export interface WriteQueueOptions {
   readonly clock: Clock;
+  readonly maxTxnOps: number;
   readonly access: Pick<Access, 'propose'>;
   readonly proposals: { readonly isBacklogged: boolean };
   readonly space: Pick<SpaceGate, 'admits' | 'wait'>;
@@ -38,11 +39,12 @@ export class WriteQueues {
 
   /** Proposes `request` for its caller in its turn, and replies with the result. Throws KvError. */
   propose(call: WriteCall | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
-    const { access, memory, space } = this.#options;
+    const { access, maxTxnOps, memory, space } = this.#options;
     const cost = costOf(request);
     const queue = this.#queues.get(call?.connection);
     if (call?.embedded === undefined) {
       if (queue === undefined && space.admits(cost, call?.requestId) && memory?.ignores(request) !== false) {
+        validate(request, maxTxnOps);
         access.propose(call, request, reply);
         return;
       }
@@ -174,8 +176,9 @@ class WriteQueue {
 
   /** Proposes or rejects `write`, unless it has to wait for memory. */
   #propose(write: Write): void {
-    const { access, memory } = this.#options;
+    const { access, maxTxnOps, memory } = this.#options;
     try {
+      validate(write.request, maxTxnOps);
       if (memory?.admits(write) === false) return;
       if (this.isEmbedded) {
         this.#inFlightCount++;
@@ -207,6 +210,12 @@ class WriteQueue {
     if (delayMs === 0) clock.soon(retry);
     else clock.after(delayMs, retry);
   }
+}
+
+/** Throws KvError for an invalid write. As in etcd, this follows the quota check, so NOSPACE takes precedence. */
+function validate({ put, txn }: InternalRaftRequest, maxTxnOps: number): void {
+  if (put !== undefined) checkPutRequest(put);
+  else if (txn !== undefined) checkTxnRequest(txn, maxTxnOps);
 }
 
 /** Returns the first write that is still to be proposed, and drops those before it. */
