@@ -4,7 +4,6 @@
  *
  *   kind u8 | flags u8 | path u16 | call ID u32 | payload length u32 | amount f64
  */
-import { markAsUntransferable } from 'node:worker_threads';
 
 /** The frames of a turn, followed by the values of those that carry one, in order. */
 export type Batch = readonly [frames: Uint8Array<ArrayBuffer>, ...values: unknown[]];
@@ -43,8 +42,6 @@ export interface BatchPort {
 const headerBytes = 20;
 /** A decoded message keeps its whole batch in memory, so batches are no larger than a socket's read. */
 const batchBytesMax = 64 * 1024;
-/** The size from which Node.js gives a Buffer its own memory, instead of a part of its untransferable pool. */
-const ownBufferBytesMin = 4 * 1024;
 const noPayload: Uint8Array = new Uint8Array(0);
 
 export class FrameWriter {
@@ -140,7 +137,6 @@ export class FrameReader {
   private start = 0;
   private end = 0;
   private valueIndex = 0;
-  private isMarked = false;
 
   constructor(batch: Batch) {
     const { buffer, byteOffset, length } = batch[0];
@@ -167,22 +163,16 @@ export class FrameReader {
   }
 
   /**
-   * Returns the payload for the application, which may transfer its memory to another thread. That
-   * must not empty the other payloads of the batch, so a large one is copied, and small ones cannot
-   * be transferred.
+   * Returns the payload in memory that no other payload shares, because the application may transfer
+   * it to another thread.
    */
   isolatedPayload(): Buffer {
     const { payload, batch, bytes } = this;
     // Frames with a value have no payload.
     if (bytes.length === payload.length + batch.length * headerBytes) return payload;
-    if (payload.length >= ownBufferBytesMin) {
-      const copy = Buffer.allocUnsafeSlow(payload.length);
-      copy.set(payload);
-      return copy;
-    }
-    if (!this.isMarked) forbidTransfer(batch[0].buffer);
-    this.isMarked = true;
-    return payload;
+    const copy = Buffer.allocUnsafeSlow(payload.length);
+    copy.set(payload);
+    return copy;
   }
 
   get value(): unknown {
@@ -199,14 +189,6 @@ export class FrameReader {
     this.end = start + headerBytes + view.getUint32(start + 8, true);
     if (this.kind === FrameKind.failure || this.kind === FrameKind.event) this.valueIndex++;
     return true;
-  }
-}
-
-function forbidTransfer(buffer: ArrayBuffer): void {
-  try {
-    markAsUntransferable(buffer);
-  } catch {
-    // Other runtimes may not implement it.
   }
 }
 

@@ -25,6 +25,8 @@ export const writeWindowBytes: number = 16 * 1024 * 1024;
 const writeWindowShare = 1 / 32;
 /** Keeps IDs small integers. */
 const idMask = 2 ** 30 - 1;
+/** The protobuf tag of a response's header: field 1, length-delimited. */
+const headerTag = 0x0a;
 
 interface Path {
   readonly number: number;
@@ -132,7 +134,10 @@ export class ThreadChannel implements Channel, InProcessChannel {
     if (kind !== FrameKind.message) this.#forget(call);
     if (kind === FrameKind.failure) call.receiver.fail(restoreError(frame.value as ErrorCopy));
     else if (kind === FrameKind.end) call.receiver.end?.();
-    else call.receiver.push(frame.isolatedPayload());
+    else {
+      const { payload } = frame;
+      call.receiver.push(call.path.isWrite && isHeaderOnly(payload) ? payload : frame.isolatedPayload());
+    }
   }
 
   #stream(kind: FrameKind, path: string, request: Buffer, attempt: Attempt): BidiStream {
@@ -275,6 +280,11 @@ class DecodedResponse implements Receiver {
   fail(error: unknown): void {
     this.resolve(this.listener.failed(error));
   }
+}
+
+/** Whether a response has only a header. That decodes to numbers, so its memory never reaches the caller. */
+function isHeaderOnly(response: Buffer): boolean {
+  return response[0] === headerTag && response[1] === response.length - 2;
 }
 
 function stoppedError(sent: boolean): RpcError {

@@ -3,7 +3,7 @@ import { CorruptionError, FatalError, type LogFields, silentLogger } from '@quor
 import { ManualClock } from '@quorate/base/testing';
 import { ClosedError, RpcError } from '@quorate/client';
 import type { Attempt } from '@quorate/client/internal';
-import { Status, services } from '@quorate/proto';
+import { KeyValue, PutResponse, ResponseHeader, Status, services } from '@quorate/proto';
 import type { Reply, ServerCall, ServerStream, ServiceMethod } from '@quorate/rpc';
 import { MemberChannel, MemberMemory, type Replica, rawMethod } from '@quorate/server';
 import { describe, expect, test } from 'vitest';
@@ -125,25 +125,32 @@ describe('calls', () => {
     expect([toThread.sentCount - before[0]!, toApplication.sentCount - before[1]!]).toEqual([1, 1]);
   });
 
-  test.each([
-    { sizes: [10], moved: true },
-    { sizes: [10, 10], moved: false },
-    { sizes: [10_000, 10_000, 10], moved: true },
-  ])('transferring the first of the responses $sizes leaves the others intact', async ({ sizes, moved }) => {
-    const echo = rawMethod('/echo', { kind: 'unary', handler: (request, _call, reply) => reply.encoded(request) });
+  /** Returns the responses of calls that share a batch. Each equals its request. */
+  async function echoed(path: string, requests: readonly Buffer[]): Promise<Buffer[]> {
+    const echo = rawMethod(path, { kind: 'unary', handler: (request, _call, reply) => reply.encoded(request) });
     const { replica, run } = await connect([echo]);
-    const responses = Promise.all(sizes.map((size) => replica.channel.unary('/echo', Buffer.alloc(size), noLimits)));
+    const responses = Promise.all(requests.map((request) => replica.channel.unary(path, request, noLimits)));
     await run();
-    const received = await responses;
-    const { port1 } = new MessageChannel();
-    try {
-      port1.postMessage(received[0], [received[0]!.buffer as ArrayBuffer]);
-    } catch (error) {
-      // Node.js 20 copies an untransferable buffer instead.
-      expect(error).toMatchObject({ name: 'DataCloneError' });
-    }
-    port1.close();
-    expect(received.map(({ length }) => length)).toEqual(moved ? sizes.with(0, 0) : sizes);
+    return responses;
+  }
+
+  test.each([{ sizes: [10] }, { sizes: [10, 10] }, { sizes: [10_000, 10_000, 10] }])(
+    'transferring the first of the responses $sizes moves it, and leaves the others intact',
+    async ({ sizes }) => {
+      const requests = sizes.map((size) => Buffer.alloc(size));
+      const received = await echoed('/echo', requests);
+      structuredClone(received[0], { transfer: [received[0]!.buffer as ArrayBuffer] });
+      expect(received.map(({ length }) => length)).toEqual(sizes.with(0, 0));
+    },
+  );
+
+  test('the response of a write is copied out of its batch only if it has more than a header', async () => {
+    const header = ResponseHeader.create({ revision: 2 });
+    const plain = PutResponse.encode(PutResponse.create({ header }));
+    const prevKv = KeyValue.create({ value: Buffer.from('old') });
+    const withValue = PutResponse.encode(PutResponse.create({ header, prevKv }));
+    const received = await echoed(putPath, [plain, withValue, plain]);
+    expect(received.map(({ buffer }) => buffer === received[0]!.buffer)).toEqual([true, false, true]);
   });
 
   test('a caller resumes with a status that is as new as its response', async () => {
