@@ -247,6 +247,14 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
 
   test('a member runs in a thread, with import and require', () => expectThreadToRun(app));
 
+  test('a member runs under fake timers that are enabled after the import', () => {
+    const imports = "import { mock } from 'node:test'; import { open } from 'quorate';";
+    const program = threadProgram.replace("'threaded', thread: true", "'fake-timers'");
+    writeFileSync(join(app, 'fake-timers.mjs'), `${imports} mock.timers.enable();${program}`);
+    const result = spawnSync('node', ['fake-timers.mjs'], { cwd: app, encoding: 'utf8', timeout: 30_000 });
+    expect(result).toMatchObject({ status: 0, stdout: 'world\n' });
+  });
+
   test('a member runs in a thread under the inspector, and without the preloaded OpenTelemetry', () => {
     const sdk = createRequire(import.meta.url).resolve('@opentelemetry/sdk-trace-node');
     const preload = `new (require(${JSON.stringify(sdk)}).NodeTracerProvider)().register();

@@ -5,12 +5,21 @@
  * They also ignore a test runner's fake timers, so a member or client keeps running in such a test.
  */
 import { hrtime } from 'node:process';
-import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { clearImmediate, clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Timer } from '../clock.ts';
 import { monotonicSource, wallSource } from './time-sources.ts';
 
 // Captured at load time, because fake timers may replace the module exports as well as the globals.
 const node = { hrtime, setTimeout, clearTimeout, setImmediate, wallMs: wallSource() } as const;
+
+/**
+ * The real functions for immediates. They are captured here because this module loads with the
+ * library, whereas one in a lazily loaded chunk may load after fake timers were installed.
+ */
+export const nodeImmediates: Pick<typeof globalThis, 'setImmediate' | 'clearImmediate'> = {
+  setImmediate,
+  clearImmediate,
+};
 
 /** Maximum delay that setTimeout supports. Longer delays are split into segments. */
 export const timeoutMsMax: number = 2 ** 31 - 1;

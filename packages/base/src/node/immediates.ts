@@ -2,9 +2,7 @@
  * Shields libraries that look up the global setImmediate at call time from a test runner's fake
  * timers.
  */
-import { clearImmediate, setImmediate } from 'node:timers';
-
-const node = { setImmediate, clearImmediate } as const;
+import { nodeImmediates as node } from './clock.ts';
 
 /** Runs `fn`, and any immediates that it schedules, with the real Node.js functions installed. */
 export function withNodeImmediates<T>(fn: () => T): T {
