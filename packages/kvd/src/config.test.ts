@@ -271,12 +271,15 @@ describe('settings', () => {
   });
 
   test.each([
-    ['--max-request-bytes=10', '--max-request-bytes must be >=48 (set to 10)'],
     ['--compact-hash-check-time=0', '--compact-hash-check-time must be >0 (set to 0ms)'],
     ['--watch-progress-notify-interval=99ms', '--watch-progress-notify-interval must be >=100ms (set to 99ms)'],
     ['--watch-progress-notify-interval=-1s', '--watch-progress-notify-interval must not be negative (set to -1000ms)'],
   ])('rejects %s, which is out of range', (flag, message) => {
     expect(errorOf(flag)).toBe(message);
+  });
+
+  test('accepts every positive request limit', () => {
+    expect(config('--max-request-bytes=1').member.maxRequestBytes).toBe(1);
   });
 
   test('disables client pings if the keepalive interval or timeout is 0', () => {

@@ -23,11 +23,25 @@ test.each<Tuning>([
 test.each<[Tuning, string]>([
   [{ backendBatchLimit: -1 }, 'backendBatchLimit must be above 0, not -1'],
   [{ compactionBatchLimit: 0.5 }, 'compactionBatchLimit must be at least 1, not 0.5'],
-  [{ maxRequestBytes: -1 }, 'maxRequestBytes must be at least 48, not -1'],
-  [{ electionMs: Infinity }, 'electionMs must be at most 9007199254740991, not Infinity'],
+  [{ maxRequestBytes: -1 }, 'maxRequestBytes must be above 0, not -1'],
   [{ walSegmentBytes: Infinity }, 'walSegmentBytes must be at most 1099511627776, not Infinity'],
 ])('rejects %o', (tuning, message) => {
   expect(() => configOf(tuning)).toThrow(new TypeError(message));
+});
+
+test.each<Tuning>([{ electionMs: Number.MAX_SAFE_INTEGER }, { electionMs: Infinity, heartbeatMs: 0.01 }])(
+  'runs with an election timeout that never expires: %o',
+  async (tuning) => {
+    await using db = await open({ inMemory: true, tuning });
+    await db.text.put('key', 'value');
+    expect(await db.text.get('key')).toBe('value');
+  },
+);
+
+test('maxRequestBytes limits the requests of clients, but not those of the member', async () => {
+  await using db = await open({ inMemory: true, tuning: { maxRequestBytes: 1 } });
+  await expect(db.text.put('key', 'value')).rejects.toMatchObject({ code: 'requestTooLarge' });
+  expect(await db.text.get('key')).toBeUndefined();
 });
 
 test('runs with a fractional count and an infinite progress interval', async () => {

@@ -74,6 +74,11 @@ export class RawNode {
     this.core.tick();
   }
 
+  /** Advances the election timer to one tick before the shortest timeout. Call it before the first tick. */
+  fastForwardElection(): void {
+    this.core.electionElapsed = this.core.config.electionTicks - 1;
+  }
+
   /**
    * Processes a message from a peer or, with asynchronous writes, a response from a local thread.
    */

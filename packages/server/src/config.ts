@@ -114,7 +114,7 @@ export interface MemberConfig {
   readonly memoryBudgetBytes: number;
   /** `--max-txn-ops` */
   readonly maxTxnOps: number;
-  /** `--max-request-bytes`: maximum encoded size of a proposed request. */
+  /** `--max-request-bytes`: maximum encoded size of a client's proposed request. */
   readonly maxRequestBytes: number;
   /** `--backend-batch-interval` in milliseconds. */
   readonly backendBatchIntervalMs: number;
@@ -311,11 +311,11 @@ export interface SettingRange {
  */
 export const settingRanges: { readonly [Name in keyof typeof memberDefaults]?: SettingRange } = {
   heartbeatMs: { above: 0 },
-  electionMs: { above: 0, heartbeatsMin: 2, max: Number.MAX_SAFE_INTEGER, flag: { heartbeatsMin: 5, max: 50_000 } },
+  // The ceiling, 139 years, keeps the minimum TTL of a lease below the maximum.
+  electionMs: { above: 0, heartbeatsMin: 2, ceiling: 2 ** 42, flag: { heartbeatsMin: 5, max: 50_000 } },
   snapshotCount: { flag: { zeroIsDefault: true } },
   snapshotCatchUpEntries: { isCount: true, flag: { zeroIsDefault: true } },
-  // A new member must be able to propose its own attributes.
-  maxRequestBytes: { zeroIsDefault: true, min: 48 },
+  maxRequestBytes: { zeroIsDefault: true, above: 0 },
   backendBatchIntervalMs: { flag: { zeroIsDefault: true } },
   backendBatchLimit: { zeroIsDefault: true, above: 0 },
   compactionBatchLimit: { zeroIsDefault: true, isCount: true, min: 1 },

@@ -32,10 +32,11 @@ export function resolveSettings<Settings extends Partial<Record<keyof MemberConf
       delete settings[name];
       continue;
     }
-    const bound = violatedBound(value, range, heartbeatMs);
+    const lowered = Math.min(value, range.ceiling ?? value);
+    const bound = violatedBound(lowered, range, heartbeatMs);
     if (bound !== undefined) problems.push({ name, value, bound, limit: range[bound]! });
     if (given[name] === undefined) continue;
-    settings[name] = Math.min(range.isCount === true ? Math.floor(value) : value, range.ceiling ?? value);
+    settings[name] = range.isCount === true ? Math.floor(lowered) : lowered;
   }
   return { settings: settings as Partial<Settings>, problems };
 }

@@ -182,10 +182,8 @@ export class Consensus {
 
   /** Starts the Raft loop. */
   start(): void {
-    const { electionMs, heartbeatMs, initialElectionTickAdvance } = this.#config;
     // Fast-forward the election timer so that startup does not wait a full election timeout.
-    const ticks = initialElectionTickAdvance ? Math.floor(electionMs / heartbeatMs) - 1 : 0;
-    for (let i = 0; i < ticks; i++) this.rawNode.tick();
+    if (this.#config.initialElectionTickAdvance) this.rawNode.fastForwardElection();
     this.node.start();
     this.campaignIfSoleVoter();
   }
@@ -289,6 +287,9 @@ const raftLimits = {
   maxUncommittedEntriesSize: 256 * 1024 * 1024,
 };
 
+/** Keeps the randomized timeout within the range of every `Random`. */
+const electionTicksMax = 2 ** 32;
+
 /** Builds the in-memory log from the state recovered from disk. */
 function openStorage(recovered: RecoveredLog): MemoryStorage {
   const { logStart, confState, entries, hardState } = recovered;
@@ -310,7 +311,7 @@ function openRaft(
   return new RawNode({
     ...parts,
     id: recovered.identity.memberId,
-    electionTicks: Math.floor(config.electionMs / config.heartbeatMs),
+    electionTicks: Math.min(Math.floor(config.electionMs / config.heartbeatMs), electionTicksMax),
     heartbeatTicks: 1,
     applied: recovered.appliedIndex,
     asyncStorageWrites: true,

@@ -134,6 +134,21 @@ export const applyLagMax = 5_000;
  */
 const revokeLagMax = 2 * applyLagMax;
 
+/**
+ * The requests that a member must be able to propose under any size limit, as it does membership
+ * changes. Those that a client can also send have a fixed size.
+ */
+const ownRequests: readonly (keyof InternalRaftRequest)[] = [
+  'alarm',
+  'clusterVersionSet',
+  'compaction',
+  'leaseCheckpoint',
+  'leaseRevoke',
+  'memberAttributesSet',
+  'sessionExpiry',
+  'sessionOpen',
+];
+
 export class Proposals {
   readonly #options: ProposalsOptions;
   readonly #pending = new IdTable<Proposal>();
@@ -219,8 +234,9 @@ export class Proposals {
     const writer = new Writer(InternalRaftRequest.size(request), this.#slab);
     InternalRaftRequest.write(request, writer);
     const data = writer.finish();
+    this.#checkSize(request, data.length);
     const times = this.#timesOf(request);
-    return this.#register({ data, leaderTerm: term, isBound, checkedIndex: undefined, times }, done, request.requestId);
+    return this.#register({ data, leaderTerm: term, isBound, checkedIndex: undefined, times }, done);
   }
 
   /**
@@ -263,10 +279,14 @@ export class Proposals {
     this.#forwardTerm = leadership.isLeader ? 0 : rawNode.term;
   }
 
-  /** The size limit excludes `id`, so that a write that fits without one also fits with it. */
-  #register(request: EncodedRequest, done: ProposalDone, id?: RequestId): Proposal {
-    const excessBytes = request.data.length - this.#options.maxRequestBytes;
-    if (excessBytes > 0 && excessBytes > sizeOf(id)) throw new KvError('requestTooLarge');
+  /** The limit excludes the request ID, so that a write that fits without one also fits with it. */
+  #checkSize(request: InternalRaftRequest, sizeBytes: number): void {
+    const excessBytes = sizeBytes - this.#options.maxRequestBytes;
+    if (excessBytes <= 0 || excessBytes <= sizeOf(request.requestId)) return;
+    if (!ownRequests.some((field) => request[field] !== undefined)) throw new KvError('requestTooLarge');
+  }
+
+  #register(request: EncodedRequest, done: ProposalDone): Proposal {
     const proposal = new Proposal(this.#lastNumber, request, this.#nowMs!, done);
     this.#pending.add(proposal);
     this.#options.node.propose(proposal);
