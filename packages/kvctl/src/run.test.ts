@@ -214,7 +214,7 @@ describe('the environment', () => {
   });
 
   test.each([
-    [{}, 'no process has opened missing-directory with shared: true'],
+    [{}, 'missing-directory was not last opened with shared: true'],
     [{ KVCTL_ENDPOINTS: '127.0.0.1:2379' }, '--endpoints is set'],
   ])('uses endpoints if KVCTL_DATA_DIR does not select a member: %o', async (others, reason) => {
     const env = { ...others, KVCTL_DATA_DIR: 'missing-directory' };

@@ -110,7 +110,7 @@ async function selectedDataDir(
 ): Promise<ByteString> {
   if (!isDataDirOptional) return dataDir;
   const { isSharedDataDir } = await import('@quorate/runtime');
-  let reason = `no process has opened ${dataDir} with shared: true`;
+  let reason = `${dataDir} was not last opened with shared: true`;
   try {
     if (await isSharedDataDir(toText(dataDir))) return dataDir;
   } catch (error) {

@@ -20,6 +20,7 @@ import {
   PromMeter,
   peerFinder,
   processMemory,
+  unmarkShared,
   writeCorruptionMarker,
 } from '@quorate/runtime';
 import { type HostUrl, MemberServer } from '@quorate/runtime/serving';
@@ -120,6 +121,7 @@ export class Daemon {
       if (this.#isStopping) return;
       await server.serve(member, this.#published(member));
       if (this.#isStopping) return;
+      for (const directory of this.#directories) unmarkShared(directory);
       const { logger } = this.#options;
       logger.info('ready to serve client requests');
       void notifyServiceManager('READY=1', process.env, logger);

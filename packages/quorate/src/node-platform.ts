@@ -21,6 +21,7 @@ import {
   SharedDataDir,
   SocketPath,
   ThreadedPasswords,
+  unmarkShared,
   warnOfBuildOutput,
   warnOfLoopDelay,
 } from '@quorate/runtime';
@@ -101,6 +102,7 @@ async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage>
   };
   return {
     ...storageIn(directory, memoryOf(options)),
+    onOpened: () => unmarkShared(directory),
     release: () => directory.release(),
     abandon,
   };

@@ -98,7 +98,9 @@ async function openUntil(
   if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context, start) });
   const storage = await platform.openStorage(options);
   try {
-    return new Quorate({ ...parts, storage, replica: await start({ ...context, storage }) });
+    const replica = await start({ ...context, storage });
+    storage.onOpened?.();
+    return new Quorate({ ...parts, storage, replica });
   } catch (error) {
     if (!broken.signal.aborted) await storage.abandon();
     throw error;

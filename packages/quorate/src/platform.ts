@@ -78,6 +78,8 @@ export interface ExclusiveStorage extends Storage {
   release(): Promise<void>;
   /** Releases the directory after a failed startup, and removes it if it is new and empty. */
   abandon(): Promise<void>;
+  /** Called once `open` has succeeded. */
+  onOpened?(): void;
 }
 
 export interface MemberEnvironment {

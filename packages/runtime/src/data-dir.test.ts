@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { acquireDataDir, acquireExistingDataDir, type DataDir, tryLock } from './data-dir.ts';
+import { acquireDataDir, acquireExistingDataDir, type DataDir, tryLock, unmarkShared } from './data-dir.ts';
 import { isSharedDataDir } from './directory-socket.ts';
 import { claimName } from './owner-name.ts';
 import { lockFileName } from './owner-record.ts';
@@ -232,11 +232,14 @@ test('rejects a path that is a regular file', async () => {
   await expect(acquire(join(base, 'file'))).rejects.toThrow('cannot open data-dir');
 });
 
-test('a directory stays shared after an offline tool, but not after a member that does not share it', async () => {
+test('a directory stays shared when it is locked, until it is unmarked', async () => {
   await writeFile(join(base, 'opened-shared'), '');
   await mkdir(join(base, 'socket.tmp'));
   await (await acquireExistingDataDir(base, nodeClock)).release();
   expect(await isSharedDataDir(base)).toBe(true);
-  held.push(await acquireDataDir(base, nodeClock));
+  const directory = await acquireDataDir(base, nodeClock);
+  held.push(directory);
+  expect(await isSharedDataDir(base)).toBe(true);
+  unmarkShared(directory);
   expect(await isSharedDataDir(base)).toBe(false);
 });

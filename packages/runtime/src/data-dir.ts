@@ -12,7 +12,7 @@
  * with that name locks it out, even across containers. After a crash, this lasts until the
  * directory is removed. A 0.1.0 owner is detected by its process or by its open store.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { realpath, rm, stat, statfs } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { join } from 'node:path';
@@ -103,19 +103,26 @@ export interface OwnerWait {
 /**
  * Locks a data directory, creating it with mode 0700 if necessary. Throws StorageError if it cannot
  * be created or synced, contains etcd data, or stays locked for a second. With `wait`, that timeout
- * applies only if this process is the owner. `advice` ends the error for a locked one. The directory
- * no longer counts as shared afterward.
+ * applies only if this process is the owner. `advice` ends the error for a locked one.
  */
 export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {
-  const owned = await own(await makeUsable(path), clock, wait, advice);
-  // Files of another user may remain. They only make kvctl look for a socket.
-  await owned.pinned.use(unmarkShared).catch(() => {});
-  return owned;
+  return own(await makeUsable(path), clock, wait, advice);
 }
 
-async function unmarkShared(root: string): Promise<void> {
-  for (const name of [sharedMarkerName, socketDirectoryName])
-    await rm(join(root, name), { recursive: true, force: true });
+/**
+ * Records that the directory is no longer shared. Call it only once a member has started without
+ * sharing it, because kvctl then uses its endpoints instead. It is synchronous so that it cannot
+ * outlast the lock, and remove the socket of the next owner.
+ */
+export function unmarkShared({ pinned }: DataDir): void {
+  try {
+    pinned.useSync((root) => {
+      for (const name of [sharedMarkerName, socketDirectoryName])
+        rmSync(join(root, name), { recursive: true, force: true });
+    });
+  } catch {
+    // Files of another user may remain. They only make kvctl look for a socket.
+  }
 }
 
 async function own(real: string, clock: Clock, wait?: OwnerWait, advice?: string): Promise<DataDir> {

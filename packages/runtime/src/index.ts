@@ -4,7 +4,14 @@ export { borrowDataDir, type DataDirReference, referenceTo } from './borrowed-da
 export { warnOfBuildOutput } from './build-output.ts';
 export { chownTree } from './chown.ts';
 export { armCrashPoints, CrashPointError } from './crash-points.ts';
-export { acquireDataDir, acquireExistingDataDir, type DataDir, type OwnerWait, ownershipNames } from './data-dir.ts';
+export {
+  acquireDataDir,
+  acquireExistingDataDir,
+  type DataDir,
+  type OwnerWait,
+  ownershipNames,
+  unmarkShared,
+} from './data-dir.ts';
 export { type DefragmentDataDirOptions, defragmentDataDir } from './defragment-data-dir.ts';
 export { isSharedDataDir, SocketPath } from './directory-socket.ts';
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';

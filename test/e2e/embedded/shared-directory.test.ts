@@ -105,6 +105,12 @@ test('KVCTL_DATA_DIR selects the same store whether or not the application is ru
   expect(await Promise.all([shared, exclusive].map(read))).toEqual(['shared\n', 'other\n']);
   await stop();
   expect(await Promise.all([shared, exclusive].map(read))).toEqual([2, 'other\n']);
+
+  const listenClientUrls = [`http://127.0.0.1:${other.clientPorts[0]}`];
+  await expect(open({ dataDir: shared, listenClientUrls })).rejects.toMatchObject({ name: 'ListenError' });
+  expect(await read(shared)).toBe(2);
+  await (await open({ dataDir: shared })).close();
+  expect(await read(shared)).toBe('other\n');
 });
 
 test('another user cannot connect to the socket', needs('root', process.getuid?.() === 0), async () => {
