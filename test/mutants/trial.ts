@@ -42,7 +42,11 @@ const vitest = await createVitest(
     pool: 'forks',
     reporters: [{}],
     include: ['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'],
-    setupFiles: ['test/support/vitest/byte-equality.ts', 'test/mutants/record-usage.ts'],
+    setupFiles: [
+      'test/support/vitest/byte-equality.ts',
+      'test/support/vitest/debug-asserts.ts',
+      'test/mutants/record-usage.ts',
+    ],
     testTimeout: 600_000,
     hookTimeout: 600_000,
   },

@@ -12,6 +12,32 @@ export function invariant(condition: boolean, message: string, fields?: LogField
   if (!condition) throw new FatalError(message, fields);
 }
 
+let onViolation: ((error: FatalError) => void) | undefined;
+
+/**
+ * Like {@link invariant}, but does nothing unless {@link enableDebugAsserts} is in effect. It is for
+ * code in an application's process, which must not crash over state that it may well survive.
+ * `condition` is always evaluated, so it must be cheap and must not throw.
+ */
+export function debugAssert(condition: boolean, message: string): void {
+  if (condition || onViolation === undefined) return;
+  const error = new FatalError(message);
+  onViolation(error);
+  throw error;
+}
+
+/**
+ * Makes {@link debugAssert} throw until the returned function is called. `listener` gets each error
+ * first, because retry loops would swallow it.
+ */
+export function enableDebugAsserts(listener: (error: FatalError) => void): () => void {
+  const previous = onViolation;
+  onViolation = listener;
+  return () => {
+    onViolation = previous;
+  };
+}
+
 /**
  * Marks the end of an exhaustive switch. The compiler proves that it is unreachable, and it throws
  * if a value does not match its type at run time.

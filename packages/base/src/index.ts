@@ -1,6 +1,6 @@
 export { type AbortSources, unlessAborted, withSignal } from './abort.ts';
 export { plainAddress } from './addresses.ts';
-export { invariant, unreachable } from './assert.ts';
+export { debugAssert, enableDebugAsserts, invariant, unreachable } from './assert.ts';
 export { Deferred, microtask } from './async.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
 export { binarySearch } from './binary-search.ts';

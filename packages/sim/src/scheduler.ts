@@ -5,7 +5,7 @@
  */
 import { nextTick } from 'node:process';
 import nodeTimers from 'node:timers';
-import { Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
+import { enableDebugAsserts, Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
 import { ProcessEvents } from './process-events.ts';
 
 interface Event {
@@ -42,8 +42,8 @@ export class Scheduler {
   readonly #overrides: Override[] = [];
   /** Undo the overrides of the run in progress. */
   #restores: (() => void)[] | undefined;
-  /** Replaces the global clock, timers and randomness during a run. By default they throw. */
-  globals: Override = poisonGlobals;
+  /** Replaces the global clock, timers and randomness during a run. By default they throw, as debug assertions do. */
+  globals: Override = () => poisonGlobals(enableDebugAsserts((error) => this.fail(error)));
 
   get nowMs(): number {
     return this.#nowMs;
@@ -159,8 +159,8 @@ function loopTurn(): Promise<void> {
   });
 }
 
-/** Makes the real clock, timers and Math.random throw. */
-function poisonGlobals(): () => void {
+/** Makes the real clock, timers and Math.random throw. The returned function also calls `onRestore`. */
+function poisonGlobals(onRestore: () => void): () => void {
   const forbidden = (name: string) => (): never => {
     throw new Error(`${name} called inside a simulation: take it from the Runtime`);
   };
@@ -172,6 +172,7 @@ function poisonGlobals(): () => void {
     Date.now = now;
     Math.random = random;
     Object.assign(globalThis, timers);
+    onRestore();
   };
 }
 

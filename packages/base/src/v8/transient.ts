@@ -55,6 +55,10 @@ export class TransientSet<Item> {
     return this.#items.size;
   }
 
+  has(item: Item): boolean {
+    return this.#items.has(item);
+  }
+
   add(item: Item): void {
     this.#items.set(item, item);
   }

@@ -3,7 +3,7 @@
  * there, whose IDs every member of the cluster accepts. If the endpoint does not offer sessions,
  * writes are sent without IDs, and it is asked again later.
  */
-import { type Backoff, backoffDelayMs, type Clock } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, debugAssert } from '@quorate/base';
 import { type KvErrorCode, type OpenSessionResponse, type RequestId, sessionSlotsMax } from '@quorate/proto';
 import { deadlineError, kvCodeOf } from '../common/errors.ts';
 import type { Limits } from '../common/time-limits.ts';
@@ -55,6 +55,7 @@ export class Slots {
   }
 
   release({ slot }: RequestId): void {
+    debugAssert(slot < this.#count && this.#free.length < this.#count, 'slot of a write released twice');
     this.#free.push(slot);
   }
 

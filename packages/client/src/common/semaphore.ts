@@ -1,12 +1,15 @@
 /** A counting semaphore for the tasks of one process, which serves its waiters in FIFO order. */
+import { debugAssert } from '@quorate/base';
 import { LinkedMap } from './linked-map.ts';
 
 export class Semaphore {
+  readonly #permits: number;
   #free: number;
   /** Each function grants a permit to its waiter. Created on first use. */
   #waiters: LinkedMap<unknown, () => void> | undefined;
 
   constructor(permits: number) {
+    this.#permits = permits;
     this.#free = permits;
   }
 
@@ -39,6 +42,7 @@ export class Semaphore {
   }
 
   release(): void {
+    debugAssert(this.#free < this.#permits, 'permit released twice');
     const grant = this.#waiters?.first;
     if (grant === undefined) this.#free++;
     else grant();

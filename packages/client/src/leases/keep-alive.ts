@@ -4,7 +4,7 @@
  * share its renewals.
  */
 import { AsyncResource } from 'node:async_hooks';
-import type { Clock, Timer } from '@quorate/base';
+import { type Clock, debugAssert, type Timer } from '@quorate/base';
 import type { LeaseKeepAliveResponse } from '@quorate/proto';
 import { ClosedError, LeaseLostError } from '../common/errors.ts';
 import { callListener } from '../common/listener.ts';
@@ -112,6 +112,7 @@ export class LeaseRenewal {
   renew(): void {
     if (this.#sentMs !== undefined || !this.#host.send()) return;
     this.#sentMs = this.clock.nowMs();
+    debugAssert(this.holders.size > 0, 'lease is renewed without a holder');
     this.#after(Math.min(this.intervalMs, responseTimeoutMs), () => this.#host.stalled());
   }
 

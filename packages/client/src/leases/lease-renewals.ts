@@ -6,7 +6,7 @@
  * A lease is considered alive for its TTL after the last acknowledged renewal was *sent*, by the
  * local clock. It may therefore be reported lost while it still exists, but never the reverse.
  */
-import { sleep } from '@quorate/base';
+import { debugAssert, sleep } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
@@ -56,6 +56,7 @@ export class LeaseRenewals {
   }
 
   async #run(): Promise<void> {
+    debugAssert(!this.#isRunning, 'client has two streams for renewals');
     this.#isRunning = true;
     while (this.#leases.size > 0) {
       this.#attempt = new AbortController();

@@ -9,7 +9,7 @@
  * Revoking the lease ends all of its locks, so an operator breaks a single one by deleting its key.
  * Holders' keys are therefore checked as often as the lease is renewed.
  */
-import { keyFromBytes, type Timer, TransientSet } from '@quorate/base';
+import { debugAssert, keyFromBytes, type Timer, TransientSet } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import { isLeaseNotFound, isRejection, isTransient } from '../common/error-kinds.ts';
 import { LeaseLostError } from '../common/errors.ts';
@@ -105,6 +105,7 @@ export class LockLease {
   }
 
   join(user: LeaseUser): void {
+    debugAssert(!this.isRetired && this.#users.size < usersMax, 'lock joins a retired or full lease');
     this.#joinCount++;
     this.#users.add(user);
     this.#linger?.cancel();
@@ -136,6 +137,7 @@ export class LockLease {
     const successor =
       key !== undefined && this.#outlivesUser ? await this.#delete(key, successorKey, deadlineMs) : undefined;
     const isOver = !this.#outlivesUser;
+    debugAssert(this.#users.has(user) && user.held === undefined, 'lock leaves its lease twice or while it is held');
     this.#users.delete(user);
     if (this.#users.size > 0) return successor;
     if (isOver) await this.#close(deadlineMs);
@@ -199,6 +201,7 @@ export class LockLease {
   }
 
   #renew(validUntilMs: number): void {
+    debugAssert(this.#keepAlive === undefined || this.#idle !== undefined, 'lease of locks is renewed twice');
     this.#idle = undefined;
     this.#scheduleCheck();
     this.#keepAlive = this.#space.lease.keepAlive(this.id, { validUntilMs });
@@ -208,6 +211,7 @@ export class LockLease {
   }
 
   #pause(): void {
+    debugAssert(this.#users.size === 0, 'renewals stop although the lease has locks');
     const { clock } = this.#space;
     const validUntilMs = this.isAlive ? this.#keepAlive!.validUntilMs! : Number.NEGATIVE_INFINITY;
     this.#idle = { validUntilMs, validUntilWallMs: clock.wallMs() + validUntilMs - clock.nowMs() };

@@ -7,7 +7,7 @@
  * Calls that exceed the limits on concurrent puts wait in this process, where nothing times out.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { type Backoff, backoffDelayMs, sleep, TransientMap, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, debugAssert, sleep, TransientMap, unlessAborted } from '@quorate/base';
 import { PutRequest, RangeRequest, RequestOp } from '@quorate/proto';
 import { callerAccess } from '../calls/caller-access.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
@@ -143,6 +143,7 @@ export class Locks {
   /** Forgets a queue when its last user leaves. */
   leave(queue: LocalQueue): void {
     if (--queue.userCount > 0) return;
+    debugAssert(queue.userCount === 0 && queue.freeSlots.length === queue.slotCount, 'lock ticket not released once');
     queue.waiters?.close();
     this.#queues.delete(queue.id);
   }

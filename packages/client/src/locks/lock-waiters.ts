@@ -3,7 +3,7 @@
  * kept current by one watch, so the next holder needs no request to learn that it is at the front.
  * An event costs the same however many calls wait.
  */
-import { Deferred } from '@quorate/base';
+import { Deferred, debugAssert } from '@quorate/base';
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
@@ -52,6 +52,7 @@ export class LockWaiters {
   wait({ key, revision }: QueuePosition): Promise<void> {
     const turn = new Deferred<void>();
     const id = idOf(key);
+    debugAssert(!this.#waiters.has(id), 'two lock calls wait with one key');
     this.#waiters.set(id, { revision, turn });
     this.#rejectIfDeleted(id, this.#revision);
     this.#settle();

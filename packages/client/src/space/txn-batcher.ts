@@ -5,7 +5,7 @@
  * The first operation is sent right away. While a request is in flight, the operations of a whole
  * event loop iteration are collected, so batches grow with the load and never wait for a timer.
  */
-import { keyFromBytes, microtask } from '@quorate/base';
+import { debugAssert, keyFromBytes, microtask } from '@quorate/base';
 import { KvError, type RangeResponse, RequestOp, type ResponseOp, TxnRequest, type TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { failedCall } from '../common/caller-stack.ts';
@@ -136,6 +136,7 @@ export class TxnBatcher {
 
   async #sendBatch(batch: readonly Pending[]): Promise<void> {
     this.#inFlight++;
+    debugAssert(batch.length > 0 && batch.length <= this.#batchSizeMax, 'batch is empty or exceeds its limit');
     try {
       const { admit } = this.#options;
       const putBytes = batch.reduce((sum, pending) => sum + pending.putBytes, 0);

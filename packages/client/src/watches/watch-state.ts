@@ -7,7 +7,7 @@
  */
 
 import { AsyncResource } from 'node:async_hooks';
-import { Deferred } from '@quorate/base';
+import { Deferred, debugAssert } from '@quorate/base';
 import { type Event, type KeyValue, ResponseHeader, WatchCreateRequest, type WatchResponse } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import { toInt64 } from '../common/check-options.ts';
@@ -85,6 +85,11 @@ export class WatchState implements Watcher {
 
   /** Returns the request that resumes this watch at its current position. */
   createRequest(): WatchCreateRequest {
+    debugAssert(this.#partial.length === 0, 'watch resumes with fragments of another stream');
+    debugAssert(
+      this.#lastRevision === 0 || this.#nextRevision > this.#lastRevision,
+      'watch resumes before its last event',
+    );
     return WatchCreateRequest.create({ ...this.#request, startRevision: this.#nextRevision });
   }
 
@@ -210,6 +215,7 @@ export class WatchState implements Watcher {
 
   #taken(update: WatchUpdate): void {
     this.#bufferedBytes -= sizeOf(update);
+    debugAssert(this.#bufferedBytes >= 0, 'buffer of a watch has a negative size');
     // Resume at half capacity, so that a slightly slow reader does not recreate the watch on every
     // update.
     if (!this.#isFull || this.#bufferedBytes > this.#bufferBytesMax / 2) return;

@@ -2,7 +2,7 @@
  * Writes the messages of one handle in batches, one batch at a time and each at most once. See
  * docs/internals/pubsub.md.
  */
-import { Fifo, sleep } from '@quorate/base';
+import { debugAssert, Fifo, sleep } from '@quorate/base';
 import {
   type CallOptions,
   compare,
@@ -99,12 +99,14 @@ export class Publisher {
   }
 
   async #drain(): Promise<void> {
+    debugAssert(!this.#isDraining, 'two batches of messages are in flight');
     this.#isDraining = true;
     while (this.#queue.length > 0) {
       // Lets the other callers in this event loop iteration join the batch.
       await new Promise<void>((resolve) => this.#db.clock.soon(resolve));
       await this.#send(this.#takeBatch());
     }
+    debugAssert(this.#queuedBytes === 0, 'empty queue of messages holds bytes');
     this.#isDraining = false;
   }
 
@@ -126,6 +128,10 @@ export class Publisher {
   async #send(batch: readonly PendingMessage[]): Promise<void> {
     try {
       await this.#write(batch);
+      debugAssert(
+        batch.every(({ isSent, isSettled }) => isSent || isSettled),
+        'message acknowledged without a write',
+      );
       for (const message of batch) message.resolve();
     } catch (error) {
       if (isCausedByPart(error, batch)) {
@@ -146,6 +152,7 @@ export class Publisher {
       const call: CallOptions =
         this.#outage === undefined ? { timeoutMs: firstAttemptMs } : { timeoutMs: timeoutDefaultMs };
       try {
+        debugAssert(txn !== undefined || unknownOutcome === undefined, 'batch that may be applied gets a new number');
         txn ??= transactionOf(await this.#currentLease(call), batch.filter(isWaiting));
         await this.#db.kv.txn(txn, unknownOutcome === undefined ? call : { ...call, retry: 'always' });
         return;

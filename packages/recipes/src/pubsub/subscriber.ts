@@ -1,4 +1,5 @@
 /** Follows the keys of channels, and passes their messages to a handler one at a time. */
+import { debugAssert } from '@quorate/base';
 import {
   type CallOptions,
   EventType,
@@ -57,6 +58,7 @@ export class Subscriber implements Subscription {
   readonly #closed = new AbortController();
   /** Messages up to this revision were delivered or skipped. Undefined before the start. */
   #revision: number | undefined;
+  #isHandling = false;
 
   constructor(db: ValueSpace, channel: string, handler: MessageHandler<unknown>, options: SubscribeOptions) {
     this.#name = `the subscription to ${JSON.stringify(channel)}`;
@@ -99,6 +101,7 @@ export class Subscriber implements Subscription {
     const isGap = this.#revision !== undefined && !this.#closed.signal.aborted;
     this.#revision = header.revision;
     const warnOfGap = (): void => warn(`${this.#name} may have missed messages, after a compaction or a restore`);
+    debugAssert(!this.#isHandling, 'gap reported during the delivery of a message');
     if (isGap) callListener(this.#options.onGap ?? warnOfGap);
     return header;
   }
@@ -114,12 +117,15 @@ export class Subscriber implements Subscription {
     const { signal } = this.#closed;
     for (const { message, channel } of deliveries) {
       if (signal.aborted) return;
+      debugAssert(!this.#isHandling, 'two messages are delivered concurrently');
+      this.#isHandling = true;
       try {
         const result = handler(message, channel);
         if (typeof (result as PromiseLike<unknown> | undefined)?.then === 'function') await result;
       } catch (error) {
         system().throwUncaught(error);
       }
+      this.#isHandling = false;
     }
   }
 }

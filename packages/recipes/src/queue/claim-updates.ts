@@ -1,4 +1,5 @@
 /** Stores the progress and the data that one attempt reports, one write at a time. */
+import { debugAssert } from '@quorate/base';
 import { ClosedError, KvError } from '@quorate/client';
 import { isNoSpace } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
@@ -15,6 +16,7 @@ export class ClaimUpdates<Data> {
   /** The report that waits for its turn. A later one replaces its text. */
   #nextProgress: { text: string; readonly stored: Promise<boolean> } | undefined;
   #writes: Promise<unknown> = Promise.resolve();
+  #isWriting = false;
 
   constructor(context: WorkerContext<Data>, session: WorkerSession<Data>, claim: Claim<Data>) {
     this.#context = context;
@@ -47,6 +49,7 @@ export class ClaimUpdates<Data> {
   /** Resolves with the claim once all writes have ended. */
   async settled(): Promise<Claim<Data>> {
     await this.#writes;
+    debugAssert(!this.#isWriting, 'outcome of an attempt overtakes its update');
     return this.claim;
   }
 
@@ -83,6 +86,8 @@ export class ClaimUpdates<Data> {
   }
 
   async #put(key: string, value: string, lease?: bigint): Promise<number | undefined> {
+    debugAssert(!this.#isWriting, 'two updates of an attempt are in flight');
+    this.#isWriting = true;
     try {
       const put = { key, value, lease };
       const revision = await this.#context.store.putIfOwner(this.claim, put, this.#revision);
@@ -91,6 +96,8 @@ export class ClaimUpdates<Data> {
     } catch (error) {
       if (this.#session.done.aborted || error instanceof ClosedError) return undefined;
       throw error;
+    } finally {
+      this.#isWriting = false;
     }
   }
 }

@@ -3,7 +3,7 @@
  * coordinator: it watches the waiting jobs, and offers them to the others. A worker that finds a
  * neglected job claims it, and takes over. See docs/internals/queue.md.
  */
-import { sleep } from '@quorate/base';
+import { debugAssert, sleep } from '@quorate/base';
 import { isNoSpace, isTransient } from '@quorate/client/internal';
 import { Coordinator } from './coordinator.ts';
 import type { Executor } from './executor.ts';
@@ -117,6 +117,8 @@ export class Dispatcher<Data> {
     const ownRank = this.#session.isFull ? undefined : this.#registry.rank;
     const rank = this.#executor.slots === 0 ? never : (ownRank ?? 0);
     this.#assumeRank(rank);
+    debugAssert((this.#watching !== undefined) === rank <= 1, 'watches on the indexes do not match the rank');
+    debugAssert((this.#watching?.coordinating !== undefined) === (rank === 0), 'coordinator does not match the rank');
     if (isPaused || rank === never) {
       this.#idleSinceMs = never;
       return announceInMs;

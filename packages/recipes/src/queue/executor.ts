@@ -1,5 +1,5 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
-import { Deferred, TransientSet, Wakeup } from '@quorate/base';
+import { Deferred, debugAssert, TransientSet, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
   callListener,
@@ -131,6 +131,7 @@ export class Executor<Data> {
 
   /** Reserves a slot, and runs the job if the claim succeeds. The caller handles a rejection. */
   start(session: WorkerSession<Data>, claiming: Promise<ClaimResult<Data>>): void {
+    debugAssert(this.freeSlots > 0, 'job claimed without a free slot');
     this.#usedSlots++;
     this.#track(this.#process(session, claiming));
   }
@@ -171,6 +172,8 @@ export class Executor<Data> {
   #track(work: Promise<void>): void {
     const task = work.finally(() => {
       this.#tasks.delete(task);
+      debugAssert(this.#usedSlots >= 0 && this.#usedSlots <= this.#tasks.size, 'slot leaked or released twice');
+      debugAssert(this.#attempts.size <= this.#tasks.size, 'attempt outlived its task');
       this.wakeup.notify();
     });
     this.#tasks.add(task);

@@ -2,7 +2,7 @@
  * An in-memory window on the head of the ready or delayed index, kept current by a watch. Range
  * reads are slow over deleted keys, so the index is read once, page by page, instead of polled.
  */
-import { binarySearch } from '@quorate/base';
+import { binarySearch, debugAssert } from '@quorate/base';
 import { type CallOptions, EventType, type ResponseHeader, type ValueSpace, type WatchEvent } from '@quorate/client';
 import { followRange } from './follow-range.ts';
 import { type IndexEntry, type KeyedEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
@@ -95,6 +95,8 @@ export class IndexWindow {
     const { state, priority, atMicros, id } = entry;
     const job = { state, priority, atMicros, id, key, revision, seenMs: this.#db.clock.nowMs() };
     this.#jobs.splice(i, known === undefined ? 0 : 1, job);
+    debugAssert(i === 0 || this.#jobs[i - 1]!.key < key, 'job inserted behind a later one');
+    debugAssert(i === this.#jobs.length - 1 || key < this.#jobs[i + 1]!.key, 'job inserted before an earlier one');
     if (this.#jobs.length <= windowSizeMax) return;
     this.#jobs.length = windowSizeMax - pageSize;
     this.#end = this.#jobs.at(-1)!.key;

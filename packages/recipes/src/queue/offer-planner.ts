@@ -2,6 +2,7 @@
  * Decides which worker gets which waiting job. It does no I/O, and its offers are only hints: a
  * wrong one costs a failed claim or a short delay. See docs/internals/queue.md.
  */
+import { debugAssert } from '@quorate/base';
 import { byPriority, type WaitingJob } from './index-window.ts';
 
 /** Another worker that accepts offers. */
@@ -106,6 +107,7 @@ export class OfferPlanner {
     const offered = this.#offers.get(id);
     if (offered === undefined || offered.job.revision > revision) return undefined;
     this.#offers.delete(id);
+    debugAssert(offered.to.offer.includes(offered.job), 'offered job is missing from its offer');
     offered.to.offer.splice(offered.to.offer.indexOf(offered.job), 1);
     return offered.job;
   }
@@ -183,6 +185,12 @@ export class OfferPlanner {
       taker = takers.next();
     }
     for (const worker of offered) this.#accountOf(worker).offer.sort(byPriority);
+    debugAssert(own.length <= Math.max(self.free, 0), 'coordinator claims more jobs than it has free slots');
+    debugAssert(
+      !peers.some(({ name, isSuspended }) => isSuspended && offered.has(name)),
+      'job offered to a worker that has not acknowledged a revocation',
+    );
+    debugAssert(this.#countListedJobs() === this.#offers.size, 'job is not in exactly one offer');
     return { own, offered };
   }
 
@@ -227,6 +235,12 @@ export class OfferPlanner {
     if (!this.#firstOffered.has(job)) this.#firstOffered.set(job, this.#assigned);
     if (to.offer.push(job) === 1) to.waitingSinceMs = Number.POSITIVE_INFINITY;
     this.#offers.set(job.id, { job, to, at: this.#assigned, storedMs: Number.POSITIVE_INFINITY });
+  }
+
+  #countListedJobs(): number {
+    let count = 0;
+    for (const { offer } of this.#accounts.values()) count += offer.length;
+    return count;
   }
 
   #accountOf(worker: string): Account {

@@ -1,5 +1,5 @@
 /** Enqueues the runs of a schedule when they are due, and notices when they are overdue. */
-import { sleep } from '@quorate/base';
+import { debugAssert, sleep } from '@quorate/base';
 import { type CallOptions, ClosedError, compare, type Limits, op } from '@quorate/client';
 import { retryDelayMs } from '@quorate/client/internal';
 import { longestBackoffMs } from '../queue/backoff.ts';
@@ -120,10 +120,14 @@ export class RunDispatcher {
     const plan = this.#planner.plan(last, nowMs);
     if (plan.action === 'wait') return Math.min((times.next(nowMs) ?? Number.POSITIVE_INFINITY) - nowMs, sleepMsMax);
     if (plan.action === 'record') {
+      debugAssert(plan.record.job === last.job, 'change of expression forgets the unfinished run');
       if (await json.put(key, plan.record, { ifRevision: revision, signal })) this.#planner.registered();
       return 0;
     }
     const { dueMs, replacedMs } = plan.record;
+    const isRepeated = dueMs <= last.dueMs;
+    debugAssert(!isRepeated || replacedMs !== undefined, 'scheduled time is enqueued twice');
+    debugAssert(dueMs <= nowMs, 'run is enqueued before its time');
     // A retry that the wrong clock scheduled would block the schedule until that time.
     if (replacedMs !== undefined && unfinished?.state === 'delayed') await queue.remove(unfinished.id, { signal });
     // Safe to retry: once this has taken effect, the revision no longer matches.

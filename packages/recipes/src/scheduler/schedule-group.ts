@@ -1,5 +1,7 @@
 /** The lease and the watches that the schedules of one handle share. */
+
 import { setMaxListeners } from 'node:events';
+import { debugAssert } from '@quorate/base';
 import { KvError, type Limits, Session, type ValueSpace, type WatchEvent } from '@quorate/client';
 import { queuesPrefix } from '../queue/keys.ts';
 import { followChanges } from '../shared/changes.ts';
@@ -68,6 +70,7 @@ export class ScheduleGroup {
   leave(member: GroupMember): boolean {
     const { prefix } = member;
     const members = this.#membersByPrefix.get(prefix)!;
+    debugAssert(members.has(member), 'schedule leaves its group twice');
     members.delete(member);
     if (members.size > 0) return false;
     this.#membersByPrefix.delete(prefix);
@@ -85,6 +88,7 @@ export class ScheduleGroup {
 
   #add(member: GroupMember): void {
     const { prefix } = member;
+    debugAssert(!this.#closed.signal.aborted, 'schedule joins a closed group');
     const members = this.#membersByPrefix.get(prefix) ?? new Set();
     this.#membersByPrefix.set(prefix, members.add(member));
     if (this.#sharedWatch === 'started' || this.#ownWatches.has(prefix)) return;
@@ -133,6 +137,7 @@ export class ScheduleGroup {
     const session = await Session.open(this.#db, { ttl: this.#ttl, signal });
     if (signal.aborted) session.orphan();
     session.done.throwIfAborted();
+    debugAssert(this.#session === undefined, 'group of schedules has two leases');
     this.#session = session;
     session.done.addEventListener('abort', () => {
       this.#session = undefined;

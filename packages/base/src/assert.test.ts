@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest';
+
+test('a debug assertion throws only while it is enabled, and tells the listener first', async () => {
+  // The test setup has enabled the assertions of the shared instance of the module.
+  const path = './assert.ts?production';
+  const { debugAssert, enableDebugAsserts }: typeof import('./assert.ts') = await import(path);
+  const violate = (): void => debugAssert(false, 'slot leaked');
+  const messages: string[] = [];
+
+  expect(violate).not.toThrow();
+  const disable = enableDebugAsserts(({ message }) => messages.push(message));
+  debugAssert(true, 'holds');
+  expect(violate).toThrow('slot leaked');
+  disable();
+  expect(violate).not.toThrow();
+
+  expect(messages).toEqual(['slot leaked']);
+});
