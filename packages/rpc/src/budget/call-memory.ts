@@ -1,4 +1,5 @@
 /** Everything that one call holds of the byte budget, or waits for. */
+import { debugAssert } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import type { Account } from './byte-budget.ts';
 import { Reservation, type Share, type Waiter } from './pool.ts';
@@ -101,6 +102,7 @@ export class CallMemory implements ResponseMemory {
    * share, which the transport should then slow down. Throws KvError tooManyRequests.
    */
   acceptRequest(sizeBytes: number): boolean {
+    debugAssert(!this.isClosed, 'request reserved after the end of its call');
     const { account, request } = this;
     const { requests } = account;
     const bytes = sizeBytes + callOverheadBytes;
@@ -190,6 +192,8 @@ export class CallMemory implements ResponseMemory {
   }
 
   private wait(share: Share, reservation: Reservation, { bytes, queuedBytes, start }: Waiter): void {
+    debugAssert(this.waiting === undefined && !this.isClosed, 'call waits twice, or after its end');
+    debugAssert(this.reservedBytes === 0, 'call holds response memory while it waits for more');
     const reserveAndStart = (): void => {
       this.waiting = undefined;
       reservation.resize(bytes, share);

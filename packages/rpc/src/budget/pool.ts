@@ -2,7 +2,7 @@
  * A pool of memory that connections share fairly. Its counters change only through a
  * {@link Reservation}, so they always equal the sum of what the reservations' owners hold.
  */
-import type { Clock, Timer } from '@quorate/base';
+import { type Clock, debugAssert, type Timer } from '@quorate/base';
 
 /** How often waiting shares are checked for progress. */
 export const stallCheckMs = 2_000;
@@ -27,6 +27,7 @@ export class Reservation {
 
   /** Sets the size without checking that it fits, and moves the reservation to `counter`. */
   resize(bytes: number, counter: Counter = this.counter): void {
+    debugAssert(bytes >= 0, 'reservation has a negative size');
     const kept = this.bytesIn(counter);
     if (kept !== this.size) addTo(this.counter, -this.size);
     this.counter = counter;
@@ -45,6 +46,7 @@ export class Counter {
   static {
     addTo = (counter, bytes) => {
       counter.#bytes += bytes;
+      debugAssert(counter.#bytes > -1, 'more memory released than reserved');
       counter.changed(bytes);
     };
   }
@@ -310,6 +312,7 @@ export class Share extends Counter {
 
   #queue(bytes: number, wasServed: boolean): void {
     this.#queuedBytes += bytes;
+    debugAssert(this.hasWaiters || this.#queuedBytes === 0, 'share without waiters holds queued memory');
     addTo(this.pool.queue, bytes);
     this.pool.waitersChanged(this, wasServed);
   }

@@ -1,5 +1,5 @@
 /** The open calls of one connection, and what they share. Closing the group ends all of them. */
-import type { Clock, Logger, Timer } from '@quorate/base';
+import { type Clock, debugAssert, type Logger, type Timer } from '@quorate/base';
 import { Account, type ByteBudget } from '../budget/byte-budget.ts';
 import type { Pool } from '../budget/pool.ts';
 
@@ -87,6 +87,7 @@ export class CallGroup {
   /** Removes a call from the list. Only its `close` calls this. */
   delete(call: GroupedCall): void {
     const { previous, next } = call;
+    debugAssert(next !== undefined || this.#last === call, 'call is not in its group');
     if (previous !== undefined) previous.next = next;
     if (next !== undefined) next.previous = previous;
     else this.#last = previous;

@@ -8,7 +8,7 @@
  * states. `close` is valid in every state. Calls are never pooled, so a handler that responds late
  * or twice cannot affect another call. See docs/internals/calls.md for the invariants.
  */
-import type { Timer } from '@quorate/base';
+import { debugAssert, type Timer } from '@quorate/base';
 import { KvError, parkedPaths, Status } from '@quorate/proto';
 import { CallMemory, type ResponseMemory } from '../budget/call-memory.ts';
 import { type RpcStatus, StatusError, toStatus } from '../error-status.ts';
@@ -176,6 +176,7 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
     this.state = 'closed';
     this.group.delete(this);
     this.reserved?.close();
+    debugAssert(this.reserved === undefined || this.hasReleased(this.reserved), 'closed call holds memory');
     if (!hasStatus) cancelCall(this);
   }
 
@@ -233,6 +234,11 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   protected abandon(): void {
     if (this.state !== 'running' || this.method.kind !== 'unary') this.reserved?.releaseRequest();
     this.decideStatus();
+  }
+
+  /** Only a unary handler may keep its request, until it responds. */
+  private hasReleased({ requestBytes, reservedBytes, unsentBytes, isWaiting }: CallMemory): boolean {
+    return reservedBytes + unsentBytes === 0 && !isWaiting && (requestBytes === 0 || this.method.kind === 'unary');
   }
 
   private decideStatus(): void {

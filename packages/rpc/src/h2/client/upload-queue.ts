@@ -6,6 +6,7 @@
  * order. A server with a memory limit admits them in that order, so none waits a round trip for its
  * window, and none holds the memory that an earlier one waits for.
  */
+import { debugAssert } from '@quorate/base';
 import type { Sender } from '../sender.ts';
 import type { ClientCall } from './client-call.ts';
 
@@ -19,6 +20,8 @@ export class UploadQueue {
   readonly #queued = new Set<ClientCall>();
   /** The stream window for which the calls have been announced. */
   #windowBytes = 0;
+  /** The stream of the call that left `#queued` last. */
+  #announcedId = 0;
 
   /** `tryBegin` assigns a stream to a call, or returns false if the connection has none to spare. */
   constructor(sender: Sender, openMax: number, tryBegin: (call: ClientCall) => boolean) {
@@ -60,6 +63,8 @@ export class UploadQueue {
     this.#windowBytes = streamWindow;
     for (const call of this.#queued) {
       if (this.#announced.size >= this.#openMax || (call.id === 0 && !this.#tryBegin(call)) || !call.announce()) return;
+      debugAssert(call.id > this.#announcedId, 'write overtakes an earlier one');
+      this.#announcedId = call.id;
       this.#queued.delete(call);
       this.#announced.add(call);
       if (this.#announced.size === 1) this.#sendAnnounced();
