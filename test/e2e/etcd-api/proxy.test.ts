@@ -37,7 +37,7 @@ describe('a member with a memory limit behind HAProxy', needs('haproxy'), () => 
   });
 
   /** Sends `count` puts of 1 MB concurrently with grpc-js, which interleaves their frames. */
-  async function outcomesOfPuts(count: number): Promise<Set<string>> {
+  async function outcomesOfPuts(count: number, isConnected = false): Promise<Set<string>> {
     const client = new RawClient(grpcEndpoint);
     onTestFinished(() => client.close());
     const put = (value: Buffer): Promise<string> =>
@@ -45,17 +45,19 @@ describe('a member with a memory limit behind HAProxy', needs('haproxy'), () => 
         () => 'ok',
         (error: ServiceError) => error.details,
       );
+    // Until HAProxy has a connection to the member, it opens one for each stream.
+    if (isConnected) await put(Buffer.of(1));
     const outcomes = await Promise.all(Array.from({ length: count }, () => put(Buffer.alloc(1_000_000))));
     expect(await put(Buffer.of(1))).toBe('ok');
     return new Set(outcomes);
   }
 
-  test('completes concurrent large puts', async () => {
-    expect(await outcomesOfPuts(12)).toEqual(new Set(['ok']));
+  test.for([false, true])('completes concurrent large puts (after a first call: %s)', async (isConnected) => {
+    expect(await outcomesOfPuts(12, isConnected)).toEqual(new Set(['ok']));
   });
 
   test('rejects those that cannot fit together, and logs why', async () => {
-    expect(await outcomesOfPuts(60)).toEqual(new Set(['ok', kvErrors.tooManyRequests.message]));
+    expect(await outcomesOfPuts(60, true)).toEqual(new Set(['ok', kvErrors.tooManyRequests.message]));
     expect(readFileSync(cluster.members[0]!.logPath, 'utf8')).toContain('rejected large requests');
   });
 

@@ -3,8 +3,11 @@ import { type Clock, debugAssert, type Logger, type Timer } from '@quorate/base'
 import { Account, type ByteBudget } from '../budget/byte-budget.ts';
 import type { Pool } from '../budget/pool.ts';
 
-/** Whether an incomplete request waits for its connection's share of the requests, holds part of it, or neither. */
-export type RequestState = 'waiting' | 'uploading' | 'none';
+/**
+ * The memory of a request that is still arriving. While it waits for memory, it is `announced` if the client has sent
+ * only its length, and otherwise `blocked`. Once admitted, it is `uploading`, or `parked` if it has stalled.
+ */
+export type RequestState = 'announced' | 'blocked' | 'uploading' | 'parked' | 'none';
 
 /** The part of a call that its group uses. */
 export interface GroupedCall {
@@ -74,8 +77,8 @@ export class CallGroup {
     return this.#clock.after(timeoutMs, call.expire.bind(call));
   }
 
-  /** Called when a request starts to wait for memory. Only a multiplexing transport has to act on that. */
-  requestWaits(): void {}
+  /** Called when a request that can be held back is admitted or starts to wait. Only HTTP/2 has to act on that. */
+  uploadBegins(): void {}
 
   /** Adds a call to the list. Only its constructor calls this. */
   add(call: GroupedCall): void {

@@ -84,8 +84,14 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   get requestState(): RequestState {
     const { reserved } = this;
     if (reserved === undefined || !this.isReceiving) return 'none';
-    if (reserved.isWaiting) return 'waiting';
-    return this.isUploading && !reserved.isParked ? 'uploading' : 'none';
+    if (reserved.isWaiting) return this.hasRequestData ? 'blocked' : 'announced';
+    if (!this.isUploading) return 'none';
+    return reserved.isParked ? 'parked' : 'uploading';
+  }
+
+  /** Whether the client may have sent more of its request than the length. */
+  protected get hasRequestData(): boolean {
+    return true;
   }
 
   get unsentBytes(): number {
@@ -100,12 +106,9 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   admit(sizeBytes: number, bufferedBytes: number, start: () => void): void {
     const { reserved } = this;
     if (!this.isReceiving) return;
-    if (reserved === undefined || reserved.tryAdmit(sizeBytes)) {
-      start();
-      return;
-    }
-    this.guard(() => reserved.waitForRequest(sizeBytes, bufferedBytes, start));
-    this.group.requestWaits();
+    if (reserved === undefined || reserved.tryAdmit(sizeBytes)) start();
+    else this.guard(() => reserved.waitForRequest(sizeBytes, bufferedBytes, start));
+    this.group.uploadBegins();
   }
 
   /** Moves its request out of the way of those that wait for memory. Returns false if that does not fit. */

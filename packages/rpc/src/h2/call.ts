@@ -16,7 +16,7 @@ import type { ConnectionCalls } from './connection-calls.ts';
 import { type FieldText, withField } from './hpack-encoder.ts';
 import type { RequestHead } from './request-head.ts';
 import type { ReceivingHost, RequestStream } from './request-stream.ts';
-import { headBlock, trailersBlock, trailersOnlyBlock } from './responses.ts';
+import { headBlock, messagePrefixBytes, trailersBlock, trailersOnlyBlock } from './responses.ts';
 import type { Sender } from './sender.ts';
 import { streamQueueBytesMax } from './stream.ts';
 
@@ -244,6 +244,10 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
 
   protected sendError(status: RpcStatus): void {
     this.finish(status);
+  }
+
+  protected override get hasRequestData(): boolean {
+    return this.stream.bodyBytes > messagePrefixBytes;
   }
 
   private get isWindowClosed(): boolean {

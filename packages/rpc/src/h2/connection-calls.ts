@@ -5,10 +5,11 @@ import { type Pool, Reservation } from '../budget/pool.ts';
 import { CallGroup, type GroupedCall } from '../calls/call-group.ts';
 import type { ServeOptions } from '../server-options.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
-import { type ProbeHost, UploadProbe } from './upload-probe.ts';
+import { type Uploader, UploadProbe } from './upload-probe.ts';
 
 /** The connection interface that its group of calls uses. */
-export interface GroupHost extends ProbeHost {
+export interface GroupHost {
+  readonly peer: string;
   readonly options: ServeOptions;
   readonly socket: Socket;
   readonly wheel: DeadlineWheel;
@@ -16,9 +17,14 @@ export interface GroupHost extends ProbeHost {
   readonly nowMs: number;
   readonly closed: boolean;
   fail(reason: string): void;
+  pingUploader(): void;
 }
 
-export class ConnectionCalls extends CallGroup {
+const reportIntervalMs = 60_000;
+/** One probe serves all connections that share a pool of requests. */
+const probes = new WeakMap<Pool, UploadProbe>();
+
+export class ConnectionCalls extends CallGroup implements Uploader {
   /**
    * Bytes received of requests that exceed the stream window. A client may send those one after
    * another, so any of them counts as progress for all.
@@ -28,8 +34,9 @@ export class ConnectionCalls extends CallGroup {
   #output: Reservation | undefined;
   /** The progress of the socket at the previous check for stalls. */
   #checkedBytes = -1;
-  /** Created when the first request waits for memory. */
+  /** Set by its first large request under a memory limit. */
   #probe: UploadProbe | undefined;
+  #reportedMs = Number.NEGATIVE_INFINITY;
 
   constructor(host: GroupHost) {
     super(host.options);
@@ -57,18 +64,33 @@ export class ConnectionCalls extends CallGroup {
     return this.#host.wheel.set(call, this.#host.nowMs, timeoutMs);
   }
 
-  override requestWaits(): void {
-    this.#probe ??= new UploadProbe(this.#host, this);
-    this.#probe.start();
+  override uploadBegins(): void {
+    const pool = this.account?.requests.pool;
+    if (pool === undefined || this.#host.closed) return;
+    if (!probes.has(pool)) probes.set(pool, new UploadProbe(this.#host.options.clock, pool));
+    this.#probe = probes.get(pool)!;
+    this.#probe.add(this);
+  }
+
+  ping(): void {
+    this.#host.pingUploader();
   }
 
   uploaderResponded(): void {
-    this.#probe?.acknowledged();
+    this.#probe?.acknowledged(this);
+  }
+
+  reportRejected(): void {
+    const { options, peer } = this.#host;
+    const nowMs = options.clock.nowMs();
+    if (nowMs - this.#reportedMs < reportIntervalMs) return;
+    this.#reportedMs = nowMs;
+    options.logger.warn('rejected large requests that stalled while others waited for their memory', { peer });
   }
 
   override close(): void {
     super.close();
-    this.#probe?.stop();
+    this.#probe?.delete(this);
     this.#output?.resize(0);
   }
 

@@ -1,102 +1,117 @@
 /**
- * Keeps the requests of a connection from waiting for its own uploads forever. HTTP/2 lets a peer
- * stop sending an admitted request until one that waits for memory may continue, and a proxy with
- * head-of-line blocking does so. PING round trips tell such a peer from one that is slow or paused.
+ * Keeps requests from waiting for the memory of stalled uploads. HTTP/2 lets a peer stop sending an
+ * admitted request until one that waits for memory may continue, and a proxy with head-of-line blocking
+ * does so, even across its connections. See docs/internals/calls.md.
  */
-import type { Timer } from '@quorate/base';
+import type { Clock, Timer } from '@quorate/base';
 import { KvError } from '@quorate/proto';
-import { stallCheckMs } from '../budget/pool.ts';
-import type { CallGroup } from '../calls/call-group.ts';
-import type { ServeOptions } from '../server-options.ts';
+import { type Pool, stallCheckMs } from '../budget/pool.ts';
+import type { GroupedCall } from '../calls/call-group.ts';
 
-/** The connection interface that the probe uses. */
-export interface ProbeHost {
-  readonly options: Pick<ServeOptions, 'clock' | 'logger'>;
-  readonly peer: string;
+/** A connection that has sent large requests. */
+export interface Uploader {
+  readonly uploadedBytes: number;
+  all(): GroupedCall[];
   /** Sends a PING, and passes its acknowledgment to {@link UploadProbe.acknowledged}. */
-  pingUploader(): void;
+  ping(): void;
+  /** Logs that some of its requests were rejected. */
+  reportRejected(): void;
 }
 
-/** The pause between an acknowledgment and the next PING. */
 export const probeIntervalMs = 10;
+/** After this time without progress, the incomplete requests of a connection make way for those that wait. */
+export const abandonedMs = 10_000;
 /** A peer may acknowledge a PING before it uses a window that it received with it, so one proves nothing. */
-const pingsBeforeParking = 2;
-const pingsBeforeRejecting = stallCheckMs / probeIntervalMs;
+const idlePingsMin = 2;
 
+interface Progress {
+  readonly uploadedBytes: number;
+  /** The PINGs that the peer has acknowledged at {@link uploadedBytes}. */
+  idlePings: number;
+  /** When those became proof of a stall. */
+  stalledSinceMs: number;
+}
+
+/** Watches the uploads of all connections that share a pool, while requests wait for it. */
 export class UploadProbe {
-  readonly #host: ProbeHost;
-  readonly #calls: CallGroup & { readonly uploadedBytes: number };
-  #state: { name: 'idle' } | { name: 'sleeping'; timer: Timer } | { name: 'pinging' } = { name: 'idle' };
-  #checkedBytes = -1;
-  /** The PINGs that the peer has acknowledged since it last continued an upload. */
-  #idlePings = 0;
+  readonly #clock: Clock;
+  readonly #pool: Pool;
+  readonly #uploaders = new Map<Uploader, Progress | undefined>();
+  readonly #pinged = new Set<Uploader>();
+  #timer: Timer | undefined;
+  /** Since when stalled uploads have not fit in the parked pool. */
+  #fullSinceMs = Number.POSITIVE_INFINITY;
+  /** Whether a peer has begun to send a waiting request, and may be blocked by it. */
+  #isBlocking = false;
 
-  constructor(host: ProbeHost, calls: CallGroup & { readonly uploadedBytes: number }) {
-    this.#host = host;
-    this.#calls = calls;
+  constructor(clock: Clock, pool: Pool) {
+    this.#clock = clock;
+    this.#pool = pool;
   }
 
-  /** Probes the peer for as long as requests of its connection wait for memory. */
-  start(): void {
-    if (this.#state.name === 'idle') this.#sleep();
+  /** Records that a large request of `uploader` has been admitted or has begun to wait. */
+  add(uploader: Uploader): void {
+    if (!this.#uploaders.has(uploader)) this.#uploaders.set(uploader, undefined);
+    if (this.#pool.hasWaiters) this.#timer ??= this.#clock.after(probeIntervalMs, this.#check);
   }
 
-  stop(): void {
-    if (this.#state.name === 'sleeping') this.#state.timer.cancel();
-    this.#state = { name: 'idle' };
-    this.#idlePings = 0;
+  delete(uploader: Uploader): void {
+    this.#uploaders.delete(uploader);
+    this.#pinged.delete(uploader);
+    if (this.#uploaders.size === 0) this.#stop();
   }
 
-  acknowledged(): void {
-    if (this.#state.name !== 'pinging') return;
-    if (this.#isStalled() && ++this.#idlePings >= pingsBeforeParking) this.#unblock();
-    this.#sleep();
+  acknowledged(uploader: Uploader): void {
+    if (!this.#pinged.delete(uploader) || !this.#pool.hasWaiters) return;
+    const progress = this.#uploaders.get(uploader);
+    if (progress?.uploadedBytes !== uploader.uploadedBytes || ++progress.idlePings < idlePingsMin) return;
+    const nowMs = this.#clock.nowMs();
+    progress.stalledSinceMs = Math.min(progress.stalledSinceMs, nowMs);
+    const uploads = uploader.all().filter(({ requestState }) => requestState === 'uploading');
+    const unparked = uploads.filter((call) => !call.tryPark());
+    if (unparked.length < uploads.length) this.#fullSinceMs = Number.POSITIVE_INFINITY;
+    if (unparked.length === 0) return;
+    this.#fullSinceMs = Math.min(this.#fullSinceMs, nowMs);
+    if (this.#isBlocking && nowMs - this.#fullSinceMs >= stallCheckMs) reject(uploader, unparked);
   }
 
-  #sleep(): void {
-    this.#state = { name: 'sleeping', timer: this.#host.options.clock.after(probeIntervalMs, () => this.#wake()) };
-  }
-
-  #wake(): void {
-    if (!this.#calls.account!.requests.hasWaiters) {
-      this.stop();
-    } else if (this.#isStalled()) {
-      this.#state = { name: 'pinging' };
-      this.#host.pingUploader();
-    } else {
-      this.#sleep();
+  readonly #check = (): void => {
+    if (!this.#pool.hasWaiters) {
+      this.#stop();
+      return;
     }
-  }
+    this.#timer = this.#clock.after(probeIntervalMs, this.#check);
+    this.#isBlocking = false;
+    for (const [uploader, progress] of this.#uploaders) {
+      const calls = uploader.all().filter(({ requestState }) => requestState !== 'none');
+      this.#isBlocking ||= calls.some(({ requestState }) => requestState === 'blocked');
+      const { uploadedBytes } = uploader;
+      if (calls.length === 0) {
+        this.delete(uploader);
+      } else if (progress?.uploadedBytes !== uploadedBytes || calls.every(isWaiting)) {
+        this.#uploaders.set(uploader, { uploadedBytes, idlePings: 0, stalledSinceMs: Number.POSITIVE_INFINITY });
+      } else if (this.#clock.nowMs() - progress.stalledSinceMs >= abandonedMs) {
+        reject(uploader, calls);
+      } else if (!this.#pinged.has(uploader) && calls.some(({ requestState }) => requestState === 'uploading')) {
+        this.#pinged.add(uploader);
+        uploader.ping();
+      }
+    }
+  };
 
-  /** Returns whether requests wait for uploads that have made no progress since the previous check. */
-  #isStalled(): boolean {
-    const calls = this.#calls;
-    const isStalled =
-      calls.uploadedBytes === this.#checkedBytes &&
-      calls.account!.requests.hasWaiters &&
-      calls.all().some((call) => call.requestState === 'uploading');
-    this.#checkedBytes = calls.uploadedBytes;
-    if (!isStalled) this.#idlePings = 0;
-    return isStalled;
+  #stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#fullSinceMs = Number.POSITIVE_INFINITY;
   }
+}
 
-  /** Parks the uploads, so that the next requests are admitted. If none fits, it eventually rejects them all. */
-  #unblock(): void {
-    const calls = this.#calls.all();
-    const parked = calls.filter((call) => call.requestState === 'uploading' && call.tryPark());
-    if (parked.length > 0 || this.#idlePings < pingsBeforeRejecting) return;
-    // The peer may need any of them to continue, so rejecting only some could take many rounds.
-    const blocked = calls.filter(({ requestState }) => requestState === 'waiting' || requestState === 'uploading');
-    const { options, peer } = this.#host;
-    options.logger.warn(
-      'rejected large requests that a client or proxy sends concurrently and that exceed the memory',
-      {
-        peer,
-        requests: blocked.length,
-      },
-    );
-    const error = new KvError('tooManyRequests');
-    for (const call of blocked) call.abort(error);
-    this.#idlePings = 0;
-  }
+function isWaiting({ requestState }: GroupedCall): boolean {
+  return requestState === 'announced' || requestState === 'blocked';
+}
+
+function reject(uploader: Uploader, calls: readonly GroupedCall[]): void {
+  const error = new KvError('tooManyRequests');
+  for (const call of calls) call.abort(error);
+  uploader.reportRejected();
 }
