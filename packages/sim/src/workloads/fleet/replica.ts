@@ -9,9 +9,23 @@ import type { ClusterOptions } from 'quorate/internal';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
-import { AppHost } from '../topology/app-host.ts';
+import { AppHost, type Site } from '../topology/app-host.ts';
 import type { EmbeddedHandle, HostedApp } from '../topology/hosted-app.ts';
-import type { Fleet } from './fleet.ts';
+
+/** The fleet as one of its replicas sees it. */
+export interface ReplicaFleet {
+  readonly site: Site;
+  readonly roughStartPercent: number;
+  readonly checks: {
+    started(replica: Replica, member: Member): void;
+    opened(replica: Replica, handle: EmbeddedHandle): void;
+    leaving(replica: Replica): void;
+    keptSeat(replica: Replica): void;
+    retiring(replica: Replica, member: Member): void;
+  };
+  resolve(): readonly string[];
+  left(replica: Replica, isClosing: () => boolean): Promise<void>;
+}
 
 export interface ReplicaSpec {
   /** The host name. */
@@ -52,7 +66,7 @@ export class Replica extends AppHost {
   openedMs: number | undefined;
   /** Why the cluster or the data directory last rejected an attempt to open. */
   startError: string | undefined;
-  readonly #fleet: Fleet;
+  readonly #fleet: ReplicaFleet;
   /** The number of attempts to open that may still be cut short. */
   #roughStarts: number;
   /** The `timeoutMs` of the current attempt to open. */
@@ -60,11 +74,11 @@ export class Replica extends AppHost {
   /** The handle on which `leave()` was called last. */
   #leaver: EmbeddedHandle | undefined;
 
-  constructor(fleet: Fleet, spec: ReplicaSpec) {
+  constructor(fleet: ReplicaFleet, spec: ReplicaSpec) {
     const { address, name = address, zone, processCount = 1, network } = spec;
     const cluster = spec.cluster?.voters === undefined ? spec.cluster : { ...spec.cluster, zone };
     const options = { shared: processCount > 1, name, ...(cluster && { cluster }) };
-    super(fleet.site, { config: fleet.cluster.configOf(address), options, processCount, network });
+    super(fleet.site, { config: fleet.site.context.cluster.configOf(address), options, processCount, network });
     this.spec = spec;
     this.sim.volume = spec.volume;
     this.started = spec.isScript === true ? undefined : (member, isClosing) => this.#started(member, isClosing);
@@ -118,7 +132,7 @@ export class Replica extends AppHost {
   }
 
   /** The first attempts may fail a startup probe, or block the event loop again and again. */
-  override starting(app: HostedApp): { timeoutMs?: number } {
+  starting(app: HostedApp): { timeoutMs?: number } {
     const { random, cluster } = this;
     const simProcess = app.process!;
     const whileOpening = (delayMs: number, act: () => void): unknown =>
@@ -145,13 +159,13 @@ export class Replica extends AppHost {
     if (this.isLeaving) this.leave();
   }
 
-  override failed(error: unknown): boolean {
+  failed(error: unknown): boolean {
     if (!(error instanceof StartError)) return this.spec.volume.explains(error);
     this.startError = error.message;
     return this.#mayGiveUp;
   }
 
-  override quarantined(): boolean {
+  quarantined(): boolean {
     return this.#hasBadData;
   }
 

@@ -1,16 +1,14 @@
 /** A simulated host: a data directory, and the applications that open it. */
 import type { Random } from '@quorate/base';
 import type { MemberConfig } from '@quorate/server';
-import type { ClusterOptions } from 'quorate/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
 import type { Direction } from '../../apps/sim-app.ts';
 import { SimDirectory } from '../../apps/sim-directory.ts';
-import type { Host } from '../../apps/sim-platform.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { WorkloadContext } from '../workload.ts';
-import { type EmbeddedHandle, HostedApp } from './hosted-app.ts';
+import { type EmbeddedHandle, HostedApp, type TopologyHost } from './hosted-app.ts';
 
 /** What all hosts have in common. */
 export interface Site {
@@ -22,25 +20,22 @@ export interface Site {
 
 export interface HostSpec {
   readonly config: MemberConfig;
-  readonly options: { readonly shared: boolean; readonly name?: string; readonly cluster?: ClusterOptions };
+  readonly options: TopologyHost['options'];
   readonly processCount: number;
   /** The network of its member, if not that of the cluster. */
   readonly network?: SimNetwork | undefined;
 }
 
-export class AppHost implements Host {
+export class AppHost implements TopologyHost {
   readonly cluster: SimCluster;
   readonly random: Random;
   readonly directory: SimDirectory;
   readonly options: HostSpec['options'];
   readonly ports: Map<string, ClientPort>;
   readonly apps: readonly HostedApp[];
-  readonly started: Host['started'] = () => {};
-  /** Whether the host is gone for good. */
+  readonly started: TopologyHost['started'] = () => {};
   isRemoved = false;
-  /** Whether the supervisor leaves its processes down. */
   isStopped = false;
-  /** Whether it may serve a cluster that a forced recovery has superseded. */
   isStale = false;
   readonly #site: Site;
 
@@ -69,7 +64,6 @@ export class AppHost implements Host {
     return this.#site.hosts.map(({ sim }) => sim.name);
   }
 
-  /** Blocks the traffic between this host and the named ones, or all others. */
   partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void {
     const { injector } = this.#site.context;
     const others = this.#site.hosts
@@ -85,11 +79,4 @@ export class AppHost implements Host {
   opened(handle: EmbeddedHandle): void {
     this.#site.opened(handle);
   }
-
-  /** Called when a process starts. Returns further options for its `open`. */
-  starting?(app: HostedApp): { timeoutMs?: number };
-  /** Called when a process exits with an error. Returns whether the host's state explains it. */
-  failed?(error: unknown): boolean;
-  /** Called when a replica stops trusting its data. Returns whether the host's state explains it. */
-  quarantined?(): boolean;
 }

@@ -2,14 +2,14 @@
  * The application of the embedded topologies, whose handles run the code of the workloads. A
  * supervisor restarts it after it crashes or shuts down.
  */
-import type { Quorate } from 'quorate/internal';
+import type { ClusterOptions, Quorate } from 'quorate/internal';
 import { EmbeddedApp } from '../../apps/embedded-app.ts';
 import type { AppContext, Direction } from '../../apps/sim-app.ts';
+import type { Host } from '../../apps/sim-platform.ts';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { isInjected } from '../../cluster/sim-disk.ts';
-import type { AppHost } from './app-host.ts';
 import { ProductTimers } from './product-timers.ts';
 import type { Handle } from './topology.ts';
 
@@ -20,13 +20,32 @@ export interface EmbeddedHandle extends Handle {
   readonly startedMs: number;
 }
 
+export interface TopologyHost extends Host {
+  readonly options: { readonly shared: boolean; readonly name?: string; readonly cluster?: ClusterOptions };
+  /** Whether the host is gone for good. */
+  readonly isRemoved: boolean;
+  /** Whether the supervisor leaves its processes down. */
+  readonly isStopped: boolean;
+  /** Whether it may serve a cluster that a forced recovery has superseded. */
+  readonly isStale: boolean;
+  /** Blocks the traffic between this host and the named ones, or all others. */
+  partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void;
+  opened(handle: EmbeddedHandle): void;
+  /** Called when a process starts. Returns further options for its `open`. */
+  starting?(app: HostedApp): { timeoutMs?: number };
+  /** Called when a process exits with an error. Returns whether the host's state explains it. */
+  failed?(error: unknown): boolean;
+  /** Called when a replica stops trusting its data. Returns whether the host's state explains it. */
+  quarantined?(): boolean;
+}
+
 /** The share of each cluster's processes that open their member with `thread`. Default: none. */
 export const threadPercents: WeakMap<SimCluster, number> = new WeakMap();
 
-export class HostedApp extends EmbeddedApp<AppHost> {
+export class HostedApp extends EmbeddedApp<TopologyHost> {
   #handle: EmbeddedHandle | undefined;
 
-  constructor(host: AppHost, name: string) {
+  constructor(host: TopologyHost, name: string) {
     super(host, { name, main: (context) => this.#main(context) });
   }
 

@@ -54,7 +54,7 @@ async function freezeApplication({ cluster, random, trace }: WorkloadContext): P
   const { apps } = topology;
   const service = new ServiceCheck(cluster);
   await service.expect(apps, 'before an application freezes');
-  const candidates = threadedApps(topology).filter(({ host }) => host.sim.running !== undefined);
+  const candidates = threadedApps(topology).filter(({ host }) => host.directory.sim.running !== undefined);
   if (candidates.length > 0) {
     const frozen = pick(random, candidates);
     const { process: application } = frozen.handle!;
