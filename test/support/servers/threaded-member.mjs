@@ -16,6 +16,8 @@ await open({
   cluster: { members: Object.fromEntries(flags['initial-cluster'].split(',').map((member) => member.split('='))) },
   logger: { debug: () => {}, info: () => {}, warn: console.warn, error: console.error },
   tuning: {
+    // As in kvd. A compaction would drop the previous values that a scenario's watches must not fit.
+    autoCompaction: false,
     quotaBackendBytes: Number(flags['quota-backend-bytes']),
     heartbeatMs: Number(flags['heartbeat-interval'] ?? 100),
     electionMs: Number(flags['election-timeout'] ?? 1_000),
