@@ -75,15 +75,20 @@ test.each([
   expect(readdirSync(dataDir).filter((name) => name.startsWith('.'))).toEqual(isKept ? ['.gitignore'] : []);
 });
 
-test('keeps the .gitignore until the socket of a crashed owner is removed', async () => {
-  const { dataDir } = newProject();
-  mkdirSync(join(dataDir, 'socket.tmp'));
-  const leftovers = (): string[] => ['.gitignore', 'socket.tmp'].filter((name) => existsSync(join(dataDir, name)));
-  await (await open({ dataDir })).close();
-  expect(leftovers()).toEqual(['.gitignore', 'socket.tmp']);
-  await (await open({ dataDir, shared: true })).close();
-  expect(leftovers()).toEqual([]);
-});
+test.each([false, true])(
+  'keeps the .gitignore as long as the socket of a crashed owner; shared: %s',
+  async (shared) => {
+    const { dataDir } = newProject();
+    mkdirSync(join(dataDir, 'socket.tmp'));
+    const leftovers = (): string[] => ['.gitignore', 'socket.tmp'].filter((name) => existsSync(join(dataDir, name)));
+    writeFileSync(join(dataDir, 'db'), 'not a store');
+    await expect(open({ dataDir })).rejects.toThrow();
+    expect(leftovers()).toEqual(['.gitignore', 'socket.tmp']);
+    rmSync(join(dataDir, 'db'));
+    await (await open({ dataDir, shared })).close();
+    expect(leftovers()).toEqual([]);
+  },
+);
 
 test.each([false, true])('warns once inside a build output; shared: %s', async (shared) => {
   const logger = new NestLogger();

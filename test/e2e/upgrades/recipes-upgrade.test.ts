@@ -242,7 +242,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
       );
 
       test.for(['returns', 'throws'])(
-        "cancel ends an old worker's claim, but not its handler, which then %s",
+        "cancel ends an old worker's claim, and from 0.12.0 aborts its handler, which then %s",
         needsServer,
         async (end, context) => {
           const { db, queues } = await connect(`cancel-${end}`, context);
@@ -262,7 +262,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           const progress = queues.new.watchProgress(id).next();
           expect([await queues.new.cancel(id), (await progress).done]).toEqual([true, true]);
           const { succeeded: isOwner } = await db.kv.txn({ compare: [job.isOwner()] });
-          expect([isOwner, job.signal.aborted]).toEqual([false, false]);
+          await context.expect.poll(() => [isOwner, job.signal.aborted], soon).toEqual([false, version === '0.12.0']);
           await queues.new.add(2);
           finished.resolve();
           await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
