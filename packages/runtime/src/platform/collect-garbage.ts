@@ -8,8 +8,8 @@ import { nodeClock } from '@quorate/base/node';
 const heapBytesMax = 96 * 1024 * 1024;
 
 /** Collects this thread's heap in a later turn, and returns its unused pages to the system. It opens no port. */
-export function collectGarbage(): void {
-  if (getHeapStatistics().used_heap_size > heapBytesMax) return;
+export function collectGarbage(heapBytes: number = getHeapStatistics().used_heap_size): void {
+  if (heapBytes > heapBytesMax) return;
   try {
     const { Session } = createRequire(execPath)('node:inspector') as typeof import('node:inspector');
     const session = new Session();
