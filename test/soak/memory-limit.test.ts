@@ -1,19 +1,19 @@
 /**
- * Runs three members under write load, each in a cgroup with a 256 MB memory limit and no swap. No
- * member may be killed and no write may fail. The cgroups are created below this process's own, or
- * below `QUORATE_CGROUP`, which cgroup v2 needs because only a group without processes can delegate
- * the memory controller.
+ * Runs three members under write load, each in a cgroup without swap that is limited to 256 MB, or with
+ * `thread` to its documented minimum. No member may be killed and no write may fail. The cgroups are
+ * created below this process's own, or below `QUORATE_CGROUP`, which cgroup v2 needs because only a
+ * group without processes can delegate the memory controller.
  */
 
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
+import { threadLimitBytesMin } from '@quorate/runtime';
 import { expect, onTestFinished, test } from 'vitest';
 import { calm, KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';
 
 const seconds = scaled(30);
-const limitBytes = 256_000_000;
 const keyCount = 2_000;
 const loads = [
   { callers: 1_000, valueBytes: 256 },
@@ -24,9 +24,10 @@ const loads = [
 const programs = Object.keys(memberPrograms);
 
 test.for(programs)('%s members survive sustained writes', { timeout: 7_200_000 }, async (program, { skip }) => {
+  const limitBytes = program === 'thread' ? threadLimitBytesMin : 256_000_000;
   const flags = [...calm, '--quota-backend-bytes', String(8 * 1024 ** 3)];
   const cluster = await KvdCluster.create(3, flags, memberPrograms[program]);
-  const groups = cluster.members.map(({ name }) => limitedCgroup(`quorate-${process.pid}-${name}`));
+  const groups = cluster.members.map(({ name }) => limitedCgroup(`quorate-${process.pid}-${name}`, limitBytes));
   onTestFinished(async () => {
     await cluster.close();
     for (const group of groups) if (group !== undefined) rmdirSync(group);
@@ -66,7 +67,7 @@ test.for(programs)('%s members survive sustained writes', { timeout: 7_200_000 }
 });
 
 /** Creates a limited cgroup. Returns its directory, or undefined if that is not allowed. */
-function limitedCgroup(name: string): string | undefined {
+function limitedCgroup(name: string, limitBytes: number): string | undefined {
   let directory: string;
   try {
     directory = join(process.env['QUORATE_CGROUP'] ?? ownCgroup(), name);

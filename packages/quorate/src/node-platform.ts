@@ -24,6 +24,7 @@ import {
   unmarkShared,
   warnOfBuildOutput,
   warnOfLoopDelay,
+  warnOfThreadMemory,
 } from '@quorate/runtime';
 import {
   etcdVersion,
@@ -70,6 +71,7 @@ export const nodePlatform: Platform = {
       logger: logs.peers,
     }),
   startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
+  checkThreadMemory: warnOfThreadMemory,
   prepareThread: () => prepareWorker(),
   memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),
   watchLoop: warnOfLoopDelay,

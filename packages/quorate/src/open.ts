@@ -84,6 +84,7 @@ async function openUntil(
   const { platform } = startup;
   const logs = logsOf(options.logger);
   if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
+  if (options.thread === true) platform.checkThreadMemory?.(logs.notices);
   const broken = new AbortController();
   const onFatal = (error: unknown): void => {
     // Report only the first fatal error.

@@ -40,6 +40,8 @@ export interface Platform {
   /** Returns the function that connects a replica of a fleet to the peer port of another. */
   peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
   startMember(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member>;
+  /** Warns if the memory limit is too low for a thread. */
+  checkThreadMemory?(logger: Logger): void;
   /** Returns the function that starts threads for replicas. Throws StartError if there can be none. */
   prepareThread?(): StartThread;
   /** Returns the memory limit of a member, or undefined if it has none. */

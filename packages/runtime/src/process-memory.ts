@@ -1,7 +1,24 @@
 /** Applies the memory budget setting to this process. */
+import type { Logger } from '@quorate/base';
 import { memoryLimitBytes, memoryUse, nodeClock } from '@quorate/base/node';
 import { MemberMemory } from '@quorate/server';
 import { collectGarbage } from './platform/collect-garbage.ts';
+
+/** The limit at which the soak tests run a member with `thread` in a cgroup. It does not survive 256 MB. */
+export const threadLimitBytesMin = 320_000_000;
+
+/** Warns if the container's limit is too low for a member with `thread`. */
+export function warnOfThreadMemory(logger: Logger, limitBytes: number | undefined = memoryLimitBytes()): void {
+  if (limitBytes === undefined || limitBytes >= threadLimitBytesMin) return;
+  logger.warn(
+    'the memory limit is too low for a member with thread: a burst of large writes can get the process killed',
+    {
+      limitBytes,
+      requiredBytes: threadLimitBytesMin,
+      advice: 'raise the memory limit of the container, or open the member without thread',
+    },
+  );
+}
 
 /** Returns the limit of a member for the setting `memoryBudgetBytes`, or undefined if it has none. */
 export function memberLimitBytes(budgetBytes: number): number | undefined {
