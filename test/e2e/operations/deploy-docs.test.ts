@@ -30,7 +30,8 @@ afterAll(async () => {
 /** Maps the page's addresses and ports to local ones. */
 function here(text: string): string {
   const places = text.replaceAll('10.0.0.', '127.0.1.');
-  return ports.reduce((rest, port, i) => rest.replaceAll(`:${2379 + i}`, `:${port}`), places);
+  // One pass, because a local port such as 23801 begins with one of the page.
+  return places.replaceAll(/:(2379|2380|2381)\b/g, (_, port) => `:${ports[port - 2379]}`);
 }
 
 function environment(): NodeJS.ProcessEnv {
