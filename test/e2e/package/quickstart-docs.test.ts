@@ -120,7 +120,7 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
   const page = read('docs/production.md')
     .replaceAll('10.0.0.', '127.0.0.')
     .replaceAll(':2380', `:${peerPort}`)
-    .replaceAll(':2381', `:${metricsPort}`);
+    .replaceAll(/:2381\b/g, `:${metricsPort}`);
   const [secret, start, ready, status, backUp, restore] = blocks(page, 'sh');
   const hosts = [new Project(), new Project(), new Project()];
   const first = hosts[0]!;
