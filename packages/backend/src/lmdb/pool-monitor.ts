@@ -71,7 +71,7 @@ export class PoolMonitor {
 
   /**
    * Returns a monitored read call for a caller that reads in groups, and waits for each group. A
-   * group can fill the pool by itself, so a probe ahead of it shows when it has started.
+   * single group can fill the pool, so a probe ahead of it shows when it has started.
    */
   groupedReads(): ReadCall {
     let pending = 0;

@@ -2,7 +2,7 @@
  * Multiplexes a client's watches over one stream, plus a second one for watches that require a
  * leader, because that is stream metadata. When a stream breaks, its watches are recreated on a new
  * one at their resume revisions. A request above a server's size limit ends its whole stream, so a
- * watch with a very large key gets a stream of its own.
+ * watch with a very large key gets a dedicated stream.
  *
  * Create responses are matched to requests by order, because a rejection carries no watch id. A
  * watch with a slow reader is canceled on the member and recreated later with a new id; responses

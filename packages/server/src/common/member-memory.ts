@@ -30,7 +30,7 @@ export interface MemoryLimit {
   readonly usedBytes?: (() => number) | undefined;
   /** Starts a full garbage collection. Default: V8 decides when. */
   readonly collect?: (() => void) | undefined;
-  /** Whether the member runs in a thread of its own. Default: false. */
+  /** Whether the member runs in a worker thread. Default: false. */
   readonly hasThread?: boolean | undefined;
 }
 

@@ -11,7 +11,7 @@ export interface Operation {
   readonly needsHealth?: boolean;
   /** Whether faults may add replicas and remove them for good while it runs. They always may afterward. */
   readonly allowsResizing?: boolean;
-  /** Starts with a settled fleet. The fleet must settle again by itself after it has resolved. */
+  /** Starts with a settled fleet. After it resolves, the fleet must settle again without intervention. */
   run(fleet: Fleet): Promise<void>;
 }
 
