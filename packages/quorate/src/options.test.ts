@@ -25,8 +25,9 @@ test.each<[Tuning, string]>([
   [{ compactionBatchLimit: 0.5 }, 'compactionBatchLimit must be at least 1, not 0.5'],
   [{ maxRequestBytes: -1 }, 'maxRequestBytes must be above 0, not -1'],
   [{ walSegmentBytes: Infinity }, 'walSegmentBytes must be at most 1099511627776, not Infinity'],
-])('rejects %o', (tuning, message) => {
-  expect(() => configOf(tuning)).toThrow(new TypeError(message));
+])('warns about %o, and uses the default', async (tuning, message) => {
+  const warnings = await warningsOf(() => expect(configOf(tuning)).toEqual(configOf({})));
+  expect(warnings).toEqual([`${message}; using the default`]);
 });
 
 test.each<Tuning>([{ electionMs: Number.MAX_SAFE_INTEGER }, { electionMs: Infinity, heartbeatMs: 0.01 }])(

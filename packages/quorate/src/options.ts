@@ -191,7 +191,13 @@ function parseLevel<Options extends object>(level: keyof typeof levels, given: O
 
 function parseTuning(given: Tuning): Tuning {
   const { settings: tuning, problems } = resolveSettings(parseLevel('tuning', given), 'options');
-  if (problems[0] !== undefined) throw new TypeError(rangeProblemText(problems[0], tuning));
+  for (const problem of problems) {
+    const text = rangeProblemText(problem, tuning);
+    // These two bound each other, so a default for one of them may be just as wrong.
+    if (problem.name === 'heartbeatMs' || problem.name === 'electionMs') throw new TypeError(text);
+    warnOnce(`${text}; using the default`);
+    Reflect.deleteProperty(tuning, problem.name);
+  }
   if (tuning.autoCompaction === undefined || tuning.autoCompaction === false) return tuning;
   const autoCompaction = normalizeOptions(tuning.autoCompaction, autoCompactionNames);
   checkAutoCompaction(autoCompaction);
