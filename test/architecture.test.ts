@@ -264,8 +264,8 @@ describe('worker threads', () => {
     expect(usersOf(importsWorker)).toEqual(['packages/runtime/src/worker-thread.ts']);
   });
 
-  test('never use the parent port, which Node.js also posts to', () => {
-    expect(usersOf(/\bparentPort\b/)).toEqual([]);
+  test('use the parent port, which Node.js also posts to, only to serve a process of an older release', () => {
+    expect(usersOf(/\bparentPort\b/)).toEqual(['packages/runtime/src/thread-port.ts']);
   });
 });
 

@@ -8,16 +8,23 @@ import type { WorkerData } from './node-thread.ts';
 import type { Batch } from './thread/frames.ts';
 import { threadProtocolVersion } from './thread/protocol.ts';
 
-// The parent of the first protocol version passes no data this way.
-const parent = parentThread<WorkerData | undefined, Batch, Batch>();
-if (parent.data?.version !== threadProtocolVersion)
-  throw new Error('another version of quorate was installed while this process was running; restart it');
+const parent = parentThread<WorkerData, Batch, Batch>();
+const { version, directory, startup } = parent.data;
+if (version > threadProtocolVersion)
+  throw new Error('an older version of quorate was installed while this process was running; restart it');
 
-const { directory, startup } = parent.data;
 if (startup.memoryLimitBytes !== undefined) limitThreadGarbage(startup.memoryLimitBytes);
 const host = hostReplica(threadPlatform(directory), startup, {
-  post: (batch) => parent.post(batch, [batch[0].buffer]),
+  post(given) {
+    const batch = version === 1 ? withWholeBuffer(given) : given;
+    parent.post(batch, [batch[0].buffer]);
+  },
   // A tick that a microtask schedules runs after all other microtasks.
   afterTurn: (fn) => microtask(() => nextTick(fn)),
 });
 parent.listen((batch) => host.receive(batch));
+
+/** Version 1 reads a batch's whole ArrayBuffer as frames. */
+function withWholeBuffer([frames, ...values]: Batch): Batch {
+  return [frames.length === frames.buffer.byteLength ? frames : frames.slice(), ...values];
+}

@@ -1,8 +1,8 @@
 /**
- * The private channel between a worker thread and the thread that started it. `parentPort` is not
- * used, because Node.js and preloads post their own messages there, as under `node --watch`.
+ * The private channel between a worker thread and the thread that started it. `parentPort` is
+ * unsuitable, because Node.js and preloads post their own messages there, as under `node --watch`.
  */
-import { type MessagePort, workerData } from 'node:worker_threads';
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { nodeClock } from '@quorate/base/node';
 
 export interface ThreadPort<Sent> {
@@ -25,7 +25,9 @@ export interface ThreadSetup<Data = unknown> {
 
 /** Returns the parent of a thread that `startWorkerThread` has started from a file. */
 export function parentThread<Data, Received, Sent>(): ParentThread<Data, Received, Sent> {
-  const { port, data } = workerData as ThreadSetup<Data>;
+  // After an in-place upgrade, a running process of 0.12.0 or older starts these files without a channel.
+  const { port, data }: ThreadSetup<Data> =
+    workerData?.port === undefined ? { port: parentPort, data: workerData } : workerData;
   return {
     data,
     post: (message, transfer) => port.postMessage(message, transfer),

@@ -44,6 +44,8 @@ export async function releasedOpen(commit: string): Promise<Library['open'] | un
 
 /** A complete build of an earlier commit. */
 export interface ReleasedBuild {
+  /** The root of the built checkout. */
+  readonly directory: string;
   /** Scripts to run with Node.js. */
   readonly kvd: string;
   readonly kvctl: string;
@@ -61,6 +63,7 @@ export function releasedBuild(commit: string): ReleasedBuild | undefined {
   const directory = join(buildCache, commit);
   if (!existsSync(directory) && !buildCheckout(commit, directory)) return undefined;
   return {
+    directory,
     kvd: join(directory, 'packages', 'kvd', 'bin', 'kvd.js'),
     kvctl: join(directory, 'packages', 'kvctl', 'bin', 'kvctl.js'),
     library: join(directory, 'dist', 'quorate.js'),
