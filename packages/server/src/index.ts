@@ -7,7 +7,7 @@ export {
 } from './common/corruption-marker.ts';
 export { withAdvice } from './common/data-faults.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
-export { MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
+export { bufferGarbageBytes, MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
 export type { SettingNames } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {

@@ -6,6 +6,7 @@ import { getHeapStatistics } from 'node:v8';
 import vm from 'node:vm';
 import type { Clock } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
+import { bufferGarbageBytes } from '@quorate/server';
 
 export interface ThreadHeap {
   /** Returns the sizes of all objects and of all buffers, including garbage. */
@@ -16,8 +17,6 @@ export interface ThreadHeap {
 
 /** The fraction of the limit that garbage may use. */
 const garbageShare = 1 / 16;
-/** V8 collects buffers once they have grown by this much. */
-const bufferGarbageBytes = 64 * 1024 * 1024;
 /** Large values can produce 10 MB of garbage in this time. */
 const checkMs = 25;
 

@@ -43,7 +43,7 @@ const callLimitBytesMin = 64 * 1024 * 1024;
 /** Node.js and the buffers take most of a limit of this size. Beyond it, most memory is free. */
 const smallLimitBytes = 256_000_000;
 /** V8 collects buffers once they have grown by this much. */
-const bufferGarbageBytes = 64 * 1024 * 1024;
+export const bufferGarbageBytes: number = 64 * 1024 * 1024;
 /** The objects that staging and committing one row leave behind. */
 const rowGarbageBytes = 128;
 /** Only a single large write stages this many rows in one step. */
