@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFailed, test } from 'vitest';
 import { commandPath } from '../../support/cli/command-path.ts';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
@@ -46,6 +46,8 @@ function run(commands: string): { readonly status: number | null; readonly stdou
 const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
 
 test('the commands of docs/deploy.md create a cluster with TLS', needs('openssl', hasOpenssl), async () => {
+  let logs = '';
+  onTestFailed(() => console.error(logs));
   // All loopback connections come from 127.0.0.1.
   expect(run(certificates!.replaceAll(/IP:\S+/g, '$&,IP:127.0.0.1'))).toMatchObject({ status: 0 });
   for (const n of [1, 2, 3]) {
@@ -55,7 +57,9 @@ test('the commands of docs/deploy.md create a cluster with TLS', needs('openssl'
       .replaceAll('kvd.yml', `kvd${n}.yml`)
       .replace('data-dir: data', `data-dir: data${n}`)
       .replace(/^kvd /m, 'exec kvd ');
-    started.push(spawn('/bin/sh', ['-ec', own], { cwd: directory, env: environment(), stdio: 'ignore' }));
+    const child = spawn('/bin/sh', ['-ec', own], { cwd: directory, env: environment() });
+    for (const output of [child.stdout, child.stderr]) output.on('data', (text) => (logs += `m${n}: ${text}`));
+    started.push(child);
   }
   const untilHealth = firstKey!.slice(0, firstKey!.indexOf('kvctl put'));
   await waitFor('three healthy members', 60_000, async () => (run(untilHealth).status === 0 ? true : undefined));
