@@ -42,12 +42,7 @@ const fromSource = {
 };
 
 // Property tests can take ten times as long on a busy host.
-const group0: Settings = {
-  sequence: { groupOrder: 0 },
-  testTimeout: timeoutOf(60_000),
-  hookTimeout: 60_000,
-  setupFiles: ['test/support/vitest/debug-asserts.ts'],
-};
+const group0: Settings = { sequence: { groupOrder: 0 }, testTimeout: timeoutOf(60_000), hookTimeout: 60_000 };
 
 /**
  * All other tests use the build output. Node.js loads it natively, which is faster than running
@@ -103,7 +98,7 @@ export default defineConfig(({ mode }) => ({
     // Lets projects share transformed modules.
     experimental: { fsModuleCache: true },
     reporters: ['default', './scripts/summary-reporter.mjs'],
-    setupFiles: 'test/support/vitest/byte-equality.ts',
+    setupFiles: ['test/support/vitest/byte-equality.ts', 'test/support/vitest/debug-asserts.ts'],
     sequence: { sequencer: LongestFirst },
     projects: projectsOf(mode).map((test) => ({
       ...(test.globalSetup === undefined ? fromSource : {}),
