@@ -114,6 +114,10 @@ export class Pool extends Counter {
     return count;
   }
 
+  hasWaitersOutside(share: Share): boolean {
+    return this.waiting.size > (this.waiting.has(share) ? 1 : 0);
+  }
+
   resize(size: PoolSize): void {
     this.size = size;
     this.#wake();

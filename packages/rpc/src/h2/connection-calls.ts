@@ -50,6 +50,11 @@ export class ConnectionCalls extends CallGroup implements Uploader {
     return socket.bytesWritten - socket.writableLength;
   }
 
+  get othersWait(): boolean {
+    const share = this.account?.requests;
+    return share?.pool.hasWaitersOutside(share) === true;
+  }
+
   /** Counts the socket's backlog, and the `outputBytes` that are yet to be written to it. */
   countOutput(outputBytes: number): void {
     if (this.account === undefined) return;

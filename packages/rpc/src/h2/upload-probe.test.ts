@@ -177,7 +177,7 @@ describe.for([
 test('a client that has only announced its requests may pause behind a proxy', async () => {
   const peer = peerOf('gRPC');
   const streams = await peer.open(25, 1, messagePrefixBytes);
-  await peer.waitUntil(() => peer.clock.nowMs() > abandonedMs / 2);
+  await peer.waitUntil(() => peer.clock.nowMs() > abandonedMs * 1.5);
   const oneByOne = lockstep(25).sort((a, b) => a - b);
   expect(await peer.complete(streams, oneByOne)).toEqual(Array(25).fill('ok'));
 });

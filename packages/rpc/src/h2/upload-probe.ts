@@ -11,6 +11,8 @@ import type { GroupedCall } from '../calls/call-group.ts';
 /** A connection that has sent large requests. */
 export interface Uploader {
   readonly uploadedBytes: number;
+  /** Whether a request of another connection waits for memory. */
+  readonly othersWait: boolean;
   all(): GroupedCall[];
   /** Sends a PING, and passes its acknowledgment to {@link UploadProbe.acknowledged}. */
   ping(): void;
@@ -19,7 +21,7 @@ export interface Uploader {
 }
 
 export const probeIntervalMs = 10;
-/** After this time without progress, the incomplete requests of a connection make way for those that wait. */
+/** After this time without progress, the incomplete requests of a connection make way for those of others. */
 export const abandonedMs = 10_000;
 /** A peer may acknowledge a PING before it uses a window that it received with it, so one proves nothing. */
 const idlePingsMin = 2;
@@ -90,7 +92,7 @@ export class UploadProbe {
         this.delete(uploader);
       } else if (progress?.uploadedBytes !== uploadedBytes || calls.every(isWaiting)) {
         this.#uploaders.set(uploader, { uploadedBytes, idlePings: 0, stalledSinceMs: Number.POSITIVE_INFINITY });
-      } else if (this.#clock.nowMs() - progress.stalledSinceMs >= abandonedMs) {
+      } else if (uploader.othersWait && this.#clock.nowMs() - progress.stalledSinceMs >= abandonedMs) {
         reject(uploader, calls);
       } else if (!this.#pinged.has(uploader) && calls.some(({ requestState }) => requestState === 'uploading')) {
         this.#pinged.add(uploader);
