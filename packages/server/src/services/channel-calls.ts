@@ -1,5 +1,5 @@
 /** The calls of a channel within one process, which deliver responses and errors to their callers. */
-import { Deferred } from '@quorate/base';
+import { type Clock, Deferred } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import {
   type Attempt,
@@ -39,12 +39,14 @@ const valuesOnly = new OwnMetadata({ [valuesOnlyHeader]: 'true' });
 const requireLeaderValuesOnly = new OwnMetadata({ hasleader: 'true', [valuesOnlyHeader]: 'true' });
 
 export class ChannelCalls extends CallGroup {
+  readonly clock: Clock;
   /** Undefined for the embedding application. */
   readonly credentials: Credentials | undefined;
   readonly onStreamMessage: (() => void) | undefined;
 
   constructor(options: CallGroupOptions, credentials: Credentials | undefined, onStreamMessage?: () => void) {
     super(options);
+    this.clock = options.clock;
     this.credentials = credentials;
     this.onStreamMessage = onStreamMessage;
   }
@@ -133,8 +135,11 @@ export abstract class ChannelCall extends ServedCall {
   protected sendError({ code: status, message: details }: RpcStatus, error: unknown): void {
     // An etcd error is recreated from its message.
     const cause = error instanceof KvError ? undefined : { cause: error };
+    const failure = new RpcError({ status, details, endpoint, sent: true }, cause);
     this.close();
-    this.reject(new RpcError({ status, details, endpoint, sent: true }, cause));
+    // A retry loop must not block the event loop, which runs the work that frees space or memory.
+    if (status === Status.RESOURCE_EXHAUSTED) this.group.clock.soon(() => this.reject(failure));
+    else this.reject(failure);
   }
 
   protected abstract reject(error: unknown): void;

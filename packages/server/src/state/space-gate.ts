@@ -85,7 +85,7 @@ export class SpaceGate {
     if (this.#isStopped) write.resume(new KvError('stopped'));
     else if (write.hasFoundNoSpace || untilMs <= clock.nowMs()) reject(write);
     // If other writes were already waiting, space is already being freed.
-    else if (this.#waiting.set(write, { untilMs, queued }).size === 1) this.#checkFirst();
+    else if (this.#waiting.set(write, { untilMs, queued }).size === 1) this.check();
   }
 
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
@@ -133,16 +133,6 @@ export class SpaceGate {
     this.#isStopped = true;
     this.#settle();
     for (const write of this.#take()) write.resume(new KvError('stopped'));
-  }
-
-  /**
-   * Under the alarm, a check can reject the write immediately. An embedded caller that retries in a
-   * loop would then block the event loop, and with it the deletes that free space.
-   */
-  #checkFirst(): void {
-    const { clock, memberId, state } = this.#options;
-    if (state().alarms.has(memberId, AlarmType.NOSPACE)) clock.soon(() => this.check());
-    else this.check();
   }
 
   #fits(cost: number): boolean {

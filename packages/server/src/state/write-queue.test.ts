@@ -1,4 +1,5 @@
 /** The order of writes on a member whose free space, compaction and backlog the tests control. */
+import { setImmediate } from 'node:timers/promises';
 import { MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { op } from '@quorate/client';
@@ -171,6 +172,18 @@ describe.for([
     for (const request of [large, small, large]) track('put', calls.unary(put, request));
     track('delete', calls.unary(deleteRange, { key }));
     expect(await outcomesAfter(50)).toEqual([...Array(3).fill('put: noSpace'), 'delete']);
+  });
+
+  test('under the alarm, a burst is rejected in the next iteration of the event loop', async () => {
+    [freeBytes, isCompacting] = [0, false];
+    await expect(host.until(calls.unary(put, small))).rejects.toMatchObject({ code: 'noSpace' });
+    const burst = Array.from({ length: 50 }, () => calls.unary(put, small));
+    for (const call of burst) track('put', call);
+    // A caller that retries in a loop would otherwise block the event loop.
+    await setImmediate();
+    expect(outcomes).toEqual([]);
+    freeBytes = quotaBackendBytes;
+    expect(await outcomesAfter()).toEqual(Array(50).fill('put: noSpace'));
   });
 });
 
