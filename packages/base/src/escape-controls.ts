@@ -10,3 +10,11 @@ export function escapeControls(text: string): string {
     return hex.length <= 2 ? `\\x${hex.padStart(2, '0')}` : `\\u${hex}`;
   });
 }
+
+/** Like {@link escapeControls}, but keeps each frame of a stack trace on its own line. */
+export function escapeOutsideFrames(text: string): string {
+  return text
+    .split(/\n(?= {4}at )/)
+    .map(escapeControls)
+    .join('\n');
+}

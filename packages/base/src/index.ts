@@ -23,7 +23,7 @@ export {
   type StorageVerb,
   UnsupportedError,
 } from './errors.ts';
-export { escapeControls } from './escape-controls.ts';
+export { escapeControls, escapeOutsideFrames } from './escape-controls.ts';
 export { Fifo } from './fifo.ts';
 export {
   type CommandLinePart,

@@ -3,7 +3,7 @@
  * must be visible even if the application has not configured a logger.
  */
 import { emitWarning } from 'node:process';
-import { escapeControls, type LogFields, type Logger, silentLogger } from '@quorate/base';
+import { escapeOutsideFrames, type LogFields, type Logger, silentLogger } from '@quorate/base';
 
 /** The name of these warnings, for `process.on('warning', …)`. */
 const type = 'QuorateWarning';
@@ -19,12 +19,4 @@ function loggerWith(always: LogFields): Logger {
 function textOf(message: string, fields: LogFields): string {
   const parts = Object.entries(fields).map(([name, value]) => `${name}: ${String(value)}`);
   return parts.length === 0 ? message : `${message} (${parts.join(', ')})`;
-}
-
-/** Escapes control characters, but keeps each frame of a stack trace on its own line. */
-function escapeOutsideFrames(text: string): string {
-  return text
-    .split(/\n(?= {4}at )/)
-    .map(escapeControls)
-    .join('\n');
 }

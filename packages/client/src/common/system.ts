@@ -2,7 +2,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { emitWarning, env, pid } from 'node:process';
-import { type Clock, escapeControls, type Random } from '@quorate/base';
+import { type Clock, escapeOutsideFrames, type Random } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 
 /** The system clock. Its timers keep the process alive, because callers await them. */
@@ -31,7 +31,7 @@ const nodeSystem: System = {
   hostname,
   pid,
   stackOf: (error) => error.stack,
-  warn: (text) => emitWarning(escapeControls(text), 'QuorateWarning'),
+  warn: (text) => emitWarning(escapeOutsideFrames(text), 'QuorateWarning'),
   throwUncaught: (error) =>
     nodeClock.soon(() => {
       throw error;
