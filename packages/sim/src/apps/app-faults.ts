@@ -26,16 +26,22 @@ export function appFault(
     name,
     weight,
     inject: (context) => {
-      const { cluster, random, origin } = context;
+      const { cluster, random, injector, origin } = context;
       const targets = appsOf(cluster).all.filter((app) => app.isTarget && fits?.(app) !== false);
       // Some faults outlast a lease, and some do not.
       const { faultMsMax } = appsOf(cluster);
       const forMs = chance(random, 35) ? logUniform(random, 1, faultMsMax) : 1 + random.below(faultMsMax);
       if (targets.length === 0) return undefined;
       const own = targets.find(({ process }) => process === origin?.process);
-      if (own === undefined || chance(random, 15)) return inject(pick(random, targets), { ...context, forMs });
+      const strike = (app: SimApp, durationMs: number): string => {
+        const text = `the recovery of ${app.name}`;
+        const recovery = () => ({ source: 'timer', kind: text, text, process: app.process! }) as const;
+        injector.after(durationMs, () => injector.recovering([], recovery));
+        return inject(app, { ...context, forMs: durationMs });
+      };
+      if (own === undefined || chance(random, 15)) return strike(pick(random, targets), forMs);
       const racingMs = chance(random, 40) ? untilTimerMs(context, faultMsMax) : undefined;
-      return inject(own, { ...context, forMs: racingMs ?? forMs });
+      return strike(own, racingMs ?? forMs);
     },
   };
 }

@@ -132,14 +132,17 @@ export class FaultInjector {
     };
   }
 
-  /** Announces a step of a recovery, such as a restart of `involved`. A fault that waits for one follows. */
-  recovering(involved: readonly SimMember[] = []): void {
+  /**
+   * Announces a step of a recovery, such as a restart of `involved`. A fault that waits for one follows.
+   * A fault of applications prefers the process of `origin`.
+   */
+  recovering(involved: readonly SimMember[] = [], origin?: () => ProcessEvent): void {
     const fault = this.#takeWaiting(['recovery']);
     if (fault === undefined) return;
     const { members, scheduler } = this.#cluster;
     // The other members are those that the recovery depends on.
     const among = involved.length > 0 && fault.aim === undefined ? involved : members;
-    scheduler.after(2 ** (fault.seed % 10), () => this.inject(fault, among));
+    scheduler.after(2 ** (fault.seed % 10), () => this.inject(fault, among, origin?.()));
   }
 
   /** Holds a condition for each of `links`. */
