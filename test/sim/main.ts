@@ -66,6 +66,9 @@ const measured = changed ?? (flags.coverage === true ? packagePoints(root) : und
 const sim = measured === undefined ? built : await loadWithProbes(measured);
 const { workload, 'local-reads': localReads, 'tiny-budget': tinyBudget, 'small-limits': smallLimits } = flags;
 const runner = new SeedRunner(sim, first, { kind, workload, localReads, tinyBudget, smallLimits, only });
+const parts = only === undefined ? [] : ['none', ...sim.partsOf(runner.optionsOf(first, undefined))];
+const unknown = only?.find((name) => !parts.includes(name));
+if (unknown !== undefined) reject(`--only: the seed has no part named ${unknown}; choose from ${parts.join(', ')}`);
 const reach = new Reach();
 const sometimes = new sim.SometimesTotals();
 const totals = new Map([

@@ -7,6 +7,7 @@ export { SometimesTotals } from './cluster/sometimes.ts';
 export type { RunContext, SimulateOptions } from './simulate/options.ts';
 export { SimulationError, simulate } from './simulate/simulate.ts';
 export {
+  partsOf,
   replayCommand,
   runSeed,
   SeedFailure,

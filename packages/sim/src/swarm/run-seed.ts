@@ -101,17 +101,21 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   return run.report();
 }
 
-/** Removes as many faults, small limits and workloads as possible from a failing seed. */
-export async function shrinkSeed(failure: SeedFailure): Promise<SeedFailure> {
-  const { options } = failure;
+/** Returns the names by which `only` selects the workloads, small limits and faults of a seed. */
+export function partsOf(options: SeedOptions): string[] {
   const { workloads, limits, plan } = drawSettings(options.seed, options.workload, options);
-  const parts = [
+  return [
     ...workloads.map(({ name }) => name),
     ...limits.map(({ module }) => module.id),
     ...plan.map(({ id }) => String(id)),
   ];
+}
+
+/** Removes as many faults, small limits and workloads as possible from a failing seed. */
+export async function shrinkSeed(failure: SeedFailure): Promise<SeedFailure> {
+  const { options } = failure;
   let smallest = failure;
-  await shrink(options.only ?? parts, (only) =>
+  await shrink(options.only ?? partsOf(options), (only) =>
     runSeed({ ...options, only }).then(
       () => false,
       (error: unknown) => {
