@@ -31,9 +31,15 @@ export const applicationBugs: readonly ApplicationBug[] = [
   { name: 'outbox: deletes before publishing', options: outbox('deletes-first'), symptom: /never published/ },
   { name: 'cron: caches the last run', options: cron('caches-last-run'), symptom: /ran twice/ },
   { name: 'cron: writes without fencing', options: cron('no-fencing'), symptom: /ran twice/ },
+  { name: 'cron replicas: write without fencing', options: asReplicas(cron('no-fencing')), symptom: /ran twice/ },
   { name: 'cache: gap between read and watch', options: configCache('gap'), symptom: /is stale/ },
   { name: 'cache: skips compacted events', options: configCache('skips-ahead'), symptom: /is stale/ },
   { name: 'cache: keeps deleted keys', options: configCache('keeps-deleted'), symptom: /is stale/ },
+  {
+    name: 'cache replicas: skip compacted events',
+    options: asReplicas(configCache('skips-ahead')),
+    symptom: /is stale/,
+  },
   { name: 'cron: trusts clocks', options: { ...cron('trusts-clocks'), clockSkewMs }, symptom: /ran twice/ },
   { name: 'wallet: retries after an unknown outcome', options: wallet('retries-blindly'), symptom: /credited twice/ },
   { name: 'shop: acknowledges before its write resolves', options: shop(1, 'does-not-await'), symptom: /was lost/ },
@@ -49,7 +55,9 @@ export const correctApplications: Readonly<Record<string, Scenario>> = {
   outbox: outbox(),
   cron: cron(),
   'cron with clock skew': { ...cron(), clockSkewMs },
+  'cron replicas': asReplicas(cron()),
   cache: configCache(),
+  'cache replicas': asReplicas(configCache()),
   wallet: wallet(),
   shop: shop(1),
   'shop replicas': shop(3),
@@ -347,6 +355,10 @@ function prices(embedded: boolean, bug?: 'ignores-gaps'): Scenario {
       assert.equal(staleName(), undefined, `the cache of ${staleName()} is stale`);
     },
   });
+}
+
+function asReplicas(options: Scenario): Scenario {
+  return { ...options, embedded: true, members: 3 };
 }
 
 /** Checks the types of `run` and `check` against each other, and then erases the result type. */

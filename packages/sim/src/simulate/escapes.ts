@@ -1,6 +1,7 @@
 /** Detects code in a simulated process that starts real I/O or a real timer. */
 import { createHook } from 'node:async_hooks';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { Socket } from 'node:net';
 import type { Scheduler } from '../scheduler.ts';
 import { Patches } from './patches.ts';
 import { currentProcess } from './process-context.ts';
@@ -19,6 +20,9 @@ const suspects: typeof escapes = [
   [/^MESSAGEPORT$/, 'a MessageChannel'],
   [/^(?!HTTP)[A-Z0-9]+REQUEST$/, 'a crypto operation'],
 ];
+
+/** The real fetch publishes each request when it starts, and with its socket just before it is sent. */
+const fetchChannels = ['undici:request:create', 'undici:client:sendHeaders'];
 
 /** Code in a simulated process depends on real time. */
 export class EscapeError extends Error {
@@ -64,17 +68,25 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
     },
   }).enable();
   // A spy may call the real fetch, whose pooled connection would create no new resource.
-  const onRequest = (): void => {
+  const onRequest = (message: unknown): void => {
     const current = currentProcess.getStore();
-    if (current?.owner === owner) report(current.name, 'network I/O with fetch');
+    if (current?.owner !== owner) return;
+    const error = report(current.name, 'network I/O with fetch');
+    (message as { readonly socket?: Socket }).socket?.destroy(error);
   };
-  subscribe('undici:request:create', onRequest);
+  for (const channel of fetchChannels) subscribe(channel, onRequest);
   const patches = new Patches();
-  // The source of the built-in fetch names its library. Any other function is a mock, and stays.
-  if (!/undici/i.test(String(globalThis.fetch))) patches.set(globalThis, 'fetch', globalThis.fetch);
+  // Reporting a connection is not enough, because its request would still reach a real server.
+  const { connect } = Socket.prototype;
+  patches.set(Socket.prototype, 'connect', function (this: Socket, ...args: Parameters<Socket['connect']>) {
+    const current = currentProcess.getStore();
+    return current?.owner === owner ? this.destroy(report(current.name, 'network I/O')) : connect.apply(this, args);
+  });
+  // The source of the built-in fetch names its internal module. Any other function is a mock, and stays.
+  if (!String(globalThis.fetch).includes('internal/deps/undici')) patches.set(globalThis, 'fetch', globalThis.fetch);
   else patches.replace(globalThis, { fetch: ({ name }) => Promise.reject(report(name, 'network I/O with fetch')) });
   return () => {
-    unsubscribe('undici:request:create', onRequest);
+    for (const channel of fetchChannels) unsubscribe(channel, onRequest);
     hook.disable();
     patches.restore();
   };

@@ -57,9 +57,11 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     after(embedded ? ['request', 'commit'] : ['commit'], named('app-crash')),
     after([embedded ? 'request' : 'commit'], [lostResponse(resets)]),
     // A delay lets the result of a read become stale.
-    after(['read'], [...named('app-pause'), lateWrite]),
+    after(embedded ? ['read', 'proposal'] : ['read'], [...named('app-pause'), lateWrite]),
     // A partitioned replica loses its write, and a second pause would only cost the replicas their quorum.
-    embedded ? after(['read'], [longPause]).slice(0, 1) : after(['read', 'proposal'], [lateWrite]),
+    ...(embedded
+      ? [after(['read'], [longPause]).slice(0, 1), after(['proposal'], [longPause]).slice(0, 1)]
+      : [after(['read', 'proposal'], [lateWrite])]),
     embedded ? after(['request'], storageCrashes) : [],
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
     [

@@ -3,6 +3,9 @@ import { type CurrentProcess, currentProcess } from './process-context.ts';
 
 type Replacement = (current: CurrentProcess, ...args: never[]) => unknown;
 
+/** The functions that {@link Patches.replace} has installed. */
+export const replacements: WeakSet<object> = new WeakSet();
+
 export class Patches {
   readonly #undo: (() => void)[] = [];
 
@@ -23,13 +26,15 @@ export class Patches {
   }
 
   /** Replaces methods for the callers that run in a simulated process. */
-  replace(owner: object, replacements: Readonly<Record<string, Replacement>>): void {
-    for (const [name, replacement] of Object.entries(replacements)) {
+  replace(owner: object, methods: Readonly<Record<string, Replacement>>): void {
+    for (const [name, replacement] of Object.entries(methods)) {
       const original = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
-      this.set(owner, name, (...args: never[]) => {
+      const method = (...args: never[]): unknown => {
         const current = currentProcess.getStore();
         return current === undefined ? original.apply(owner, args) : replacement(current, ...args);
-      });
+      };
+      replacements.add(method);
+      this.set(owner, name, method);
     }
   }
 

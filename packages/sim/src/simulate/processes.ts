@@ -113,7 +113,8 @@ export class Processes {
       main: async (context) => {
         const own = current!;
         if (!context.id.endsWith('#1')) trace.add(`${name} restarts`);
-        const db = app instanceof MemberApp ? await app.openMember(context) : context.db;
+        // Awaiting also gives `main` a separate async context, so that its `enterWith` affects no other process.
+        const db = await (app instanceof MemberApp ? app.openMember(context) : context.db);
         // The member can crash at a crash point in the turn in which it opens.
         if (!own.process.alive) return;
         this.#observe('unary' in db ? db : callerAccess.callerOf(db), own);
@@ -164,7 +165,8 @@ export class Processes {
   #observe(caller: Caller, current: CurrentProcess): void {
     const { name, process: simProcess, app } = current;
     const { cluster, authors, embedded } = this.#options;
-    const unary = caller.unary.bind(caller);
+    const send = caller.unary.bind(caller);
+    const unary = app instanceof MemberApp ? pausableBeforeWrites(send, current, cluster) : send;
     const bidiStream = caller.bidiStream.bind(caller);
     caller.unary = (method, request, options) =>
       new Promise((resolve, reject) => {
@@ -197,4 +199,24 @@ export class Processes {
       return bidiStream(method, options);
     };
   }
+}
+
+/** Lets a fault pause a process just before a write reaches its embedded member. Later calls keep their order. */
+function pausableBeforeWrites(send: Caller['unary'], current: CurrentProcess, cluster: SimCluster): Caller['unary'] {
+  const { name, process: simProcess } = current;
+  const held: (() => void)[] = [];
+  const release = simProcess.guard(() => {
+    for (const resume of held.splice(0)) resume();
+  });
+  return (method, request, options) => {
+    if (held.length === 0) {
+      const text = `a ${method.path.split('/').at(-1)} call of ${name}`;
+      const event = { source: 'proposal', kind: text, text, process: simProcess } as const;
+      const isWrite = !isRead(method as AnyMethod, method.request.create(request));
+      if (!isWrite || cluster.scheduler.processEvents.listener?.(event) !== true) return send(method, request, options);
+      simProcess.pause(0.001);
+      release();
+    }
+    return new Promise((resolve) => held.push(keepContext(() => resolve(send(method, request, options)))));
+  };
 }

@@ -14,7 +14,7 @@ import { currentProcess, outsideProcesses } from './process-context.ts';
 import { Processes } from './processes.ts';
 import { ScriptedFaults } from './scripted-faults.ts';
 import { SharedPromises } from './shared-promises.ts';
-import { compactionLeadMs } from './targeted-faults.ts';
+import { compactHistory, compactionLeadMs } from './targeted-faults.ts';
 import { Timeline } from './timeline.ts';
 import { catchUncaught } from './uncaught.ts';
 import { virtualizeGlobals } from './virtual-globals.ts';
@@ -60,6 +60,7 @@ export class ScenarioRun {
   readonly #promises = new SharedPromises();
   /** Work that never completes if it is asynchronous. */
   readonly #suspects: EscapeError[] = [];
+  readonly #hasShortLog: boolean;
   #isStuck = false;
   #hasLeftAllRunning = false;
   #stage = 'setup';
@@ -68,8 +69,8 @@ export class ScenarioRun {
   constructor(settings: Settings, options: RunOptions) {
     const { seed, plan, limit = livelockLimit, survives } = options;
     // The watchers of an embedded replica miss events only if it catches up from a snapshot.
-    const hasShortLog = settings.embedded && plan.some(({ type }) => type.name === 'missed-history');
-    const config = hasShortLog ? { snapshotCount: 2, snapshotCatchUpEntries: 1, keptLogBytes: 0 } : {};
+    this.#hasShortLog = settings.embedded && plan.some(({ type }) => type.name === 'missed-history');
+    const config = this.#hasShortLog ? { snapshotCount: 2, snapshotCatchUpEntries: 1, keptLogBytes: 0 } : {};
     const cluster = new SimCluster({ seed, size: settings.members, config, variesDisks: settings.embedded });
     this.#settings = settings;
     this.#options = options;
@@ -191,12 +192,25 @@ export class ScenarioRun {
   async #endFaults(): Promise<void> {
     const { scheduler, trace } = this.#cluster;
     const apps = appsOf(this.#cluster);
+    if (this.#hasShortLog) await outsideProcesses(() => this.#compactBehindReplicas());
     outsideProcesses(() => this.#injector.heal());
     trace.add('run has returned, and all faults end');
     // A compaction that has just been requested must precede the return of the watchers.
     if (this.#processes.hasWatchers && this.#options.plan.length > 0) await scheduler.sleep(compactionLeadMs);
     apps.heal();
     for (const app of apps.all) app.shortenPause(this.#scripted.resumesMsOf(app));
+  }
+
+  /** Keeps the partitions of replicas until a compaction, which the exit of a process can delay by an election. */
+  async #compactBehindReplicas(): Promise<void> {
+    const { scheduler, config } = this.#cluster;
+    const untilMs = scheduler.nowMs + 5 * config.electionMs;
+    let hasResponse = false;
+    this.#injector.heal([]);
+    while (!hasResponse && scheduler.nowMs < untilMs) {
+      void compactHistory(this.#cluster)?.then(() => (hasResponse = true));
+      await scheduler.sleep(compactionLeadMs);
+    }
   }
 
   #recovered(): Promise<void> {

@@ -1,9 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes, randomFillSync, randomUUID, scrypt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import { channel } from 'node:diagnostics_channel';
+import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
+import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { mock } from 'node:test';
 import timerPromises from 'node:timers/promises';
@@ -144,6 +146,7 @@ test('callbacks keep the async context that scheduled them, and a process inheri
   const note = (name: string) => (): void => void Reflect.set(stores, name, tenant.getStore());
   const run = async ({ spawn, service }: RunContext): Promise<void> => {
     const later = service('later', { call: (callback: () => void) => sleep(5).then(callback) });
+    await spawn('earlier', () => tenant.enterWith('earlier'));
     await spawn('app', async ({ db }) => {
       note('main')();
       const refreshed = tenant.run('acme', () => {
@@ -165,7 +168,7 @@ test('callbacks keep the async context that scheduled them, and a process inheri
 });
 
 describe('a mock that is installed before the simulation', () => {
-  afterEach(() => void vi.restoreAllMocks());
+  afterEach(() => void vi.restoreAllMocks().unstubAllGlobals());
 
   test('stays in place for fetch and the console', async () => {
     vi.spyOn(globalThis, 'fetch').mockImplementation(async () => new Response('mocked'));
@@ -178,19 +181,36 @@ describe('a mock that is installed before the simulation', () => {
     });
   });
 
-  test('must not pass a request on to the real fetch', async () => {
-    // A request on a pooled connection does nothing else that is visible.
-    const request = async (): Promise<never> => new Promise(() => channel('undici:request:create').publish({}));
-    vi.spyOn(globalThis, 'fetch').mockImplementation(request);
-    const { message } = await failureOf({ ...calm, run: () => fetch('data:,') });
+  test('may lack methods of the console, and mention the library behind fetch', async () => {
+    vi.stubGlobal('console', { log: () => {} });
+    vi.stubGlobal('fetch', async () => new Response('unlike undici'));
+    await simulate({ ...calm, run: async () => expect(await (await fetch('data:,')).text()).toBe('unlike undici') });
+  });
+
+  test.each(['new', 'pooled'])('cannot send a request through the real fetch on a %s connection', async (kind) => {
+    const paths: (string | undefined)[] = [];
+    const server = createServer(({ url }, response) => response.end(String(paths.push(url))));
+    restores.push(() => void server.close().closeAllConnections());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const request = async (path: string): Promise<string> => (await fetch(origin + path)).text();
+    const earlier = kind === 'pooled' ? ['/before'] : [];
+    for (const path of earlier) await request(path).then(() => timerPromises.setImmediate());
+    vi.spyOn(globalThis, 'fetch');
+    const { message } = await failureOf({ ...calm, run: () => request('/simulated') });
     expect(message).toContain('test escaped virtual time: it started network I/O with fetch');
+    await request('/after');
+    expect(paths).toEqual([...earlier, '/after']);
   });
 
   test('is replaced for randomness, and a failure says where to install it', async () => {
     vi.spyOn(Math, 'random').mockReturnValue(0.5);
     const run = (): void => expect(Math.random()).toBe(0.5);
     expect((await failureOf({ ...calm, run })).message).toContain('a mock of Math.random. To use that mock, install');
-    await simulate({ ...calm, setup: () => void Reflect.set(Math, 'random', () => 0.5), run });
+    vi.restoreAllMocks();
+    await simulate({ ...calm, setup: () => void vi.spyOn(Math, 'random').mockReturnValue(0.5), run });
+    vi.restoreAllMocks();
+    expect((await failureOf({ ...calm, run })).message).not.toContain('a mock of');
   });
 });
 
@@ -303,13 +323,13 @@ describe('failures', () => {
   });
 
   test('are also printed if the signal aborts, and otherwise its reason is thrown', async () => {
-    const [texts, abort] = [warnings(), new AbortController()];
+    const [warned, abort] = [once(process, 'warning'), new AbortController()];
     const run = (): void => {
       abort.abort('timed out');
       throw new Error('broken');
     };
     const { message } = await failureOf({ ...calm, signal: abort.signal, run });
-    expect(texts).toEqual([`simulate was aborted after ${message}`]);
+    expect(await warned).toMatchObject([{ name: 'QuorateWarning', message: `simulate was aborted after ${message}` }]);
     await expect(simulate({ signal: abort.signal, run })).rejects.toBe('timed out');
   });
 });
@@ -849,6 +869,17 @@ describe('embedded members', () => {
       }
     };
     expect(await runWithOnly('long-pause', ({ spawn }) => spawn('app', read))).toContain('the read is stale');
+  });
+
+  test('pause just before a write, and keep the order of the calls', async () => {
+    const write = async ({ db }: ProcessContext<true>): Promise<void> => {
+      const startMs = Date.now();
+      const responses = await Promise.all([1, 2, 3].map((i) => db.kv.put('k', `${i}`)));
+      const revisions = responses.map(({ header }) => header.revision);
+      if (Date.now() - startMs >= 5_000) throw new Error(`late writes at revisions ${revisions}`);
+    };
+    const failure = await runWithOnly('long-pause', ({ spawn }) => spawn('app', write));
+    expect(failure).toContain('late writes at revisions 2,3,4');
   });
 
   test('make their watchers miss compacted history', async () => {

@@ -8,6 +8,7 @@ import type { Direction, SimApp } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, pick } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType, Link } from '../faults/injector.ts';
@@ -94,16 +95,19 @@ export function missedHistory(resets: boolean): FaultType {
   const inject = (app: SimApp, context: FaultContext): string => {
     const { cluster, injector, forMs } = context;
     const seenRevision = cluster.truth.lastRevision;
-    const compact = (): void => {
-      const [leader, revision] = [cluster.leader(), cluster.truth.lastRevision];
-      if (leader === undefined || revision <= seenRevision + 1) return;
-      void cluster.requests.send(leader, services.kv.methods.compact, { revision });
-      cluster.trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
-    };
+    const compact = (): unknown => cluster.truth.lastRevision > seenRevision + 1 && compactHistory(cluster);
     injector.hold({ members: [], end: compact }, forMs - compactionLeadMs);
     return disturbProcess(context, 'partition', app) + resetIf(resets, app);
   };
   return appFault('missed-history', 1, inject, (app) => app.alive && watchers.has(app.process!));
+}
+
+/** Asks the leader, if there is one, to compact all history. Resolves with its response. */
+export function compactHistory(cluster: SimCluster): Promise<unknown> | undefined {
+  const [leader, revision] = [cluster.leader(), cluster.truth.lastRevision];
+  if (leader === undefined) return undefined;
+  cluster.trace.addFault(`${leader.name} is asked to compact at revision ${revision}`);
+  return cluster.requests.send(leader, services.kv.methods.compact, { revision });
 }
 
 /** A connection that survives a partition delivers its messages afterward. */

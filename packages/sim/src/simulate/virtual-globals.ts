@@ -11,7 +11,7 @@ import timerPromises from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Clock, Timer } from '@quorate/base';
 import { randomFraction, system } from '@quorate/client/internal';
-import { Patches } from './patches.ts';
+import { Patches, replacements } from './patches.ts';
 import { type CurrentProcess, currentProcess, keepContext, outsideProcesses } from './process-context.ts';
 
 type Callback = (...args: unknown[]) => void;
@@ -21,7 +21,7 @@ type RandomTarget = ArrayBuffer | ArrayBufferView;
 /** Node.js replaces a longer delay with 1 ms. */
 const delayMsMax = 2 ** 31 - 1;
 
-const mockable = (): Record<string, unknown> => ({
+const mockable = (): Record<string, object> => ({
   'Date.now': Date.now,
   'performance.now': performance.now,
   'Math.random': Math.random,
@@ -41,7 +41,9 @@ export function checkGlobals(): void {
 
 /** Names the mocks of clocks and randomness, which a simulation replaces so that its seeds replay. */
 export function replacedMocks(): string[] {
-  return Object.entries(mockable()).flatMap(([name, value]) => (value === unmocked[name] ? [] : [name]));
+  // Restoring a mock that was installed during a simulation brings back the virtual function.
+  const isMock = (name: string, value: object): boolean => value !== unmocked[name] && !replacements.has(value);
+  return Object.entries(mockable()).flatMap(([name, value]) => (isMock(name, value) ? [name] : []));
 }
 
 /** Replaces the globals and module exports, and returns a function that restores them. */
@@ -83,9 +85,11 @@ export function virtualizeGlobals(): () => void {
   replaceRandomness(patches);
   // A test runner's console uses real timers and I/O, which must not count as the process's own.
   for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
+    const method: unknown = Reflect.get(console, name);
+    if (typeof method !== 'function') continue;
     const apply = (log: Callback, _: unknown, args: unknown[]) => outsideProcesses(() => log.apply(console, args));
     // A proxy keeps the properties of a spy.
-    patches.set(console, name, new Proxy(Reflect.get(console, name) as Callback, { apply }));
+    patches.set(console, name, new Proxy(method as Callback, { apply }));
   }
   syncBuiltinESMExports();
   return () => {
