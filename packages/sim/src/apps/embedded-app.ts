@@ -86,7 +86,10 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
     const onFatal = (error: unknown): void => this.fail(simProcess, error);
     this.#usesThread = options.thread === true;
     const platform = this.#platform(simProcess, clock, signal);
-    current.db = await openOn(platform, { ...options, dataDir: 'data', logger: this.#logger(), signal, onFatal });
+    const own = { dataDir: 'data', logger: this.#logger(), signal, onFatal };
+    // A meter cannot be passed to a thread.
+    const meter = !this.#usesThread && { meter: this.host.cluster.output.meterOf(simProcess) };
+    current.db = await openOn(platform, { ...options, ...own, ...meter });
     return current.db;
   }
 
@@ -217,10 +220,13 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
   }
 
   #logger(): Omit<Logger, 'with'> {
-    const warn: Logger['warn'] = (message, { reason } = {}) => {
+    const { check } = this.host.cluster.output;
+    const warn: Logger['warn'] = (message, fields) => {
+      const reason = fields?.['reason'];
+      check(message, fields);
       this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
       if (message.startsWith('the data of this replica must not serve')) this.quarantined(reason);
     };
-    return { debug: () => {}, info: () => {}, warn, error: warn };
+    return { debug: check, info: check, warn, error: warn };
   }
 }

@@ -69,7 +69,7 @@ export class SimApps implements AppNetwork {
   };
 }
 
-function seededSystem({ scheduler, trace }: SimCluster, random: Random): System {
+function seededSystem({ scheduler, trace, output }: SimCluster, random: Random): System {
   const randomBytes = (size: number): Buffer => Buffer.from(Array.from({ length: size }, () => random.below(256)));
   return {
     random,
@@ -81,7 +81,10 @@ function seededSystem({ scheduler, trace }: SimCluster, random: Random): System 
     hostname: () => 'simulator',
     pid: 1,
     stackOf: (error) => error.stack?.replace(/\n +at .*/g, ''),
-    warn: (text) => trace.add(`warning: ${text}`),
+    warn(text) {
+      trace.add(`warning: ${text}`);
+      output.check(text);
+    },
     throwUncaught: (error) => scheduler.fail(error),
   };
 }

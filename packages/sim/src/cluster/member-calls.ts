@@ -1,19 +1,21 @@
 /** The calls that a simulated member's process serves, and the check that they release its memory. */
-import { type Clock, silentLogger } from '@quorate/base';
+import type { Clock, Logger } from '@quorate/base';
 import { parkedPaths, services } from '@quorate/proto';
 import { type ByteBudget, CallGroup, callOverheadBytes, RequestQueue, ServedCall } from '@quorate/rpc';
 
 export class MemberCalls {
   readonly #budget: ByteBudget;
+  readonly #logger: Logger;
   readonly #groups: CallGroup[] = [];
 
-  constructor(budget: ByteBudget) {
+  constructor(budget: ByteBudget, logger: Logger) {
     this.#budget = budget;
+    this.#logger = logger;
   }
 
   /** Returns the group for the calls of a new connection. */
   connect(clock: Clock, isEmbedded = false): CallGroup {
-    const group = new CallGroup({ clock, logger: silentLogger, budget: this.#budget, isEmbedded });
+    const group = new CallGroup({ clock, logger: this.#logger, budget: this.#budget, isEmbedded });
     this.#groups.push(group);
     return group;
   }

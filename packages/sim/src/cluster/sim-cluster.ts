@@ -5,6 +5,7 @@ import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/bas
 import { checkHistory, type Finding, History } from '@quorate/checker';
 import { initialMemberIds, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from '../scheduler.ts';
+import { OutputChecks } from './output-checks.ts';
 import { forkRandom } from './random.ts';
 import { ReferenceHistory } from './reference-history.ts';
 import { checkKeys, compareReplicas, unfinishedWork } from './replica-checks.ts';
@@ -38,6 +39,7 @@ export interface SimClusterOptions {
 
 export class SimCluster implements MemberCluster {
   readonly scheduler: Scheduler = new Scheduler();
+  readonly output: OutputChecks = new OutputChecks(this.scheduler);
   readonly random: Random;
   readonly trace: Trace;
   readonly truth: ReferenceHistory = new ReferenceHistory();

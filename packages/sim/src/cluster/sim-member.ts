@@ -26,6 +26,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
 import { MemberCalls } from './member-calls.ts';
+import type { OutputChecks } from './output-checks.ts';
 import { SimProcess } from './process.ts';
 import { logUniform } from './random.ts';
 import type { ReferenceHistory } from './reference-history.ts';
@@ -53,6 +54,7 @@ export interface SimMemberOptions {
 
 /** What a cluster sets and observes on each of its members. */
 export interface MemberCluster {
+  readonly output: OutputChecks;
   /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisks: boolean;
   readonly isLowLatency: boolean;
@@ -226,7 +228,7 @@ export class SimMember {
     const memory = new MemberMemory(this.clock.forProcess(simProcess.guard), {
       limitBytes: 16 * config.logWindowBytesMax,
     });
-    this.#calls = new MemberCalls(memory.budget);
+    this.#calls = new MemberCalls(memory.budget, this.#options.cluster?.output.logger ?? silentLogger);
     this.#options.cluster?.onBudget?.(memory.budget, simProcess);
     this.#program = this.#options.program?.({
       process: simProcess,
@@ -416,8 +418,8 @@ export class SimMember {
       ),
       peers,
       findPeers: this.#options.findPeers,
-      logger: silentLogger,
-      meter: silentMeter,
+      logger: cluster?.output.logger ?? silentLogger,
+      meter: cluster?.output.meterOf(simProcess) ?? silentMeter,
       crash,
       checksum: crc32c,
       passwords: plainPasswords,

@@ -140,6 +140,7 @@ class SeedRun {
   constructor(seed: number, settings: SeedSettings) {
     this.#settings = settings;
     this.cluster = new SimCluster({ ...settings, seed });
+    this.cluster.output.isEnabled = true;
     this.#injector = new FaultInjector(this.cluster);
     this.#monitor = new RaftMonitor(this.cluster);
     this.#states = new StateMonitor(this.cluster);

@@ -220,8 +220,10 @@ export abstract class ClientWorkload implements Workload {
   }
 
   /** The `onProblem` listener of every recipe. Nothing impairs one in a seed without faults. */
-  protected readonly onProblem = (problem: unknown): void =>
+  protected readonly onProblem = (problem: unknown): void => {
+    if (problem !== undefined) this.context.cluster.output.check(String(problem));
     this.fallback(`a recipe reported ${problem}`)(problem !== undefined);
+  };
 
   /** Declares a rare path that at least `percentMin` of this workload's seeds reach. */
   protected sometimes(what: string, percentMin?: number): MarkReached {
@@ -384,6 +386,7 @@ export abstract class ClientWorkload implements Workload {
   protected tolerate(error: unknown): undefined {
     const types = [RpcError, KvError, LeaseLostError, Aborted, SimulatedCrash];
     if (!types.some((Type) => error instanceof Type)) throw error;
+    this.context.cluster.output.check(String(error));
     if (error instanceof KvError && unexpectedCodes.includes(error.code)) throw error;
     const isOutage =
       error instanceof LeaseLostError || (error as { status?: number }).status === StatusCode.UNAVAILABLE;
