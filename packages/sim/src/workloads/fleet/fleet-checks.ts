@@ -2,7 +2,7 @@
  * The invariants of a fleet:
  *
  * - There is one cluster, and each of its members runs on one data directory.
- * - The number of voters stays within one of the target.
+ * - The number of voters stays within one of the target, apart from those that have lost their data.
  * - A voter loses its seat only to a handover, lost or bad data, repeated failures or an absence of
  *   the grace period, and no replica gets a copy of the data for any other reason.
  * - A replica does not open without a quorum, nor a new one while the cluster could not lose another
@@ -244,9 +244,13 @@ export class FleetChecks {
       [...before, ...after].some((id) => replaceable.has(id) || isMovable(id));
     this.#expect(isVacant || !isAdded, 'a replica was added although no seat was vacant');
     this.#expect(isVacant || after.length <= target, 'a replica was promoted although no seat was vacant');
-    this.#expect(Math.abs(after.length - target) <= 1, `there are ${after.length} voters instead of ${target}`);
+    const wrongCount = `there are ${after.length} voters instead of ${target}`;
+    this.#expect(after.length <= target + 1, wrongCount);
     for (const id of before.filter((one) => !after.includes(one))) {
       (isMovable(id) ? this.#handedOver : this.#replaced)();
+      const volume = this.#volumeOf(id);
+      const hasLostData = this.#deletedMs.has(volume!) || volume?.defect !== undefined;
+      this.#expect(after.length >= target - 1 || hasLostData, wrongCount);
       const text = `voter ${formatId(id)} was removed without a successor, although it was not absent for long`;
       this.#expect(after.length >= target || replaceable.has(id), text);
     }
