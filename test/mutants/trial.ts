@@ -42,6 +42,8 @@ const vitest = await createVitest(
     pool: 'forks',
     reporters: [{}],
     include: ['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'],
+    // The builds of earlier releases have test files with the same names.
+    exclude: ['**/dist/**', '**/node_modules/**'],
     setupFiles: [
       'test/support/vitest/byte-equality.ts',
       'test/support/vitest/debug-asserts.ts',
@@ -81,7 +83,11 @@ function setActive(next: Mutation | undefined): void {
 function failureOf({ testModules, unhandledErrors }: TestRunResult): string | undefined {
   const tests = testModules.flatMap((module) => [...module.children.allTests('failed')]);
   if (tests[0] !== undefined) return tests[0].fullName;
-  if (testModules.some((module) => !module.ok())) return 'the test file failed to load, or one of its hooks failed';
+  const broken = testModules.find((module) => !module.ok());
+  if (broken !== undefined) {
+    const [error] = [broken, ...broken.children.allSuites()].flatMap((suite) => suite.errors());
+    return `the test file failed to load, or one of its hooks failed: ${error?.message}`;
+  }
   return unhandledErrors.length > 0 ? String(unhandledErrors[0]) : undefined;
 }
 
