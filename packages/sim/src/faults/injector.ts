@@ -162,16 +162,21 @@ export class FaultInjector {
     this.#cluster.scheduler.after(delayMs, () => this.#isInjecting && step());
   }
 
+  /** Injects no further faults. Those in progress keep their durations. */
+  stop(): void {
+    this.#isInjecting = false;
+    this.#waiting = [];
+    this.#clientTriggers?.stop();
+    for (const member of this.#cluster.members) member.disarm();
+  }
+
   /**
    * Stops injecting faults, and ends the conditions on `members` and the links between them. All
    * other conditions stay in place until a later call includes their members. Default: all.
    */
   heal(members?: readonly SimMember[]): void {
-    this.#isInjecting = false;
-    this.#waiting = [];
-    this.#clientTriggers?.stop();
+    this.stop();
     for (const timer of this.#conditions.values()) timer.cancel();
-    for (const member of this.#cluster.members) member.disarm();
     const isHealed = (member: SimMember): boolean => members?.includes(member) ?? true;
     this.#end([...this.#conditions.keys()].filter((condition) => condition.members.every(isHealed)));
   }

@@ -49,10 +49,11 @@ export class EscapeError extends Error {
  * simulations, whose real I/O may still be in progress.
  */
 export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeError[]): () => void {
+  let escaped: EscapeError | undefined;
   const report = (name: string, what: string): EscapeError => {
-    const error = withCallerStack(() => new EscapeError(name, what));
-    scheduler.fail(error);
-    return error;
+    escaped = withCallerStack(() => new EscapeError(name, what));
+    scheduler.fail(escaped);
+    return escaped;
   };
   const suspected = new Set<string>();
   const hook = createHook({
@@ -79,8 +80,9 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
   // Reporting a connection is not enough, because its request would still reach a real server.
   const { connect } = Socket.prototype;
   patches.set(Socket.prototype, 'connect', function (this: Socket, ...args: Parameters<Socket['connect']>) {
-    const current = currentProcess.getStore();
-    return current?.owner === owner ? this.destroy(report(current.name, 'network I/O')) : connect.apply(this, args);
+    const result = connect.apply(this, args);
+    if (escaped !== undefined && currentProcess.getStore()?.owner === owner) this.destroy(escaped);
+    return result;
   });
   // The source of the built-in fetch names its internal module. Any other function is a mock, and stays.
   if (!String(globalThis.fetch).includes('internal/deps/undici')) patches.set(globalThis, 'fetch', globalThis.fetch);

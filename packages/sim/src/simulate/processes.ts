@@ -217,6 +217,10 @@ function pausableBeforeWrites(send: Caller['unary'], current: CurrentProcess, cl
       simProcess.pause(0.001);
       release();
     }
-    return new Promise((resolve) => held.push(keepContext(() => resolve(send(method, request, options)))));
+    return new Promise((resolve) => {
+      // The caller may reuse its buffers as soon as the call returns.
+      const copy = method.request.decode(method.request.encode(method.request.create(request)));
+      held.push(keepContext(() => resolve(send(method, copy, options))));
+    });
   };
 }

@@ -201,12 +201,13 @@ export class ScenarioRun {
     for (const app of apps.all) app.shortenPause(this.#scripted.resumesMsOf(app));
   }
 
-  /** Keeps the partitions of replicas until a compaction, which the exit of a process can delay by an election. */
+  /** Compacts before the partitions of replicas are healed. The exit of a process can delay that by an election. */
   async #compactBehindReplicas(): Promise<void> {
-    const { scheduler, config } = this.#cluster;
+    const { scheduler, config, trace } = this.#cluster;
     const untilMs = scheduler.nowMs + 5 * config.electionMs;
     let hasResponse = false;
-    this.#injector.heal([]);
+    this.#injector.stop();
+    trace.add('run has returned, and no further faults start');
     while (!hasResponse && scheduler.nowMs < untilMs) {
       void compactHistory(this.#cluster)?.then(() => (hasResponse = true));
       await scheduler.sleep(compactionLeadMs);

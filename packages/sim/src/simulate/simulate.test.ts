@@ -871,15 +871,38 @@ describe('embedded members', () => {
     expect(await runWithOnly('long-pause', ({ spawn }) => spawn('app', read))).toContain('the read is stale');
   });
 
-  test('pause just before a write, and keep the order of the calls', async () => {
+  test('pause just before a write, and keep the order and the bytes of the calls', async () => {
     const write = async ({ db }: ProcessContext<true>): Promise<void> => {
       const startMs = Date.now();
-      const responses = await Promise.all([1, 2, 3].map((i) => db.kv.put('k', `${i}`)));
-      const revisions = responses.map(({ header }) => header.revision);
-      if (Date.now() - startMs >= 5_000) throw new Error(`late writes at revisions ${revisions}`);
+      const value = Buffer.alloc(1);
+      const responses = await Promise.all([1, 2, 3].map((i) => db.kv.put('k', value.fill(i), { prevKv: true })));
+      const previous = responses.map(({ prevKv }) => prevKv?.value[0] ?? 0);
+      if (Date.now() - startMs >= 5_000) throw new Error(`late writes replaced ${previous}`);
     };
     const failure = await runWithOnly('long-pause', ({ spawn }) => spawn('app', write));
-    expect(failure).toContain('late writes at revisions 2,3,4');
+    expect(failure).toContain('late writes replaced 0,1,2');
+  });
+
+  test('are partitioned for no longer than longestFaultMs, even if run returns without a quorum', async () => {
+    let returnedMs = 0;
+    await simulate({
+      embedded: true,
+      members: 2,
+      seeds: 8,
+      faults: ['process-partition', 'compaction'],
+      longestFaultMs: 300,
+      async run({ spawn }) {
+        void spawn('watcher', ({ db }) =>
+          db
+            .watch('k')
+            .next()
+            .catch(() => new Promise(() => {})),
+        );
+        await sleep(200);
+        returnedMs = Date.now();
+      },
+      check: () => expect(Date.now() - returnedMs).toBeLessThan(4_000),
+    });
   });
 
   test('make their watchers miss compacted history', async () => {
