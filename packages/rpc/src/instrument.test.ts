@@ -353,3 +353,20 @@ describe('guards', () => {
     monitor.stop();
   });
 });
+
+test('discards the status of a handler whose stream a keeper has failed, without logging an error', async () => {
+  let abort: (error: KvError) => void;
+  const keep = (_call: ServerCall, end: typeof abort): undefined => {
+    abort = end;
+  };
+  const handlers = serviceHandlers(services.lease, {
+    leaseKeepAlive: (_requests, _call, stream) => {
+      abort(new KvError('noLeader'));
+      stream.fail(new KvError('stopped'));
+      stream.end();
+    },
+  });
+  const call = (await open(handlers, { keepers: [{ keep }] })).makeBidiStreamRequest(keepAlivePath, same, same);
+  expect(await drainStream(call)).toEqual({ messages: 0, code: status.UNAVAILABLE });
+  expect(served!.logger.lines).toEqual([]);
+});

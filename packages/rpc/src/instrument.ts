@@ -291,12 +291,17 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   }
   end(): void {
     this.#close(Status.OK);
-    this.#out.end();
+    if (!this.#isAborted) this.#out.end();
   }
   fail(error: unknown): void {
     const reason = withoutFatal(error, this.#context.options.onFatal);
     this.#close(statusCodeOf(reason));
-    this.#out.fail(reason);
+    if (!this.#isAborted) this.#out.fail(reason);
+  }
+
+  /** Whether the call was failed from outside its handler. The transport would report the handler's status as a second one. */
+  get #isAborted(): boolean {
+    return this.cancelled && !this.#call.cancelled;
   }
 
   onMessage(fn: (request: unknown) => void): void {
