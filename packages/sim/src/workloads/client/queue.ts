@@ -315,7 +315,14 @@ class Jobs extends ClientWorkload {
         this.expect(!isDead || this.#jobs.get(data)!.wasDead === true, () => `job ${data} is reported as dead`);
         this.#checkReportedOnce(`the failure of job ${data} with token ${token}`, String(error).endsWith(' died'));
       };
-      const listeners = { onCompleted, onFailed, onProblem: this.onProblem };
+      // A handler that holds its job through an idle period ignores its timeout, which is a real problem.
+      const isStuck = (): boolean =>
+        this.context.load.idle?.holds === true && [...running].some(({ signal }) => signal.aborted);
+      const listeners = {
+        onCompleted,
+        onFailed,
+        onProblem: (problem: unknown) => isStuck() || this.onProblem(problem),
+      };
       // The checks of `concurrency` and `close` also cover handlers that a pause keeps running.
       const worker = queue.work(handler, { concurrency, ttl: 2, waitForTimedOutHandlers: true, ...listeners });
       this.#workers.add(open);

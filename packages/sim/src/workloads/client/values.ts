@@ -84,9 +84,10 @@ class Values extends ClientWorkload {
 
   async #touch(actor: Actor, key: string): Promise<void> {
     const [startedMs, before] = [this.nowMs, this.history.live.get(key)];
+    const isUnchanged = this.#staysAt(key, before?.revision ?? 0);
     const exists = await actor.space.text.touch(key, { ...this.limits(actor), ttl });
     const after = this.history.live.get(key);
-    this.expect(before !== after || (exists === false && after === undefined), () => `touching ${key} had no effect`);
+    this.expect(!isUnchanged() || (exists === false && after === undefined), () => `touching ${key} had no effect`);
     // Without another change in between, this version is the result of the touch.
     if (exists && after !== undefined && after.previous === before)
       this.#expiries.set(key, { revision: after.revision, atMs: startedMs + ttl * 1_000 });
