@@ -1,6 +1,6 @@
 /**
- * Overloads an embedded member that is limited to 256 MB with the calls of another process, through
- * a shared directory's socket and through a fleet's peer port, with and without `thread`. No call may fail.
+ * Overloads an embedded member that is limited to the documented minimum with the calls of another process,
+ * through a shared directory's socket and a fleet's peer port, with and without `thread`. No call may fail.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { type DurableOptions, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../support/ports.ts';
-import { enforceLimit, limitedEnv } from '../support/servers/emulated-limit.ts';
+import { enforceLimit, limitedEnv, smallestLimitBytes } from '../support/servers/emulated-limit.ts';
 
 const holder = `import { open } from 'quorate';
 await open(JSON.parse(process.argv[1]));
@@ -51,11 +51,11 @@ test.for(runs)('the member of $name survives, thread: $thread', { timeout: 1_200
   const options = JSON.stringify({ ...memberOptions, thread });
   const member = spawn(process.execPath, ['--input-type=module', '--eval', holder, options], {
     cwd: import.meta.dirname,
-    env: { ...process.env, ...limitedEnv },
+    env: { ...process.env, ...limitedEnv(smallestLimitBytes(thread)) },
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   onTestFinished(() => void member.kill('SIGKILL'));
-  const peaks = enforceLimit([member]);
+  const peaks = enforceLimit([member], smallestLimitBytes(thread));
   await once(member.stdout, 'data');
   const db = await open({ ...callerOptions!, thread });
   onTestFinished(() => db.close());

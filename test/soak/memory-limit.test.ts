@@ -9,8 +9,8 @@ import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { scaled } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
-import { threadLimitBytesMin } from '@quorate/runtime';
 import { expect, onTestFinished, test } from 'vitest';
+import { smallestLimitBytes } from '../support/servers/emulated-limit.ts';
 import { calm, KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';
 
 const seconds = scaled(30);
@@ -24,7 +24,7 @@ const loads = [
 const programs = Object.keys(memberPrograms);
 
 test.for(programs)('%s members survive sustained writes', { timeout: 7_200_000 }, async (program, { skip }) => {
-  const limitBytes = program === 'thread' ? threadLimitBytesMin : 256_000_000;
+  const limitBytes = smallestLimitBytes(program === 'thread');
   const flags = [...calm, '--quota-backend-bytes', String(8 * 1024 ** 3)];
   const cluster = await KvdCluster.create(3, flags, memberPrograms[program]);
   const groups = cluster.members.map(({ name }) => limitedCgroup(`quorate-${process.pid}-${name}`, limitBytes));

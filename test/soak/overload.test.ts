@@ -1,5 +1,5 @@
 /**
- * Overloads three members that are limited to 256 MB each. In each scenario, no member may be
+ * Overloads three members that are limited to the documented minimum. In each scenario, no member may be
  * killed, the leader must stay, a renewed lease must not expire, and all calls of a light client
  * must succeed. Then all members are killed and must recover within the limit. The members are kvd
  * processes, or applications with `thread`.
@@ -13,7 +13,7 @@ import { Client, CompactedError, op, Session } from '@quorate/client';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { connectH2, h2Limits } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { enforceLimit, limitedEnv as env } from '../support/servers/emulated-limit.ts';
+import { enforceLimit, limitedEnv, smallestLimitBytes } from '../support/servers/emulated-limit.ts';
 import { KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';
 
 const seconds = scaled(60);
@@ -29,7 +29,8 @@ interface Load {
 
 interface Scenario {
   readonly name: string;
-  readonly storedMegabytes: number;
+  /** The manual's largest list is half of the limit beyond 100 MB. */
+  readonly storedMegabytes: number | 'largest list';
   /** Every outcome must match, and the first alternative must occur. */
   readonly outcomes: readonly [RegExp, ...RegExp[]];
   run(load: Load): Promise<unknown>;
@@ -56,7 +57,7 @@ const scenarios: readonly Scenario[] = [
   },
   {
     name: '30 concurrent lists of the largest size',
-    storedMegabytes: 77,
+    storedMegabytes: 'largest list',
     outcomes: [ok, tooMany],
     run: ({ repeat }) => repeat(30, (client) => client.kv.get('big/', { prefix: true })),
   },
@@ -116,11 +117,14 @@ test.for(runs)('$program members survive $name', { timeout: 3_600_000 }, async (
     memberPrograms[program],
   );
   onTestFinished(() => cluster.close());
-  const peaks = enforceLimit(cluster.members);
+  const limitBytes = smallestLimitBytes(program === 'thread');
+  const env = limitedEnv(limitBytes);
+  const peaks = enforceLimit(cluster.members, limitBytes);
   for (const member of cluster.members) member.start({ env });
   await cluster.healthy();
   const clients = connect(cluster);
-  await fill(clients, scenario.storedMegabytes);
+  const { storedMegabytes } = scenario;
+  await fill(clients, storedMegabytes === 'largest list' ? (limitBytes / 1e6 - 100) / 2 - 1 : storedMegabytes);
   const light = connect(cluster);
   const before = await leadership(light);
   const sessions = await Promise.all(light.map((client) => Session.open(client, { ttl: 5 })));
@@ -129,6 +133,8 @@ test.for(runs)('$program members survive $name', { timeout: 3_600_000 }, async (
   const outcomes: Record<string, number> = {};
   const repeat: Load['repeat'] = async (count, call) => {
     const loop = async (_: unknown, caller: number): Promise<void> => {
+      // Encoding all requests in one turn would block the lease renewals of this process for seconds.
+      await sleep(5 * caller);
       while (performance.now() < endMs) {
         const outcome = await call(clients[caller % 3]!, caller).then(() => 'ok', describe);
         outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;

@@ -1,21 +1,30 @@
 /**
- * Emulates a memory limit of 256 MB: processes read it from `process.constrainedMemory()`, and are
+ * Emulates a memory limit: processes read it from `process.constrainedMemory()`, and are
  * killed when their anonymous memory exceeds it.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { threadLimitBytesMin } from '@quorate/runtime';
 import { onTestFinished } from 'vitest';
 
-const limitBytes = 256_000_000;
+/** Returns the smallest limit that the manual allows for a member. */
+export function smallestLimitBytes(hasThread: boolean): number {
+  return hasThread ? threadLimitBytesMin : 256_000_000;
+}
 
-/** The environment variables of a limited process. */
-export const limitedEnv: Readonly<Record<string, string>> = {
-  NODE_OPTIONS: `--max-old-space-size=256 --require "${join(import.meta.dirname, 'emulated-limit.pnp.cjs')}"`,
-  QUORATE_EMULATED_LIMIT_BYTES: String(limitBytes),
-};
+/** Returns the environment variables of a limited process. */
+export function limitedEnv(limitBytes: number): Record<string, string> {
+  return {
+    NODE_OPTIONS: `--max-old-space-size=256 --require "${join(import.meta.dirname, 'emulated-limit.pnp.cjs')}"`,
+    QUORATE_EMULATED_LIMIT_BYTES: String(limitBytes),
+  };
+}
 
 /** Kills processes that exceed the limit. Returns their peak memory in MB, and keeps it current. */
-export function enforceLimit(processes: readonly { readonly pid?: number | undefined }[]): number[] {
+export function enforceLimit(
+  processes: readonly { readonly pid?: number | undefined }[],
+  limitBytes: number,
+): number[] {
   const peaks = processes.map(() => 0);
   const sampler = setInterval(() => {
     for (const [i, { pid }] of processes.entries()) {
