@@ -2,6 +2,7 @@
  * Runs one seed through all phases: faults, a healthy quorum amid lasting faults, full recovery and
  * final checks. Everything derives from the seed.
  */
+import { setMaxListeners } from 'node:events';
 import type { Random } from '@quorate/base';
 import { services } from '@quorate/proto';
 import { connectionFaults } from '../apps/connection-faults.ts';
@@ -141,6 +142,7 @@ class SeedRun {
     this.#settings = settings;
     this.cluster = new SimCluster({ ...settings, seed });
     this.cluster.output.isEnabled = true;
+    this.cluster.scheduler.whileRunning(replaceSignalAny);
     this.#injector = new FaultInjector(this.cluster);
     this.#monitor = new RaftMonitor(this.cluster);
     this.#states = new StateMonitor(this.cluster);
@@ -233,4 +235,19 @@ class SeedRun {
   readonly #tally = (name: string, count = 1): void => {
     this.#tallies.set(name, (this.#tallies.get(name) ?? 0) + count);
   };
+}
+
+/** Node.js retains a combined signal that has a listener, which would keep the clusters of a long search in memory. */
+function replaceSignalAny(): () => void {
+  const { any } = AbortSignal;
+  AbortSignal.any = (signals) => {
+    const first = new AbortController();
+    for (const signal of signals) {
+      setMaxListeners(0, signal);
+      if (signal.aborted) first.abort(signal.reason);
+      else signal.addEventListener('abort', () => first.abort(signal.reason));
+    }
+    return first.signal;
+  };
+  return () => void Object.assign(AbortSignal, { any });
 }
