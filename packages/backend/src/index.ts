@@ -22,6 +22,7 @@ export { CommitSchedule, type CommitScheduleOptions } from './commit-schedule.ts
 export { DefragmentError } from './defragmenter.ts';
 export { isReadableFormat, requireMinimumVersion } from './format.ts';
 export { type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
+export { isLmdbFile } from './lmdb/pages/meta.ts';
 export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
 export { assertKnownFileFormat } from './lmdb/pages/stored-format.ts';
 export { type WalkedRow, type WalkSink, walkLmdbFile } from './lmdb/pages/walk.ts';

@@ -64,6 +64,7 @@ export type { Relay, RelayedCall } from './services/channel-calls.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';
 export { memberServices } from './services/services.ts';
+export { exportSteps } from './snapshots/backup-stream-rows.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';

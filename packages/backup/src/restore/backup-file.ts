@@ -1,7 +1,7 @@
 /**
  * Reads and verifies a file written by `snapshot save`. It is either an etcd store or, from kvd
  * 0.1.0 and 0.2.0, a raft snapshot stream with a checksum in each frame. Both end with a SHA-256
- * trailer.
+ * trailer. A member's `db` is accepted in place of a backup, but has no trailer.
  */
 
 import { realpath } from 'node:fs/promises';
@@ -11,7 +11,7 @@ import { NodeDisk, reasonOf } from '@quorate/runtime';
 import { type Checksum, SnapshotDecoder } from '@quorate/server';
 import { fileTrailerMismatch, hasTrailer, snapshotAlignment, trailerBytes } from '@quorate/snapshot/trailer';
 import { BackupError } from '../backup-error.ts';
-import { isEtcdFile, type RowSink, readEtcdFile } from './etcd-file.ts';
+import { type FileFormat, formatOf, type RowSink, readEtcdFile } from './etcd-file.ts';
 
 const chunkBytes = 1024 * 1024;
 const formatVersion = 1;
@@ -19,14 +19,15 @@ const formatVersion = 1;
 export interface ReadBackupOptions {
   readonly checksum: Checksum;
   /**
-   * Accepts a file with a missing or wrong SHA-256, such as an etcd member's `db`. The contents are
+   * Accepts a file with a missing or wrong SHA-256, such as a member's `db`. The contents are
    * still validated as far as possible.
    */
   readonly skipHashCheck: boolean;
 }
 
-/** Log position and size of a verified backup. */
+/** Format, log position and size of a verified backup. */
 export interface BackupRead {
+  readonly format: FileFormat;
   readonly index: number;
   readonly term: number;
   /** File size without the SHA-256 trailer. */
@@ -47,8 +48,15 @@ export async function openBackupFile(path: string): Promise<DiskFile> {
  * covers the whole file. Rejects with BackupError or CorruptionError.
  */
 export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBackupOptions): Promise<BackupRead> {
+  const format = await formatOf(file);
+  if (format === 'store' && !options.skipHashCheck) {
+    throw new BackupError(
+      `snapshot missing hash but --skip-hash-check=false: ${file.path} is the store of a kvd member, not a snapshot, ` +
+        'and may lack the latest writes; to restore it anyway, add --skip-hash-check',
+    );
+  }
   const sizeBytes = await contentBytes(file, options);
-  if (!(await isEtcdFile(file))) return readStream(file, sizeBytes, sink, options);
+  if (format === 'stream') return readStream(file, sizeBytes, sink, options);
   // Hash concurrently, since writing the rows often waits for the disk.
   const verified = options.skipHashCheck ? undefined : verifyTrailer(file);
   verified?.catch(() => {});
@@ -59,7 +67,7 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
   });
   await verified;
   if (index === 0) throw new BackupError(`${file.path} has no consistent index`);
-  return { index, term, sizeBytes };
+  return { format, index, term, sizeBytes };
 }
 
 /** Rejects with BackupError if the SHA-256 at the end of the file does not match. */
@@ -108,5 +116,5 @@ async function readStream(
   decoder.finish();
   if (!options.skipHashCheck) await verifyTrailer(file);
   const { index, term } = header!;
-  return { index, term, sizeBytes };
+  return { format: 'stream', index, term, sizeBytes };
 }

@@ -10,7 +10,7 @@ import { hasTrailer } from '@quorate/snapshot/trailer';
 import { crc32c } from '@quorate/wal';
 import { LiveVersions } from '../live-versions.ts';
 import { openBackupFile, readBackup, verifyTrailer } from './backup-file.ts';
-import { eachPage, isEtcdFile } from './etcd-file.ts';
+import { eachPage, formatOf } from './etcd-file.ts';
 
 /** The field names match etcdutl's output. */
 export interface BackupStatus {
@@ -38,16 +38,17 @@ export async function backupFileStatus(path: string): Promise<BackupStatus> {
 }
 
 /**
- * Reads and verifies all of `file`, which may also be an etcd member's `db`. Rejects with the same
+ * Reads and verifies all of `file`, which may also be a member's `db`. Rejects with the same
  * errors as readBackup.
  */
 export async function backupStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
-  if (!(await isEtcdFile(file))) return streamStatus(file, checksum);
-  if (hasTrailer(await file.size())) await verifyTrailer(file);
+  const format = await formatOf(file);
+  if (format === 'stream') return streamStatus(file, checksum);
+  if (format === 'etcd' && hasTrailer(await file.size())) await verifyTrailer(file);
   return etcdFileStatus(file, checksum);
 }
 
-/** Computes the status that `etcdutl snapshot status` prints for the file. */
+/** Computes the status that `etcdutl snapshot status` prints for the file, or for a backup of a store. */
 async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
   const keys = new LiveVersions('');
   let hash = 0;
@@ -57,7 +58,7 @@ async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<Backu
     revision = parseRowKey(key).main;
     keys.add([{ key: readKeyValueKey(value), isDelete: isTombstoneKey(key) }]);
   };
-  const sizeBytes = await eachPage(file, ({ name }, rows, isFirst) => {
+  const sizeBytes = await eachPage(file, checksum, (name, rows, isFirst) => {
     if (isFirst) hash = checksum(Buffer.from(name, 'latin1'), hash);
     for (const row of rows) {
       hash = checksum(row.value, checksum(Buffer.from(row.key, 'latin1'), hash));

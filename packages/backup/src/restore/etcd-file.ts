@@ -1,14 +1,15 @@
 /**
- * Reads an etcd store file: a snapshot saved from etcd or kvd, or the `db` of a stopped etcd
- * member.
+ * Reads a file as rows in etcd's format: a snapshot saved from etcd or kvd, or the `db` of a stopped
+ * member of either.
  */
 
-import { type Bucket, buckets } from '@quorate/backend';
+import { type Bucket, buckets, isLmdbFile } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
 import type { Checksum, SnapshotRow } from '@quorate/server';
-import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/snapshot';
+import { BoltError, BoltFile, isBoltFile } from '@quorate/snapshot';
 import { BackupError } from '../backup-error.ts';
 import { type EtcdMetadata, EtcdRowConverter } from './etcd-rows.ts';
+import { type VisitRows, visitStoreFile } from './store-file.ts';
 
 /** Receives rows in kvd's storage format. */
 export interface RowSink {
@@ -17,8 +18,15 @@ export interface RowSink {
   readonly onBatch?: () => Promise<void>;
 }
 
-export async function isEtcdFile(file: DiskFile): Promise<boolean> {
-  return isBoltFile(await file.read(0, 64));
+/**
+ * `etcd` is a bbolt file, and `store` is the `db` of a kvd member. Anything else can only be a
+ * `stream`, the backup format of kvd 0.1.0 and 0.2.0.
+ */
+export type FileFormat = 'etcd' | 'store' | 'stream';
+
+export async function formatOf(file: DiskFile): Promise<FileFormat> {
+  if (isBoltFile(await file.read(0, 64))) return 'etcd';
+  return (await isLmdbFile(file)) ? 'store' : 'stream';
 }
 
 /**
@@ -27,7 +35,7 @@ export async function isEtcdFile(file: DiskFile): Promise<boolean> {
  */
 export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Checksum): Promise<EtcdMetadata> {
   const found = new EtcdRowConverter(checksum);
-  await eachPage(file, async ({ name }, rows) => {
+  await eachPage(file, checksum, async (name, rows) => {
     sink.onRows(rows.map((row) => found.take(name, row)).filter((row) => row !== undefined));
     await sink.onBatch?.();
   });
@@ -39,20 +47,23 @@ export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Chec
 export async function readEtcdMetadata(file: DiskFile, checksum: Checksum): Promise<EtcdMetadata> {
   const found = new EtcdRowConverter(checksum);
   const isWanted = (name: string): boolean => name === buckets.meta.name || name === buckets.members.name;
-  await eachPage(file, ({ name }, rows) => void rows.map((row) => found.take(name, row)), isWanted);
+  await eachBoltPage(file, (name, rows) => void rows.map((row) => found.take(name, row)), isWanted);
   return found;
 }
 
-type Visit = (bucket: BoltBucket, rows: readonly BoltRow[], isFirst: boolean) => Promise<void> | void;
+/** Visits all rows, a few pages at a time. Returns the total size of all pages. */
+export async function eachPage(file: DiskFile, checksum: Checksum, visit: VisitRows): Promise<number> {
+  if ((await formatOf(file)) !== 'store') return eachBoltPage(file, visit);
+  await visitStoreFile(file, visit, checksum);
+  return file.size();
+}
 
 const requiredBuckets: readonly Bucket[] = [buckets.key, buckets.meta];
 
-/**
- * Visits the rows of the `wanted` buckets, one page at a time. Returns the total size of all pages.
- */
-export async function eachPage(
+/** Like {@link eachPage}, for the `wanted` buckets of a bbolt file. */
+async function eachBoltPage(
   file: DiskFile,
-  visit: Visit,
+  visit: VisitRows,
   wanted = (_name: string): boolean => true,
 ): Promise<number> {
   try {
@@ -62,8 +73,8 @@ export async function eachPage(
       throw new BackupError(`${file.path} is a bbolt file, but not an etcd store`);
     }
     for (const bucket of found.filter(({ name }) => wanted(name))) {
-      await visit(bucket, [], true);
-      for await (const rows of bolt.rows(bucket)) await visit(bucket, rows, false);
+      await visit(bucket.name, [], true);
+      for await (const rows of bolt.rows(bucket)) await visit(bucket.name, rows, false);
     }
     return bolt.sizeBytes;
   } catch (error) {

@@ -10,7 +10,7 @@ import { StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import { openBackupFile } from './backup-file.ts';
 import { type InitialClusterFlags, initialMembers } from './initial-cluster.ts';
-import { type Restored, restoreBackup } from './restore.ts';
+import { type RestoredBackup, restoreBackup } from './restore.ts';
 import { type StagedDirectory, stageDirectory } from './staged-directory.ts';
 
 export interface RestoreDataDirOptions extends InitialClusterFlags {
@@ -34,7 +34,7 @@ export interface RestoreDataDirOptions extends InitialClusterFlags {
  * once everything is durable. On failure, cleans up and rejects with StartError, StorageError or
  * BackupError.
  */
-export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Restored> {
+export async function restoreDataDir(options: RestoreDataDirOptions): Promise<RestoredBackup> {
   const members = initialMembers(options);
   const { file: source } = options;
   let file = typeof source === 'string' ? await openBackupFile(source) : undefined;

@@ -43,6 +43,7 @@ import { Wal } from '@quorate/wal';
 import { BackupError } from '../backup-error.ts';
 import { readBackup } from './backup-file.ts';
 import { RevisionTracker } from './backup-status.ts';
+import type { FileFormat } from './etcd-file.ts';
 import type { BootstrapMember } from './initial-cluster.ts';
 
 /** The location of a new data directory, and the cluster that its member belongs to. */
@@ -82,6 +83,14 @@ export interface Restored {
   readonly index: number;
   /** The revision at which the store will open. */
   readonly revision: number;
+  /** The size of the new store, as the quota counts it. */
+  readonly sizeInUseBytes: number;
+}
+
+/** The restored member, and the state that it was restored from. */
+export interface RestoredBackup extends Restored {
+  /** `revision` is that of the file, before any bump. */
+  readonly source: { readonly format: FileFormat; readonly revision: number };
 }
 
 /** Buckets that describe the old cluster, and are not restored. */
@@ -91,11 +100,12 @@ const dropped: ReadonlySet<Bucket> = new Set([buckets.members, buckets.membersRe
  * Fills a new data directory. Rejects with BackupError or CorruptionError if the file is invalid,
  * in which case the caller must discard the directory.
  */
-export async function restoreBackup(options: RestoreOptions): Promise<Restored> {
+export async function restoreBackup(options: RestoreOptions): Promise<RestoredBackup> {
   const store = await options.backends.open(storeName);
   try {
-    const revision = await fillStore(store, options);
-    return { ...(await bootstrapMember(store, options)), revision };
+    const source = await fillStore(store, options);
+    const revision = bumpRevision(store, source.revision, options.bumpRevision);
+    return { ...(await bootstrapMember(store, options)), revision, source };
   } finally {
     await store.close();
   }
@@ -118,12 +128,12 @@ export async function bootstrapMember(
   const index = addInitialMembers(store, options.members, ids);
   await store.commit().durable;
   await beginLog(options, { clusterId, memberId }, index);
-  return { clusterId, memberId, index: index.index };
+  return { clusterId, memberId, index: index.index, sizeInUseBytes: store.sizeInUseBytes() };
 }
 
-/** Copies the rows that are kept. Returns the revision at which the store will open. */
-async function fillStore(store: Backend, options: RestoreOptions): Promise<number> {
-  const { file, checksum, skipHashCheck, bumpRevision } = options;
+/** Copies the rows that are kept. */
+async function fillStore(store: Backend, options: RestoreOptions): Promise<RestoredBackup['source']> {
+  const { file, checksum, skipHashCheck } = options;
   const seen = new RevisionTracker();
   const onRows = (rows: readonly SnapshotRow[]): void => {
     for (const row of rows) {
@@ -139,8 +149,13 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<numbe
   if (index !== declared.index || term !== declared.term || index === 0) {
     throw new BackupError(`snapshot contradicts its own consistent index: expected ${declared.index}, found ${index}`);
   }
-  if (bumpRevision === 0) return seen.value;
-  const revision = seen.value + bumpRevision;
+  return { format: declared.format, revision: seen.value };
+}
+
+/** Returns the revision at which the store will open. */
+function bumpRevision(store: Backend, from: number, count: number): number {
+  if (count === 0) return from;
+  const revision = from + count;
   if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
   // If no row is newer, the store opens at the revision of this mark and compacts up to it.
   store.put(buckets.meta, compactionMarks.scheduled, encodeMark(revision));

@@ -7,6 +7,7 @@ import { Exit, ExitError } from '../exit.ts';
 import { stringFlag } from '../flags.ts';
 import { chosenFormat } from '../session.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
+import { storeSizeText } from './store-size.ts';
 
 const importFlags = {
   dataDir: stringFlag({ argument: 'directory', help: 'etcd data directory, to import a single member' }),
@@ -82,6 +83,7 @@ async function importAll({ args, flags, line, terminal }: ImportInvocation): Pro
   for (const member of members) {
     terminal.out(described(member, `${flags.to.replace(/\/+$/, '')}/${fromText(member.name)}`));
   }
+  terminal.err(storeSizeText(Math.max(...members.map(({ sizeInUseBytes }) => sizeInUseBytes))));
 }
 
 async function importOne({ flags, line, terminal }: ImportInvocation): Promise<void> {
@@ -102,6 +104,7 @@ async function importOne({ flags, line, terminal }: ImportInvocation): Promise<v
   });
   const { last, old } = imported;
   terminal.out(`${described(imported, flags.to)}The etcd log ends at term ${last.term}, index ${last.index}\n`);
+  terminal.err(storeSizeText(imported.sizeInUseBytes));
   // An explicit --name suggests that all members are being imported from this one directory.
   if (old.members.length > 1 && flags.name === '') terminal.err(warning(old.members.map(({ name }) => name).sort()));
 }

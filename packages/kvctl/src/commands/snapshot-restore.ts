@@ -1,4 +1,4 @@
-/** `snapshot restore`: creates a data directory from a kvd or etcd snapshot. */
+/** `snapshot restore`: creates a data directory from a snapshot, or from a member's store. */
 
 import type { RestoreDataDirOptions } from '@quorate/backup';
 import { type FlagValues, formatId, silentLogger } from '@quorate/base';
@@ -9,6 +9,7 @@ import type { Terminal } from '../io.ts';
 import { chosenFormat } from '../session.ts';
 import { toText } from '../text/bytes.ts';
 import { oneFile } from './one-file.ts';
+import { storeSizeText } from './store-size.ts';
 
 /** Flags that describe a member of a new cluster, shared by all restore commands. */
 export const newMemberFlags = {
@@ -42,7 +43,7 @@ export const newMemberFlags = {
 const restoreFlags = {
   ...newMemberFlags,
   skipHashCheck: booleanFlag({
-    help: 'accept a file whose SHA-256 checksum is missing or incorrect',
+    help: 'accept a file whose SHA-256 checksum is missing or incorrect, such as the db file of a member',
   }),
   initialMemoryMapSize: numberFlag({ argument: 'bytes', help: 'ignored; accepted for compatibility with etcdutl' }),
 };
@@ -57,8 +58,9 @@ export const restoreCommand: Command = command({
 --initial-advertise-peer-urls and --data-dir, and the same --initial-cluster and
 --initial-cluster-token. The data directory must be empty or not exist.
 
-Also reads snapshots from etcd 3.4 and later and, with --skip-hash-check, the snap/db file of an
-etcd member. To include entries that are only in that member's WAL, use \`kvctl import\`.
+Also reads snapshots from etcd 3.4 and later. With --skip-hash-check, it reads the db file of a
+stopped kvd or etcd member without modifying it. Writes that are only in that member's WAL are
+lost; for etcd, \`kvctl import\` includes them.
 `,
   run: (invocation) => restore(invocation),
 });
@@ -76,7 +78,7 @@ async function restore({ args, flags, line, terminal }: Invocation<FlagValues<ty
 export async function restoreMember(
   terminal: Terminal,
   flags: FlagValues<typeof newMemberFlags>,
-  source: Pick<RestoreDataDirOptions, 'file' | 'skipHashCheck'>,
+  input: Pick<RestoreDataDirOptions, 'file' | 'skipHashCheck'>,
 ): Promise<void> {
   if (flags.dataDir === '') throw new ExitError(Exit.error, 'required flag(s) "data-dir" not set');
   if (flags.bumpRevision < 0) throw new ExitError(Exit.error, '--bump-revision must not be negative');
@@ -84,8 +86,8 @@ export async function restoreMember(
     throw new ExitError(Exit.badArgs, '--mark-compacted required if --revision-bump > 0');
   }
   const { restoreDataDir } = await import('@quorate/backup');
-  const { memberId, clusterId, revision } = await restoreDataDir({
-    ...source,
+  const { memberId, clusterId, revision, sizeInUseBytes, source } = await restoreDataDir({
+    ...input,
     dataDir: toText(flags.dataDir),
     walDir: flags.walDir === '' ? undefined : toText(flags.walDir),
     name: toText(flags.name),
@@ -97,5 +99,11 @@ export async function restoreMember(
   });
   terminal.out(
     `Restored member ${formatId(memberId)} of cluster ${formatId(clusterId)} to ${flags.dataDir}, at revision ${revision}\n`,
+  );
+  terminal.err(storeSizeText(sizeInUseBytes));
+  if (source.format !== 'store') return;
+  terminal.err(
+    `Warning: recovered revision ${source.revision} from a member's store, without its WAL. ` +
+      'Any later writes are lost, even if they were acknowledged.\n',
   );
 }

@@ -11,8 +11,8 @@ export const statusCommand: Command = command({
   isLong: true,
   usage: '<filename>',
   summary: 'Verifies a snapshot file and prints a summary',
-  more: `Reads kvd and etcd snapshots, and the snap/db file of an etcd member. With -w simple, the columns
-are: hash, revision, total keys, total size, version.
+  more: `Reads kvd and etcd snapshots, and the db file of a stopped kvd or etcd member. With -w simple, the
+columns are: hash, revision, total keys, total size, version.
 `,
   run: async ({ args, line, terminal }) => {
     const path = oneFile(args, 'snapshot status requires exactly one argument');

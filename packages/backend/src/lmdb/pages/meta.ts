@@ -84,6 +84,14 @@ export async function readLmdbMeta(
   return newest;
 }
 
+/** Returns whether a file has at least one valid meta page. The rest of it may be corrupt. */
+export async function isLmdbFile(file: ReadableFile): Promise<boolean> {
+  for (const offset of [0, 4096]) {
+    if (parseMeta(await file.read(offset, metaBytes), offset) !== undefined) return true;
+  }
+  return false;
+}
+
 /** Reads the meta page at `offset`, or returns undefined if it is invalid. */
 export function metaAt(read: ReadAt, offset: number): LmdbMeta | undefined {
   const bytes = Buffer.allocUnsafe(metaBytes);
