@@ -14,5 +14,6 @@ export { snapshotPieces, writeSnapshot } from './continuous/write-snapshot.ts';
 export { type ImportClusterOptions, type ImportedCluster, importCluster } from './import/import-cluster.ts';
 export { type ImportDataDirOptions, importDataDir } from './import/import-data-dir.ts';
 export { backupFileStatus } from './restore/backup-status.ts';
+export { backupFileHash } from './restore/file-hash.ts';
 export { type RestoreDataDirOptions, restoreDataDir } from './restore/restore-data-dir.ts';
 export { type VerifyDataDirOptions, verifyDataDir } from './verify/verify-data-dir.ts';

@@ -13,6 +13,7 @@ import { electCommand } from './elect.ts';
 import { endpointCommand } from './endpoint.ts';
 import { fleetCommand } from './fleet.ts';
 import { getCommand } from './get.ts';
+import { hashKvCommand } from './hashkv.ts';
 import { importCommand } from './import.ts';
 import { leaseCommand } from './lease.ts';
 import { lockCommand } from './lock.ts';
@@ -44,7 +45,7 @@ export const commandSections = {
     checkCommand,
   ],
   'Users and roles': [authCommand, userCommand, roleCommand],
-  'Backups and files': [snapshotCommand, backupCommand, makeMirrorCommand, importCommand, verifyCommand],
+  'Backups and files': [snapshotCommand, backupCommand, makeMirrorCommand, importCommand, verifyCommand, hashKvCommand],
   Other: [completionCommand, versionCommand],
 } as const satisfies Readonly<Record<string, readonly Command[]>>;
 

@@ -8,7 +8,7 @@ import type { Member, StatusResponse } from '@quorate/proto';
 import { type ByteString, fromText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import { formatSize } from '../text/size.ts';
-import type { EndpointHash, EndpointHealth, EndpointStatus, SnapshotStatus } from './reports.ts';
+import type { EndpointHash, EndpointHealth, EndpointStatus, FileHash, SnapshotStatus } from './reports.ts';
 
 /** A table header and its rows, with byte strings as cells. */
 export interface Rows {
@@ -77,6 +77,13 @@ export function snapshotRows({ hash, revision, totalKey, totalSize, version }: S
   return {
     header: ['hash', 'revision', 'total keys', 'total size', 'version'],
     rows: [[hash.toString(16), String(revision), String(totalKey), formatSize(totalSize), fromText(version)]],
+  };
+}
+
+export function fileHashRows({ hash, hashRevision, compactRevision }: FileHash): Rows {
+  return {
+    header: ['hash', 'hash revision', 'compact revision'],
+    rows: [[hash, hashRevision, compactRevision].map(String)],
   };
 }
 

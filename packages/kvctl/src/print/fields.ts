@@ -49,6 +49,8 @@ export function fieldsPrinter(output: Output, options: Options): Printer {
           line('Size', totalSize) +
           line('Version', fromText(version)),
       ),
+    fileHashKv: ({ hash, hashRevision, compactRevision }) =>
+      output.out(line('Hash', hash) + line('Hash revision', hashRevision) + line('Compact revision', compactRevision)),
   };
 }
 

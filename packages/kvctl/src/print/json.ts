@@ -36,6 +36,7 @@ export function jsonPrinter(output: Output): Printer {
     endpointHashKv: (list) =>
       line(array(list.map(({ endpoint, hash }) => pair(endpoint, 'HashKV', messageJson(HashKVResponse, hash))))),
     snapshotStatus: plain,
+    fileHashKv: plain,
     verify: plain,
     consistency: plain,
     backupParts: plain,

@@ -41,6 +41,14 @@ export interface SnapshotStatus {
   readonly version: string;
 }
 
+/** The hash of the key-value history in a file. */
+export interface FileHash {
+  readonly hash: number;
+  readonly hashRevision: number;
+  /** -1 if the history was never compacted. */
+  readonly compactRevision: number;
+}
+
 /** The result of checking a member's files. */
 export interface FilesReport {
   readonly notes: readonly string[];
@@ -95,6 +103,7 @@ export interface Reports {
   readonly endpointStatus: (list: readonly EndpointStatus[]) => void;
   readonly endpointHashKv: (list: readonly EndpointHash[]) => void;
   readonly snapshotStatus: (status: SnapshotStatus) => void;
+  readonly fileHashKv: (hash: FileHash) => void;
   readonly verify: (report: FilesReport) => void;
   readonly consistency: (report: ConsistencyReport) => void;
   readonly backupParts: (parts: readonly BackupPart[]) => void;

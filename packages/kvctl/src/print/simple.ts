@@ -14,7 +14,7 @@ import { EventEventType } from '@quorate/proto';
 import { type ByteString, fromBytes, fromText, hexEscape, printable, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import { quote } from '../text/quote.ts';
-import { backupRows, hashRows, type Rows, snapshotRows, statusRows } from './columns.ts';
+import { backupRows, fileHashRows, hashRows, type Rows, snapshotRows, statusRows } from './columns.ts';
 import { consistencyText } from './consistency.ts';
 import { enumName } from './enum-name.ts';
 import type { FilesReport, Output, Printer } from './reports.ts';
@@ -40,6 +40,7 @@ export function simplePrinter(output: Output): Printer {
     },
     consistency: (report) => output.out(fromText(consistencyText(report))),
     snapshotStatus: (status) => output.out(lines(snapshotRows(status))),
+    fileHashKv: (hash) => output.out(lines(fileHashRows(hash))),
     backupChanges: (changes, { showsSeries }) =>
       output.out(changes.map((change) => changeLine(change, showsSeries)).join('')),
     backupParts: (parts) => output.out(columns(backupRows(parts))),

@@ -1,6 +1,6 @@
 /** The `table` format, for reports that have columns. */
 import { box } from './box.ts';
-import { backupRows, hashRows, healthRows, snapshotRows, statusRows } from './columns.ts';
+import { backupRows, fileHashRows, hashRows, healthRows, snapshotRows, statusRows } from './columns.ts';
 import type { Output, Printer } from './reports.ts';
 import { settingRows, standbyRows } from './standby.ts';
 import { overviewTables } from './standby-overview.ts';
@@ -11,6 +11,7 @@ export function tablePrinter(output: Output): Printer {
     endpointStatus: (list) => output.out(box(statusRows(list))),
     endpointHashKv: (list) => output.out(box(hashRows(list))),
     snapshotStatus: (status) => output.out(box(snapshotRows(status))),
+    fileHashKv: (hash) => output.out(box(fileHashRows(hash))),
     backupParts: (parts) => output.out(box(backupRows(parts))),
     standbyStatus: (status, { nowMs }) => output.out(box(standbyRows(status, nowMs))),
     standbyOverview: (overview, { nowMs }) => output.out(overviewTables(overview, nowMs).map(box).join('')),
