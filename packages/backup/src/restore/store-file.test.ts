@@ -17,6 +17,8 @@ import { readBackup } from './backup-file.ts';
 import { backupStatus } from './backup-status.ts';
 
 const pageBytes = 4096;
+/** Position of the transaction id in a meta page. */
+const transactionIdOffset = 152;
 const options = { checksum: crc32c, skipHashCheck: true };
 
 interface Files {
@@ -108,7 +110,8 @@ describe("a member's store", { timeout: 60_000 }, () => {
       return bytes;
     };
     // Headers take a small part of a page, so half of the flips are aimed at them.
-    const offsets = fc.oneof(fc.nat(159), fc.nat(pageBytes - 1));
+    // A flip in a transaction id can select the previous commit, which is a valid state too.
+    const offsets = fc.oneof(fc.nat(159), fc.nat(pageBytes - 1)).filter((offset) => offset !== transactionIdOffset);
     const corrupt = fc.oneof(
       fc.tuple(fc.nat(small.store.length / pageBytes - 1), offsets, fc.nat(7)).map((at) => () => flipped(...at)),
       fc.integer({ min: 160, max: small.store.length }).map((length) => () => small.store.subarray(0, length)),
@@ -137,7 +140,6 @@ describe("a member's store", { timeout: 60_000 }, () => {
 
   test('is rejected if a member commits while it is read', async () => {
     const file = await fileOf(small.store);
-    const transactionIdOffset = 152;
     const onBatch = (): Promise<void> => file.write(transactionIdOffset, Buffer.of(0x7f));
     await expect(readBackup(file, { onRows: () => {}, onBatch }, options)).rejects.toThrow(
       'changed while it was being read; stop the member',
