@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { kvctl } from '../../support/backup/backup-scenario.ts';
 import { type CommandResult, runCommand, runKvctlHere } from '../../support/cli/kvctl.ts';
-import { etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
+import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
 
 /** Each stage continues the history of the previous one, and is saved as a snapshot. */
@@ -62,12 +62,12 @@ test('rejects a corrupt snapshot, and a file of another kind', async () => {
 
 const etcd37 = etcdsToCompare().filter(({ minor }) => minor === '3.7');
 
-describe.for(etcd37)('like etcdutl $version', needsEtcd, ({ etcdctl }) => {
+describe.for(etcd37)('like etcdutl $version', needsEtcd, (installation) => {
   async function expectSame(name: string, ...flags: string[]): Promise<void> {
     // etcdutl modifies the file that it hashes.
     const copy = pathOf('copy');
     copyFileSync(pathOf(name), copy);
-    const theirs = await runCommand(join(dirname(etcdctl), 'etcdutl'), ['hashkv', copy, ...flags]);
+    const theirs = await runCommand(join(dirname(installation.etcdctl), 'etcdutl'), ['hashkv', copy, ...flags]);
     const stderr = /^Error: .*\n/m.exec(theirs.stderr)?.[0] ?? '';
     // kvctl draws all tables with the ASCII frame of etcdctl 3.6.
     const stdout = theirs.stdout
@@ -79,6 +79,24 @@ describe.for(etcd37)('like etcdutl $version', needsEtcd, ({ etcdctl }) => {
 
   test.each(names)('hashes each revision, or rejects it: %s', async (name) => {
     for (const revision of [-1, 0, 1, 5, 6, 7, 9, 10, 11]) await expectSame(name, `--rev=${revision}`);
+  });
+
+  test("hashes etcd's own store, whose import has the same hash and reports its size", async () => {
+    const etcd = await EtcdProcess.start({ installation });
+    try {
+      // A physical compaction commits the store, so no write is only in the WAL.
+      for (const line of [...stages.uncompacted, 'compact 6 --physical']) await kvctl(line.split(' '), etcd.endpoint);
+      await etcd.kill();
+      copyFileSync(join(etcd.dataDir, 'member', 'snap', 'db'), pathOf('etcd.db'));
+      const args = ['import', etcd.dataDir, '--to', pathOf('imported')];
+      expect((await runKvctlHere({ args }, '127.0.0.1:1')).stderr).toMatch(
+        /^The new store uses \d+ kB \(\d+ bytes\)\n$/,
+      );
+    } finally {
+      await etcd.stop();
+    }
+    await expectSame('etcd.db');
+    expect(await ours('imported/oracle/db')).toEqual(await ours('etcd.db'));
   });
 
   test.each(['simple', 'json', 'table', 'fields', 'protobuf'])('prints the %s format', async (format) => {

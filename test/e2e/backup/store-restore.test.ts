@@ -89,7 +89,7 @@ test('prints the recovered revision, the size and a warning', async () => {
   });
 });
 
-test('leaves nothing behind without --skip-hash-check, or if the store is truncated', async () => {
+test('leaves nothing behind without --skip-hash-check, or for a truncated store or a directory', async () => {
   const truncated = join(root, 'truncated');
   writeFileSync(truncated, readFileSync(store).subarray(0, 8192));
   const before = readdirSync(root);
@@ -100,6 +100,10 @@ test('leaves nothing behind without --skip-hash-check, or if the store is trunca
   expect(await restore(truncated, 'new', '--skip-hash-check')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`${truncated} is a corrupt store: the page is truncated`),
+  });
+  expect(await restore(source, 'new', '--skip-hash-check')).toMatchObject({
+    code: 1,
+    stderr: `Error: open ${source}: is a directory; name a snapshot, or the db file of a member\n`,
   });
   expect(readdirSync(root)).toEqual(before);
 });

@@ -4,7 +4,7 @@
  * trailer. A member's `db` is accepted in place of a backup, but has no trailer.
  */
 
-import { realpath } from 'node:fs/promises';
+import { realpath, stat } from 'node:fs/promises';
 import type { DiskFile } from '@quorate/base';
 import type { Header } from '@quorate/proto';
 import { NodeDisk, reasonOf } from '@quorate/runtime';
@@ -37,6 +37,8 @@ export interface BackupRead {
 /** Opens a backup for reading. Rejects with a BackupError that has etcdutl's message. */
 export async function openBackupFile(path: string): Promise<DiskFile> {
   try {
+    if ((await stat(path)).isDirectory())
+      throw new Error('is a directory; name a snapshot, or the db file of a member');
     return await new NodeDisk('/').open(await realpath(path), { write: false });
   } catch (error) {
     throw new BackupError(`open ${path}: ${reasonOf(error)}`, { cause: error });
