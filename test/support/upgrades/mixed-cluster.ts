@@ -168,7 +168,8 @@ export class MixedCluster {
         const dataDir = join(this.#directory, `restored ${at}`);
         for (const args of [['save'], ['restore', '--data-dir', dataDir]]) {
           const run = await runKvctlHere({ args: ['snapshot', ...args, file] }, `127.0.0.1:${member.clientPorts[0]}`);
-          expect(run).toMatchObject({ code: 0, stderr: '' });
+          const stderr = args[0] === 'save' ? '' : expect.stringMatching(/^The new store uses [^\n]*\n$/);
+          expect(run).toMatchObject({ code: 0, stderr });
         }
         const restored = await open({ dataDir });
         const { kvs } = await restored.kv.get('k', { prefix: true });
