@@ -42,10 +42,8 @@ export async function retire(
   const { disk, backends, random } = runtime;
   const keptSuffix = keptSuffixes[record.retiredData];
   if (keptSuffix !== undefined) {
-    const keptWal = walDirectory + keptSuffix;
-    await disk.makeDirectory(keptWal);
     await backends.remove(storeName + keptSuffix);
-    await clear(disk, keptWal, undefined);
+    await clear(disk, walDirectory + keptSuffix, undefined);
   }
   await writeDiscoveryFile(disk, { ...record, incarnation: randomId(random) });
   await finishRetirement(runtime, walDirectory);
@@ -67,9 +65,10 @@ export async function finishRetirement(runtime: Runtime, walDirectory: string): 
   await writeDiscoveryFile(disk, { ...record, retiredData: undefined });
 }
 
-/** Durably moves the files of `directory` to `target`, or deletes them if there is none. */
+/** Durably moves the files of `directory` to `target`, or deletes them if there is none. Creates a missing `directory`. */
 async function clear(disk: Disk, directory: string, target: string | undefined): Promise<void> {
   const names = await disk.list(directory);
+  if (names.length === 0) await disk.makeDirectory(directory);
   for (const name of names) {
     const path = joinPath(directory, name);
     await (target === undefined ? disk.remove(path) : disk.rename(path, joinPath(target, name)));
