@@ -32,7 +32,7 @@ import {
   Member,
   type MemberConfig,
   type Runtime,
-  rebuildAdvice,
+  recoveryGuide,
   type StartError,
   walDirectory,
 } from '@quorate/server';
@@ -141,7 +141,7 @@ export class Daemon {
     const path = join(dataDir.path, corruptionMarkerName);
     this.#options.logger.error('the store is corrupt; this member stops serving', {
       note: path,
-      advice: rebuildAdvice,
+      advice: error.context['advice'] ?? recoveryGuide,
     });
     writeCorruptionMarker(
       dataDir.pinned,

@@ -11,6 +11,7 @@ import {
   type Replica,
   type ReplicaStatus,
   type Runtime,
+  recoveryGuide,
   type StartError,
   withAdvice,
 } from '@quorate/server';
@@ -69,8 +70,7 @@ export class EmbeddedMember implements Replica {
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const { onRejected, fleet } = context;
     // A replica of a fleet repairs itself, or gives its own advice.
-    const explain = (error: unknown): unknown => (fleet === undefined ? withRepairAdvice(error, options) : error);
-    const onFatal = (error: unknown): void => context.onFatal(explain(error));
+    const onFatal = (error: unknown): void => context.onFatal(fleet === undefined ? withRecoveryGuide(error) : error);
     const host = await storage.createRuntime(options, {
       logs,
       meter: context.meter ?? meter,
@@ -105,7 +105,7 @@ export class EmbeddedMember implements Replica {
         await server?.stop(undefined);
         await runtime.peers.stop();
       } else await started.close();
-      throw explain(error);
+      throw error;
     }
   }
 
@@ -175,13 +175,10 @@ export class EmbeddedMember implements Replica {
   };
 }
 
-function withRepairAdvice(error: unknown, { cluster }: OpenOptions): unknown {
-  if (!(error instanceof CorruptionError) || error.subject === 'data-dir') return error;
-  const procedure =
-    cluster === undefined
-      ? 'copy the data directory, and run "npx --no -- kvd --data-dir <dataDir> --rebuild-store=yes" until it is ready, or restore a backup'
-      : 'while a quorum of the other members runs, move the data directory aside and open with cluster.rejoinAfterDataLoss: true';
-  return withAdvice(error, `${procedure}; see "Repair corrupt data" in docs/embedding.md`);
+/** The files of a running member cannot be checked, so its error names no single procedure. */
+function withRecoveryGuide(error: unknown): unknown {
+  if (!(error instanceof CorruptionError) || error.subject === 'data-dir' || 'advice' in error.context) return error;
+  return withAdvice(error, recoveryGuide);
 }
 
 /** Resolves when the member is published and can serve calls. Warns while that takes long. */

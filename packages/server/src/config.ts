@@ -165,7 +165,7 @@ export interface MemberConfig {
   /** `--force-new-cluster`: restarts as a single-member cluster, removing all other members. */
   readonly forceNewCluster: boolean;
   /**
-   * `--rebuild-store`: whether to replace the local store with another member's snapshot at this
+   * `--rebuild-store`: whether to rebuild the store, from another member's snapshot or the log, at
    * startup. `no` refuses to start with a store marked as corrupt, `damaged` rebuilds only such a
    * store, and `yes` always rebuilds.
    */

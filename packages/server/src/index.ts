@@ -3,9 +3,8 @@ export {
   corruptionMarkerName,
   hasCorruptionMarker,
   isStoreCorruption,
-  rebuildAdvice,
 } from './common/corruption-marker.ts';
-export { withAdvice } from './common/data-faults.ts';
+export { recoveryGuide, withAdvice } from './common/data-faults.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
 export { bufferGarbageBytes, MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
 export type { SettingNames } from './common/setting-names.ts';

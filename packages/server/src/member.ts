@@ -65,6 +65,7 @@ import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
 import { type Booted, boot } from './start/bootstrap.ts';
 import { checkRunningMember } from './start/directory-check.ts';
+import { withProcedure } from './start/recovery.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
@@ -143,6 +144,14 @@ export class Member implements MemberServices {
    * `fleet` is the replica that runs the member, and is required with `DiscoverySettings.fleet`.
    */
   static async start(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member> {
+    try {
+      return await Member.#start(config, runtime, fleet);
+    } catch (error) {
+      throw await withProcedure(error, config, runtime);
+    }
+  }
+
+  static async #start(config: MemberConfig, runtime: Runtime, fleet: FleetHost | undefined): Promise<Member> {
     const walFailure = new Deferred<unknown>();
     const booted = await boot(config, runtime, (error) => walFailure.resolve(error), fleet);
     // Term 1 holds only the bootstrap configuration.

@@ -216,16 +216,14 @@ describe('a torn tail', () => {
 });
 
 describe('corruption errors', () => {
-  test('reports the file, offset, LSN, expected and actual values, and recovery options', async () => {
+  test('reports the file, offset, LSN, and expected and actual values', async () => {
     const { path, whole, start } = await smallLog();
     const at = 240;
     const bytes = Buffer.from(whole);
     bytes[at]! ^= 1;
     const error = await expectRejected(await diskWith(new Map([[path, bytes]])), 'flipped');
     expect(error.message).toMatch(/corrupt data is followed by valid records: record .*checksum mismatch/);
-    expect(error.message).toMatch(
-      /nothing was changed\. Keep this directory\. .* replace this member .* restore a snapshot/,
-    );
+    expect(error.message).toContain('nothing was changed');
     expect(error.facts).toMatchObject({ file: path });
     const { offset, lsn, soundAgainAt } = error.facts as { offset: number; lsn: number; soundAgainAt: number };
     expect(offset).toBeLessThanOrEqual(at);

@@ -55,9 +55,6 @@ export interface LogReading {
   readonly tornBytes: number;
 }
 
-const advice =
-  'nothing was changed. Keep this directory. If the other members are healthy, replace this member using a new data directory; otherwise, restore a snapshot';
-
 /**
  * Reads and validates a log. Throws CorruptionError with the file and offset if it is corrupt, and
  * UnsupportedError if a newer version wrote it.
@@ -144,7 +141,7 @@ function laterVersion(what: string, file: string): UnsupportedError {
 }
 
 function corruption(file: string, reason: string, fields: LogFields): CorruptionError {
-  return new CorruptionError('wal', `${reason}; ${advice}`, { file, ...fields });
+  return new CorruptionError('wal', `${reason}; nothing was changed`, { file, ...fields });
 }
 
 /** Decodes the header and checks that it matches the file's name and size. */

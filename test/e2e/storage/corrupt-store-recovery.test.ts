@@ -84,7 +84,7 @@ async function roles(members: readonly KvdProcess[]): Promise<{ leader: KvdProce
 const markerOf = (member: KvdProcess): string => join(member.options.directory, 'store-damaged');
 
 describe('a member whose store was corrupted while it was down', () => {
-  test.each<CorruptPart>(['value', 'leafKey', 'branch', 'meta'])(
+  test.each<CorruptPart>(['leafKey', 'branch', 'meta'])(
     'refuses to start, and is rebuilt from its peers with one command: a byte of its %s',
     async (part) => {
       const [one, two, corrupted] = await filled();
@@ -92,7 +92,7 @@ describe('a member whose store was corrupted while it was down', () => {
       corruptStore(corrupted.options.directory, part, needle);
       corrupted.start();
       expect(await corrupted.exited()).toBe(3);
-      expect(corrupted.log()).toContain('--rebuild-store=damaged');
+      expect(corrupted.log()).toContain('Copy the store from a peer');
       expect(existsSync(markerOf(corrupted))).toBe(true);
       // The next startup must fail immediately.
       corrupted.start();

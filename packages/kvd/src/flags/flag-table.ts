@@ -197,7 +197,7 @@ export const flagTable = {
     'rebuildStore',
     (group, value, help) => choice(group, ['no', 'damaged', 'yes'], help, value),
     'Clustering',
-    "Rebuild the store from another member at startup: 'damaged' only if it is known to be corrupt, 'yes' always. With 'no', a member " +
+    "Rebuild the store at startup, from another member or a complete WAL: 'damaged' only if it is known to be corrupt, 'yes' always. With 'no', a member " +
       'with a corrupt store refuses to start.',
   ),
   exactlyOnce: memberFlag(

@@ -2,7 +2,7 @@
  * The marker file that prevents a corrupt store from being opened again. A store that returned
  * wrong bytes once may look healthy on the next startup, for example if all rows are intact and
  * only a pointer to one is wrong. The process that detects corruption therefore writes a marker,
- * which stays until the store is rebuilt from the other members.
+ * which stays until the store is moved aside.
  *
  * WAL corruption is not recorded here. Votes and acknowledged entries exist only in the WAL, so
  * fetching the state from another member cannot repair a WAL that lost them.
@@ -11,11 +11,6 @@ import { CorruptionError, type Disk } from '@quorate/base';
 
 /** Name of the marker file in the member's directory. Its content is informational. */
 export const corruptionMarkerName = 'store-damaged';
-
-/** Recovery instructions for the operator, used in logs and errors. */
-export const rebuildAdvice: string =
-  'this member must not serve its data; the other members continue without it. To rebuild it from them, start it once with ' +
-  '--rebuild-store=damaged; in a single-member cluster, restore a backup';
 
 /** Whether `error` reports corruption of the store, as opposed to the WAL. */
 export function isStoreCorruption(error: unknown): error is CorruptionError {

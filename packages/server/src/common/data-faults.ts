@@ -3,6 +3,9 @@ import { CorruptionError, type LogFields } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
 import { StartError } from './start-error.ts';
 
+/** Points to the table of recovery procedures, from which start/recovery.ts chooses. */
+export const recoveryGuide = 'see "Recover from corrupt or missing files" in docs/troubleshooting.md';
+
 /** `superseded` data may have writes that its cluster lacks. */
 export type FaultKind = 'corrupt' | 'incomplete' | 'rolledBack' | 'superseded';
 

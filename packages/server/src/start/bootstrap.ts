@@ -27,7 +27,7 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
-import { corruptionMarkerName, hasCorruptionMarker, rebuildAdvice } from '../common/corruption-marker.ts';
+import { corruptionMarkerName, hasCorruptionMarker, removeCorruptionMarker } from '../common/corruption-marker.ts';
 import { StaleDataError } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
@@ -40,7 +40,7 @@ import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membersh
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
-import { type FoundIndex, fits, removeIndexFile, takeIndexFile } from '../state/index-file.ts';
+import { type FoundIndex, fits, takeIndexFile } from '../state/index-file.ts';
 import {
   checkDirectoryWithoutData,
   checkMemberDirectory,
@@ -226,7 +226,7 @@ async function refuseOrphanStore(runtime: Runtime): Promise<void> {
   if (index > 0) {
     throw new StaleDataError(
       `the data directory has a store (at index ${index}) but no write-ahead log; if the log is in another directory, set ` +
-        '--wal-dir as before. If it is lost, replace this member, or restore a backup if it is the only one',
+        '--wal-dir as before',
       'incomplete',
     );
   }
@@ -266,7 +266,7 @@ function initialLog(
  * rebuild was requested. Throws UnsupportedError instead if a later version wrote the store,
  * because the marker may only mean that an older version could not read it.
  */
-async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runtime): Promise<boolean> {
+async function mustRebuild({ rebuildStore: when }: MemberConfig, { backends, disk }: Runtime): Promise<boolean> {
   if (when === 'yes') return true;
   if (!(await hasCorruptionMarker(disk))) return false;
   if (await disk.exists(storeName)) {
@@ -274,9 +274,11 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runti
     await assertKnownFileFormat(file).finally(() => file.close());
   }
   if (when === 'damaged') return true;
-  throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, {
-    note: corruptionMarkerName,
-  });
+  if (await backends.exists(storeName))
+    throw new CorruptionError('backend', 'the store is marked as corrupt', { note: corruptionMarkerName });
+  // The marker was about a store that has been moved aside.
+  await removeCorruptionMarker(disk);
+  return false;
 }
 
 /** Adds the discovered peer URLs as sources for the rebuild. */
@@ -291,7 +293,6 @@ async function withPeers(config: MemberConfig, { findPeers }: Runtime): Promise<
 async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<void> {
   const { wal, recovery } = await Wal.open(walOptions);
   try {
-    await removeIndexFile(runtime);
     await rebuildStore({ config, runtime, wal, recovery });
   } finally {
     await wal.close();

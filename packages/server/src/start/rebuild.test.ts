@@ -11,7 +11,7 @@ import {
   silentMeter,
 } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { ConfState, Message, PeerMember, SnapshotMark } from '@quorate/proto';
+import { ConfState, Entry, Message, PeerMember, SnapshotMark } from '@quorate/proto';
 import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
@@ -158,7 +158,7 @@ async function world(
   const recovery: WalRecovery = {
     metadata: { clusterId, memberId: 1n, incarnation: 5n },
     hardState: { term: 2, vote: 1n, commit: 30 },
-    entries: [],
+    entries: Array.from({ length: 20 }, (_, i) => Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2 })),
     snapshot: more.cut === false ? undefined : SnapshotMark.create({ index: 10, term: 1 }),
     tornBytes: 0,
   };
@@ -192,9 +192,9 @@ test("installs the leader's snapshot, keeps the corrupt store and records the sn
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
-test('skips peers that are behind the local commit index, belong to another cluster or fail', async () => {
+test('skips peers that are behind the start of the log, belong to another cluster or fail', async () => {
   const w = await world([
-    { id: 2n, index: 29 },
+    { id: 2n, index: 9 },
     { id: 3n, index: 60, leads: true, failure: new Error('it broke') },
     { id: 4n, index: 70, clusterId: 8n },
     { id: 5n, index: 30 },
@@ -202,6 +202,23 @@ test('skips peers that are behind the local commit index, belong to another clus
   await w.rebuild();
   expect(w.asked).toEqual(['m3', 'm5']);
   expect(await w.stored(storeName)).toBe('m5 at 30');
+});
+
+test('takes the snapshot of a lagging peer only if it is part of the local log', async () => {
+  const lagging = await world([{ id: 2n, index: 16 }]);
+  await lagging.rebuild();
+  expect([await lagging.stored(storeName), lagging.marks]).toEqual(['m2 at 16', [16]]);
+  const diverged = await world([{ id: 2n, index: 15 }]);
+  await expect(diverged.rebuild()).rejects.toThrow(StartError);
+  expect([await diverged.stored(storeName), diverged.marks]).toEqual(['own at 20', []]);
+});
+
+test('replays a complete log if no peer has a snapshot', async () => {
+  const w = await world([], { urls: ['http://m2'], cut: false });
+  await writeCorruptionMarker(w.disk, 'damaged');
+  await w.rebuild();
+  expect([await w.stored(storeName), await w.stored(corruptStoreName)]).toEqual([undefined, 'own at 20']);
+  expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
 test('discovers unconfigured members through a configured one', async () => {
@@ -217,7 +234,7 @@ test('discovers unconfigured members through a configured one', async () => {
 });
 
 test('changes nothing if no peer has a snapshot', async () => {
-  const w = await world([{ id: 2n, index: 29 }]);
+  const w = await world([{ id: 2n, index: 9 }]);
   await expect(w.rebuild()).rejects.toThrow(StartError);
   expect(await w.stored(storeName)).toBe('own at 20');
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
@@ -241,7 +258,7 @@ test('rebuilds a single member from a complete log, and fails if the log was tru
 });
 
 test.each<CrashPointName>(['snapshotAfterWalRecord', 'snapshotBeforeSwap', 'snapshotAfterSwap'])(
-  'a rebuild that crashes at %s leaves a marker and is repeated at the next startup',
+  'a rebuild that crashes at %s is repeated at the next startup, and keeps the corrupt store',
   async (name) => {
     const w = await world([{ id: 2n, index: 50 }]);
     w.arm(name);
@@ -250,6 +267,7 @@ test.each<CrashPointName>(['snapshotAfterWalRecord', 'snapshotBeforeSwap', 'snap
     w.arm(undefined);
     await w.rebuild();
     expect(await w.stored(storeName)).toBe('m2 at 50');
+    expect(await w.stored(corruptStoreName)).toBe('own at 20');
     expect(await hasCorruptionMarker(w.disk)).toBe(false);
   },
 );

@@ -1,32 +1,37 @@
 /**
- * Rebuilds a corrupt store from another member's snapshot at startup (`--rebuild-store`). The log,
- * term, vote and identity are kept, so the member forgets no acknowledged entry or vote. Only state
- * derived from the log is replaced. Raft is not running yet, so the member neither votes, campaigns
- * nor acknowledges entries.
+ * Rebuilds a corrupt store at startup (`--rebuild-store`). The log, term, vote and identity are
+ * kept, so the member forgets no acknowledged entry or vote. Only state derived from the log is
+ * replaced. Raft is not running yet, so the member neither votes, campaigns nor acknowledges entries.
+ *
+ * With a complete log, it is enough to move the store aside, because startup then replays the log.
+ * Installing a peer's snapshot takes these steps:
  *
  * 1. Durably receive the snapshot into `db.next`. After a crash, it is discarded.
- * 2. Durably write the corruption marker. After a crash from here on, startup either fails or
- *    rebuilds again.
- * 3. Move the corrupt store to `db.damaged`.
+ * 2. Durably write the corruption marker. After a crash from here on, no startup uses the corrupt store.
+ * 3. Move the corrupt store aside.
  * 4. Sync a snapshot record to the WAL, which only advances the start of the log.
  * 5. Rename `db.next` to `db`.
  * 6. Remove the marker.
  *
- * The snapshot must be at or beyond the local commit index. Later log entries are kept and applied
- * as usual. Entries that conflict with the snapshot were never committed.
+ * The snapshot must be part of the local log, or beyond its commit index. Later log entries are kept
+ * and applied as usual. Entries that conflict with the snapshot were never committed.
  */
 import { type ClusterId, CorruptionError, FatalError, formatId, nextTurn } from '@quorate/base';
 import { ConfState, type SnapshotMetadata } from '@quorate/proto';
 import type { Wal, WalRecovery } from '@quorate/wal';
 import { removeCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
+import { recoveryGuide } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
+import { removeIndexFile } from '../state/index-file.ts';
 
-/** File name under which the most recent corrupt store is kept for diagnosis. */
+/** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
+/** Used while that name is taken, so that a retry does not overwrite the input of the first attempt. */
+const laterStoreName = `${corruptStoreName}.latest`;
 
 /** Timeout for fetching cluster information from one peer. */
 const responseTimeoutMs = 1_000;
@@ -44,43 +49,59 @@ export interface RebuildOptions {
 }
 
 /**
- * Replaces the store with a peer's snapshot. A single member with a complete log only moves its
- * store aside and replays the log. Rejects with StartError, leaving the store untouched, if no peer
- * provides a snapshot.
+ * Replaces the store with a peer's snapshot, or has the log replayed if no peer provides one. Rejects
+ * with StartError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { config, runtime, wal, recovery } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
   const urls = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
-  if (urls.length === 0) {
-    if (recovery.snapshot !== undefined) throw noPeersError();
-    logger.warn('moving the corrupt store aside; it will be rebuilt from the log', { movedTo: corruptStoreName });
-    await writeCorruptionMarker(disk, markerText);
-    await moveAside(runtime);
-    await removeCorruptionMarker(disk);
-    return;
-  }
+  const isLogComplete = recovery.snapshot === undefined;
+  if (urls.length === 0 && !isLogComplete) throw noPeersError();
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
-  const { index, term, confState } = await new Search(parts, urls, snapshotter).receive();
+  const received = await new Search(parts, urls, snapshotter).receive(isLogComplete ? 0 : searchTimeoutMs);
+  if (typeof received === 'string') {
+    if (!isLogComplete) throw new StartError(`--rebuild-store: ${received}`);
+    const movedTo = await prepareReplay(runtime);
+    logger.warn('moved the corrupt store aside; it will be rebuilt from the log', { movedTo });
+    return;
+  }
+  const { index, term, confState } = received;
   await writeCorruptionMarker(disk, markerText);
-  await moveAside(runtime);
+  const damaged = await moveAside(runtime);
   wal.append(undefined, [], { index, term, confState: ConfState.encode(confState ?? ConfState.create()) });
   await wal.sync();
   crash.hit('snapshotAfterWalRecord');
   await snapshotter.swap(index);
   await removeCorruptionMarker(disk);
-  logger.warn('rebuilt the store from another member', { index, damaged: corruptStoreName });
+  logger.warn('rebuilt the store from another member', { index, damaged });
 }
 
-async function moveAside({ backends }: Runtime): Promise<void> {
-  if (await backends.exists(storeName)) await backends.replace(storeName, corruptStoreName);
+/**
+ * Moves the store aside, so that the next startup replays the log, which must be complete. A crash
+ * leaves either the corrupt store or none. Resolves with its new name, if there was a store.
+ */
+export async function prepareReplay(runtime: Runtime): Promise<string | undefined> {
+  const movedTo = await moveAside(runtime);
+  await removeCorruptionMarker(runtime.disk);
+  return movedTo;
+}
+
+async function moveAside(runtime: Runtime): Promise<string | undefined> {
+  const { backends } = runtime;
+  await removeIndexFile(runtime);
+  if (!(await backends.exists(storeName))) return undefined;
+  const name = (await backends.exists(corruptStoreName)) ? laterStoreName : corruptStoreName;
+  await backends.replace(storeName, name);
+  return name;
 }
 
 function noPeersError(): StartError {
   return new StartError(
-    '--rebuild-store: --initial-cluster names no other member to copy a snapshot from; add running members, or restore a backup',
+    '--rebuild-store: the WAL is compacted, and --initial-cluster names no other member to copy a snapshot from. Add running ' +
+      `members, or ${recoveryGuide}`,
   );
 }
 
@@ -94,26 +115,26 @@ class Search {
   readonly #parts: RebuildOptions;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
-  /** Minimum acceptable snapshot index. */
+  /** Minimum acceptable snapshot index. A complete log has no use for a peer that lags. */
   readonly #floor: number;
 
   constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter) {
-    const { hardState, snapshot } = parts.recovery;
     this.#parts = parts;
     this.#urls = new Set(urls);
     this.#snapshotter = snapshotter;
-    this.#floor = Math.max(hardState.commit, snapshot?.index ?? 0);
+    this.#floor = parts.recovery.snapshot?.index ?? parts.recovery.hardState.commit;
   }
 
-  async receive(): Promise<SnapshotMetadata> {
+  /** Resolves with the received snapshot, or with why there is none. Tries each peer at least once. */
+  async receive(timeoutMs: number): Promise<SnapshotMetadata | string> {
     const { clock } = this.#parts.runtime;
-    const deadlineMs = clock.nowMs() + searchTimeoutMs;
+    const deadlineMs = clock.nowMs() + timeoutMs;
     for (;;) {
       for (const candidate of await this.#candidates()) {
         const received = await this.#receiveFrom(candidate);
         if (received !== undefined) return received;
       }
-      if (clock.nowMs() >= deadlineMs) throw this.#noSnapshotError();
+      if (clock.nowMs() >= deadlineMs) return this.#failureReason();
       await new Promise<void>((resolve) => void clock.after(searchPauseMs, resolve));
     }
   }
@@ -157,7 +178,8 @@ class Search {
     try {
       const { message, chunks } = await runtime.peers.fetchState(url, { own, peer: info.memberId });
       const metadata = message.snapshot?.metadata;
-      if (metadata === undefined || metadata.index < this.#floor) throw new Error('its snapshot is too old');
+      if (metadata === undefined || !this.#fitsLog(metadata))
+        throw new Error('its snapshot does not fit the local log');
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
       return metadata;
     } catch (error) {
@@ -172,10 +194,18 @@ class Search {
     }
   }
 
-  #noSnapshotError(): StartError {
-    return new StartError(
-      `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floor} or later; start a ` +
-        'quorum of the other members first, or add running members to --initial-cluster. The store was not changed',
+  /** Whether installing the snapshot keeps every committed entry. */
+  #fitsLog({ index, term }: SnapshotMetadata): boolean {
+    const { hardState, snapshot, entries } = this.#parts.recovery;
+    if (index < this.#floor) return false;
+    const own = index === snapshot?.index ? snapshot : entries.find((entry) => entry.index === index);
+    return index > hardState.commit || own?.term === term;
+  }
+
+  #failureReason(): string {
+    return (
+      `no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floor} or later; start the other ` +
+      'members first, or add running members to --initial-cluster. The store was not changed'
     );
   }
 }
