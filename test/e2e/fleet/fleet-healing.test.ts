@@ -1,10 +1,10 @@
 /** Replicas whose data is corrupt, rolled back or superseded, and the repairs that the manual gives. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, cpSync, existsSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, cpSync, existsSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { CorruptionError, type LogTarget, open, type Quorate } from 'quorate';
+import { type LogTarget, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
 import { freePorts } from '../../support/ports.ts';
@@ -97,12 +97,18 @@ test('a forced copy whose join names the fleet gains none of its replicas', asyn
   );
 });
 
-test('a voter whose store becomes corrupt while it runs heals in the same process', async () => {
+test('a voter whose store becomes corrupt while it runs rebuilds it once, and gives up its seat the next time', async () => {
   const fleet = await fleetOf(3);
   const onFatal = vi.fn();
   const [db] = (await startAll(fleet, [0, 1, 2], { onFatal })) as [Quorate];
   const { memberId } = db;
   await db.text.put('k', marker);
+  await vi.waitFor(() => corruptStore(fleet.dataDir(0)), eventually);
+
+  await vi.waitFor(async () => {
+    expect([await db.text.get('k'), db.memberId]).toEqual([marker, memberId]);
+    expect(existsSync(join(fleet.dataDir(0), 'db.damaged'))).toBe(true);
+  }, eventually);
   await vi.waitFor(() => corruptStore(fleet.dataDir(0)), eventually);
 
   await vi.waitFor(async () => {
@@ -112,12 +118,26 @@ test('a voter whose store becomes corrupt while it runs heals in the same proces
   expect([existsSync(join(fleet.dataDir(0), 'db.replaced')), onFatal.mock.calls]).toEqual([true, []]);
 });
 
-test('a voter with a corrupt store changes nothing until a quorum runs without it', async () => {
+test('two voters with corrupt stores keep a write that the third voter lacks', async () => {
+  const fleet = await fleetOf(3);
+  const [db] = await startAll(fleet, [0, 1, 2]);
+  await fleet.stop(2);
+  await db!.text.put('k', marker);
+  await fleet.replicas.get(1)!.text.get('k');
+  await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  for (const i of [0, 1]) corruptStore(fleet.dataDir(i));
+
+  const [, , lagging] = await startAll(fleet, [0, 1, 2]);
+  expect(await lagging!.text.get('k')).toBe(marker);
+});
+
+test('a voter that cannot rebuild its store changes nothing until a quorum runs without it', async () => {
   const fleet = await fleetOf(3);
   const [db] = await startAll(fleet, [0, 1, 2]);
   await db!.text.put('k', marker);
   await Promise.all([fleet.stop(0), fleet.stop(1)]);
   corruptStore(fleet.dataDir(0));
+  cpSync(join(fleet.dataDir(0), 'db'), join(fleet.dataDir(0), 'db.damaged'));
   const store = readFileSync(join(fleet.dataDir(0), 'db'));
 
   const stop = new AbortController();
@@ -157,30 +177,4 @@ test('a voter that has forgotten acknowledged writes sets its volume aside', asy
   const { logger, logged } = recordingLogger();
   expect(await (await fleet.start(follower, { logger })).text.get('order')).toBe('paid');
   await logged('restored from an older copy');
-});
-
-test('a member outside a fleet is repaired as its errors say', async () => {
-  const ports = await freePorts(3);
-  const fleet = new Fleet(ports, { bootstrapExpect: 3, join: ports.map((port) => `127.0.0.1:${port}`) });
-  const [db] = await startAll(fleet, [0, 1, 2]);
-  await db!.text.put('k', marker);
-  await fleet.stop(0);
-  corruptStore(fleet.dataDir(0));
-  const failure = fleet.start(0);
-  await expect(failure).rejects.toBeInstanceOf(CorruptionError);
-  await expect(failure).rejects.toThrow(
-    'move the data directory aside and open with cluster.rejoinAfterDataLoss: true',
-  );
-  renameSync(fleet.dataDir(0), fleet.dataDir(8));
-  expect(await (await fleet.start(0, { cluster: { rejoinAfterDataLoss: true } })).text.get('k')).toBe(marker);
-
-  const standalone = { dataDir: fleet.dataDir(9), logger: silent };
-  const before = await open(standalone);
-  await before.text.put('k', marker);
-  await before.close();
-  corruptStore(standalone.dataDir);
-  await expect(open(standalone)).rejects.toThrow('kvd --data-dir <dataDir> --rebuild-store=yes');
-  await runKvd(standalone.dataDir, '--rebuild-store=yes');
-  const after = await open(standalone);
-  expect(await after.text.get('k').finally(() => after.close())).toBe(marker);
 });

@@ -1,6 +1,16 @@
-import { CorruptionError, MemoryDisk, SeededRandom, silentLogger, silentMeter, unlessAborted } from '@quorate/base';
+import { MemoryBackendFactory } from '@quorate/backend';
+import {
+  CorruptionError,
+  MemoryDisk,
+  noCrashPoints,
+  SeededRandom,
+  silentLogger,
+  silentMeter,
+  unlessAborted,
+} from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { BootstrapPeer, PeerMember, PeerSeatResponse } from '@quorate/proto';
+import { Wal } from '@quorate/wal';
 import { expect, test, vi } from 'vitest';
 import { memberDefaults } from '../config.ts';
 import type { FoundReplica } from '../discovery/peer-search.ts';
@@ -74,7 +84,7 @@ test('a corrupt replica that finds no quorum changes nothing, and fails with the
   const failed = vi.fn();
   const onWait = vi.fn();
   const startMember: FleetReplicaOptions['startMember'] = async ({ prepare }) => {
-    await prepare({ clock, disk, peers } as unknown as Runtime);
+    await prepare({ clock, disk, peers, backends: new MemoryBackendFactory() } as unknown as Runtime);
     throw new CorruptionError('backend', 'row does not match its checksum', {});
   };
   openReplica(clock, [voter], startMember, onWait).catch(failed);
@@ -86,4 +96,26 @@ test('a corrupt replica that finds no quorum changes nothing, and fails with the
   expect(failed).toHaveBeenCalledWith(expect.any(CorruptionError));
   expect(String(failed.mock.calls[0])).toMatch(/row does not match its checksum.*When a replica cannot heal/);
   expect(disk.contents()).toEqual(before);
+});
+
+test('a store that is corrupt again after its rebuild is not rebuilt a second time, even after a restart', async () => {
+  const clock = new ManualClock();
+  const [disk, backends] = [new MemoryDisk(), new MemoryBackendFactory()];
+  const peers = { discovery: { probe: () => Promise.reject(new Error('connection refused')) } };
+  const runtime = { clock, disk, backends, peers, logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
+  const identity = { clusterId: 7n, memberId: 2n, incarnation: own.incarnation };
+  await (await Wal.create({ ...runtime, random: new SeededRandom(1), directory: 'wal' }, identity)).close();
+  let startups = 0;
+  const startMember: FleetReplicaOptions['startMember'] = async ({ prepare }) => {
+    await prepare(runtime as unknown as Runtime);
+    startups++;
+    await (await backends.open('db')).close();
+    throw new CorruptionError('backend', 'row does not match its checksum', {});
+  };
+
+  for (const expected of [2, 3]) {
+    const failure = openReplica(clock, [voter], startMember).catch(String);
+    await clock.run(21_000);
+    expect([await failure, startups]).toEqual([expect.stringContaining('When a replica cannot heal'), expected]);
+  }
 });

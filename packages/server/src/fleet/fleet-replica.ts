@@ -36,6 +36,7 @@ import { failingChannel, MovableChannel } from '../replica/movable-channel.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from '../replica/replica.ts';
 import type { Runtime } from '../runtime.ts';
 import { walDirectory } from '../start/bootstrap.ts';
+import { corruptStoreName, prepareReplay } from '../start/rebuild.ts';
 import { keptSuffixes, retire } from '../start/retirement.ts';
 import { recoverSeat } from '../start/seat-file.ts';
 import { Departure } from './departure.ts';
@@ -45,7 +46,7 @@ import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
-import { quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
+import { mayReplay, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
 import {
   holdsNoSeat,
   identityIn,
@@ -242,7 +243,7 @@ export class FleetReplica implements Replica {
         await this.#seat.settled();
       }
       const { phase } = this.#state;
-      if (phase.at === 'halting') await this.#seat.mark(this.#runtime.disk, phase.fault);
+      if (phase.at === 'halting') await this.#handleFault(phase.fault);
       if (phase.at === 'retiring') await this.#retire(phase);
     }
   }
@@ -266,6 +267,19 @@ export class FleetReplica implements Replica {
     this.#wakeup.resolve();
     await stopped;
     await published.close();
+  }
+
+  /** Has the next member rebuild the store if it can. Otherwise the replica stays halted, and quarantine follows. */
+  async #handleFault(fault: DataFault): Promise<void> {
+    const { config, notices } = this.#options;
+    await this.#seat.mark(this.#runtime.disk, fault);
+    if (this.#closed.signal.aborted || !(await mayReplay(fault, config, this.#runtime))) return;
+    await prepareReplay(this.#runtime);
+    notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
+      reason: fault.error.message,
+      movedTo: corruptStoreName,
+    });
+    this.#dispatch({ type: 'rebuilding' });
   }
 
   /** Runs instead of a member's startup. Rejects with the reason of `stop` when the quarantine ends. */

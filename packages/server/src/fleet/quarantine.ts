@@ -1,11 +1,16 @@
 /** What a replica does while its data must not serve, and what it tells the operator. */
 import { CorruptionError, sleep, unlessAborted } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
+import { isStoreCorruption } from '../common/corruption-marker.ts';
 import { type DataFault, withAdvice } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
+import type { MemberConfig } from '../config.ts';
 import { currentMembers, type KnownCluster } from '../discovery/lineage.ts';
 import { type FoundReplica, PeerSearch } from '../discovery/peer-search.ts';
 import type { Runtime } from '../runtime.ts';
+import { storeName } from '../snapshots/snapshotter.ts';
+import { corruptStoreName } from '../start/rebuild.ts';
+import { chooseProcedure, diagnose } from '../start/recovery.ts';
 
 /** How long a replica waits for its member to stop, and then for a quorum, before it fails. */
 export const quarantineTimeoutMs = 20_000;
@@ -15,6 +20,17 @@ const healingAdvice =
   'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/fleet.md';
 
 const searchPauseMs = 500;
+
+/**
+ * Whether the replica rebuilds its store from the log instead of giving up its seat. A rebuild keeps
+ * the corrupt store, and that file prevents another one, also in a later process.
+ */
+export async function mayReplay({ error }: DataFault, config: MemberConfig, runtime: Runtime): Promise<boolean> {
+  const { backends } = runtime;
+  if (!isStoreCorruption(error) || !(await backends.exists(storeName))) return false;
+  if (await backends.exists(corruptStoreName)) return false;
+  return chooseProcedure(await diagnose(error, config, runtime)) === 'Replay the WAL';
+}
 
 /** Passes on the running members of `cluster` after each search, until `stop` rejects this. */
 export async function searchUntilStopped(

@@ -14,8 +14,8 @@ import type { Replica } from '../replica/replica.ts';
 import type { SeatRecord } from '../start/seat-file.ts';
 
 export type Phase =
-  /** It recovers its directory, or searches for its cluster. */
-  | { readonly at: 'starting' }
+  /** It recovers its directory, or searches for its cluster. After a rebuild, it still has its seat. */
+  | { readonly at: 'starting'; readonly keepsSeat?: true }
   /** It has no data, and reports to the cluster that it has found. */
   | {
       readonly at: 'seatless';
@@ -66,6 +66,8 @@ export type ReplicaEvent =
   | ConfirmedReport
   | { readonly type: 'unconfirmed' }
   | { readonly type: 'faulted'; readonly fault: DataFault }
+  /** The member has stopped, and the next one rebuilds the corrupt store from the log. */
+  | { readonly type: 'rebuilding' }
   /** The member has stopped, and `seat` is what its directory says about its cluster. */
   | { readonly type: 'halted'; readonly seat: SeatRecord }
   | { readonly type: 'retired' };
@@ -125,6 +127,9 @@ export function next(state: ReplicaState, event: ReplicaEvent): ReplicaState {
       return { ...state, leader: noMember };
     case 'faulted':
       return mayUseData(phase) ? { ...state, phase: { at: 'halting', fault: event.fault }, leader: noMember } : state;
+    case 'rebuilding':
+      invariant(phase.at === 'halting', 'a replica rebuilt its store without a fault', {});
+      return { ...state, phase: { at: 'starting', keepsSeat: true } };
     case 'halted': {
       invariant(phase.at === 'halting', 'a member halted without a fault', {});
       const { clusterId, epoch, members, fault: recorded } = event.seat;
@@ -195,7 +200,7 @@ export function seatIn(phase: Phase, members: readonly PeerMember[]): PeerMember
 
 /** Whether the replica has no seat, and no leader could give it one without another report. */
 export function holdsNoSeat(phase: Phase): boolean {
-  return phase.at === 'starting' || (phase.at === 'seatless' && !phase.isListed);
+  return (phase.at === 'starting' && !phase.keepsSeat) || (phase.at === 'seatless' && !phase.isListed);
 }
 
 function afterConfirmation(state: ReplicaState, { sentIn, response, nowMs }: ConfirmedReport): Phase {

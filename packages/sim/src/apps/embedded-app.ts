@@ -225,7 +225,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       const reason = fields?.['reason'];
       check(message, fields);
       this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
-      if (message.startsWith('the data of this replica must not serve')) this.quarantined(reason);
+      if (/^the (data|store) of this replica (must not serve|is corrupt)/.test(message)) this.quarantined(reason);
     };
     return { debug: check, info: check, warn, error: warn };
   }

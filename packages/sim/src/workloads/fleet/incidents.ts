@@ -2,8 +2,10 @@
  * Failures of hosts, zones, disks and releases, from which a fleet must recover without an operator.
  * Each stays in place until the fleet has dealt with it, so its end cannot hide a replica that is stuck.
  */
+import { silentLogger } from '@quorate/base';
 import { ProgressState } from '@quorate/raft';
 import { storeName, walDirectory } from '@quorate/server';
+import { verifyWal } from '@quorate/wal';
 import { chance, logUniform, pick, pickByWeight, shuffled } from '../../cluster/random.ts';
 import { Volume } from '../../cluster/volume.ts';
 import { corruptRow, crashWithCorruptLog } from '../../faults/data-faults.ts';
@@ -138,15 +140,24 @@ async function corruptVoter(fleet: Fleet): Promise<void> {
   voter.resume();
 }
 
-/** No quorum can confirm that the data is dispensable, so it must still be there for the repair. */
+/** No quorum can confirm that the data is dispensable, so stores must be rebuilt in place, and logs kept for the repair. */
 async function corruptQuorum({ cluster, random, options, voters }: Fleet): Promise<void> {
   const victims = shuffled(random, voters).slice(0, Math.ceil(options.voters / 2) + random.below(2));
-  cluster.trace.addFault(`${namesOf(victims)} crash and have corrupt logs`);
-  const corrupted = victims.map(({ sim }) => crashWithCorruptLog(cluster, sim, random));
+  for (const victim of victims) victim.suspend();
+  const hasCorruptStores = (await Promise.all(victims.map(canReplayLog))).every(Boolean) && chance(random, 70);
+  cluster.trace.addFault(`${namesOf(victims)} crash and have corrupt ${hasCorruptStores ? 'stores' : 'logs'}`);
+  if (hasCorruptStores) await Promise.all(victims.map(corruptions['has a corrupt store']!));
+  const corrupted = hasCorruptStores ? [] : victims.map(({ sim }) => crashWithCorruptLog(cluster, sim, random));
   for (const { spec } of victims) markCorrupt(spec.volume);
+  for (const victim of victims) victim.resume();
   await cluster.scheduler.sleep(logUniform(random, 2_000, 12_000));
   cluster.trace.addFault('the logs are repaired');
   for (const { repair } of corrupted) repair();
+}
+
+async function canReplayLog({ spec: { volume } }: Replica): Promise<boolean> {
+  const { snapshotIndex } = await verifyWal({ disk: volume.disk, directory: walDirectory, logger: silentLogger });
+  return snapshotIndex === 0 && !(await volume.backends.exists('db.damaged'));
 }
 
 /** Only running peers can tell that a directory was rolled back, so they must have a leader. */

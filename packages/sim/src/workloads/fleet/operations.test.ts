@@ -92,3 +92,13 @@ test.for<[violation: string, sabotage: Sabotage, operation?: string]>([
   }
   expect(violation).toContain(expected);
 });
+
+test('a quorum with corrupt stores rebuilds them in place', async () => {
+  let timeline = '';
+  for (let seed = 1; seed <= seedsMax && !timeline.includes('have corrupt stores'); seed++) {
+    let fleet!: Fleet;
+    expect(await violationOf(seed, (started) => (fleet = started), 'a corrupt quorum')).toBe('');
+    timeline = fleet.cluster.trace.timeline(Number.POSITIVE_INFINITY);
+  }
+  expect(timeline).toContain('rebuilding it from the log');
+});
