@@ -30,8 +30,7 @@ export const bucketIdMax = 0x1f;
 
 /**
  * All buckets, with etcd's names. The key bucket sorts last because its rows are appended in order,
- * and a B-tree fills pages completely only when appending at its very end (11 rows of 317 bytes per
- * page instead of 9). New buckets use the ids in between.
+ * and lmdb can fill pages only at the very end of its tree. New buckets use the ids in between.
  */
 export const buckets: Readonly<Record<BucketName, Bucket>> = {
   /** Holds the consistent index, term, configuration and compaction markers. */

@@ -40,7 +40,8 @@ export interface DiskFaultOptions {
 }
 
 export class DiskFaultScenario {
-  readonly ledger: Ledger = new Ledger();
+  /** The store appends values of this size, and writes tombstones with plain puts. */
+  readonly ledger: Ledger = new Ledger(700);
   /** Violations found so far. Must stay empty. */
   readonly problems: string[] = [];
   readonly #directory: string;

@@ -39,6 +39,7 @@ import { prefetchRows } from './pages/row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './pages/row-sizes.ts';
 import type { PoolMonitor } from './pool-monitor.ts';
 import { countWrite } from './printed-errors.ts';
+import { type PutTarget, RowWriter } from './row-writer.ts';
 
 export interface LmdbOptions {
   /** Path of the data file. The lock file has the same path with `-lock` appended. */
@@ -90,18 +91,24 @@ interface LmdbStats extends TreeStats {
   readonly free: TreeStats;
 }
 
-type Database = Omit<RootDatabase<Buffer, Key | Buffer>, 'getStats'> & { getStats(): LmdbStats };
+type Database = Omit<RootDatabase<Buffer, Key | Buffer>, 'getStats' | 'put'> & PutTarget & { getStats(): LmdbStats };
 type ReadTransaction = ReturnType<Database['useReadTransaction']>;
 
 /** Number of commits after which startup is considered over, at most ten seconds of writes. */
 const startCommits = 100;
 /** Commits of this size mean at least 2.5 MB/s of writes. Below that, returning freed memory is cheap. */
 const heavyCommitBytes = 256 * 1024;
+/**
+ * A larger batch of puts holds the tombstones of a range delete. They are not appended, because the
+ * memory that the delete has reserved does not cover a promise per row.
+ */
+const transactionRowsMax = 10_000;
 
 export class LmdbEngine implements Engine {
   readonly #database: Database;
   readonly #codec = new KeyCodec();
   readonly #values = new ValueReader();
+  readonly #rows: RowWriter;
   readonly #path: string;
   readonly #file: FileRowSource;
   readonly #crash: CrashPoints;
@@ -121,6 +128,7 @@ export class LmdbEngine implements Engine {
     this.#pool = options.pool;
     this.#read = options.read;
     this.#database = openDatabase(options, this.#codec, this.#values);
+    this.#rows = new RowWriter(this.#database, this.#database.getStats().pageSize);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
     this.#removed = new RemovedValues(this.#file.descriptor, options.read ?? options.pool.groupedReads());
@@ -161,10 +169,17 @@ export class LmdbEngine implements Engine {
       for (const [bucketId, changed] of changes.perBucket()) {
         codec.bucketId = bucketId;
         const spans = changed instanceof PutBatch ? new ValueSpans() : undefined;
+        const isRangeDelete = spans !== undefined && changed.rankOf(undefined) > transactionRowsMax;
+        const appends = bucketId === buckets.key.id && !isRangeDelete;
         changed.forEach((key, value) => {
-          if (value === null) database.remove(key);
-          else if (spans !== undefined) database.put(key, spans.of(sealValue(bucketId, key, value)));
-          else database.put(key, sealValue(bucketId, key, value));
+          if (value === null) {
+            void database.remove(key);
+            return;
+          }
+          const sealed = sealValue(bucketId, key, value);
+          const stored = spans?.of(sealed) ?? sealed;
+          if (appends) this.#rows.put(key, stored, sealed.length);
+          else void database.put(key, stored);
         });
       }
     };
@@ -275,7 +290,7 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
     maxFreeSpaceToRetain: 0,
   } as const satisfies Parameters<typeof open>[0] & UntypedOptions;
   try {
-    const database = open<Buffer, Key | Buffer>(settings) as Database;
+    const database = open<Buffer, Key | Buffer>(settings) as unknown as Database;
     silenceFailures(database);
     return database;
   } catch (error) {

@@ -13,9 +13,9 @@ function rowKey(batch: number, row: number): string {
   return `${String(batch).padStart(8, '0')}/${String(row).padStart(4, '0')}`;
 }
 
-/** Returns a value unique to this row. Some are large enough to need overflow pages. */
+/** Returns a value unique to this row. Some are appended, and some need overflow pages. */
 function rowValue(batch: number, row: number): Buffer {
-  return Buffer.alloc(row % 50 === 7 ? 9_000 : 300, `${batch}/${row} `);
+  return Buffer.alloc(row % 50 === 7 ? 9_000 : row % 25 < 2 ? 1_500 : 300, `${batch}/${row} `);
 }
 
 /** Stages batch number `batch`, which must follow the backend's current batch. */

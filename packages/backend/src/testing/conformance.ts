@@ -539,6 +539,7 @@ const someKey = fc.oneof(
 );
 const someValue = fc.oneof(
   { weight: 8, arbitrary: fc.uint8Array({ maxLength: 20 }).map((array) => Buffer.from(array)) },
+  { weight: 2, arbitrary: fc.nat(2_100).map((size) => Buffer.alloc(size, size)) },
   { weight: 2, arbitrary: fc.nat(9_000).map((size) => Buffer.alloc(size, size)) },
 );
 const someRange: fc.Arbitrary<RowRange> = fc.record(
