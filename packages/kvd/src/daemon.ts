@@ -287,7 +287,8 @@ export class Daemon {
     const { logger, crash, onRejected, onFatal } = this.#options;
     const telemetry = { logger, meter: this.#meter, problems: this.#problems };
     const memory = processMemory(this.#config.member.memoryBudgetBytes);
-    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, memory, onRejected, onFatal });
+    const quotaBytes = this.#config.member.quotaBackendBytes;
+    return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, memory, quotaBytes, onRejected, onFatal });
   }
 
   /** Waits until the member is published to the cluster, and logs what it is waiting for. */

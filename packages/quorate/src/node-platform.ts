@@ -165,6 +165,7 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
           notices: logs.notices,
           peers,
           memory,
+          quotaBytes: options.tuning?.quotaBackendBytes,
           hasIoThreads: options.thread === true,
         }),
         spaceNotices: noticesOf(logs),

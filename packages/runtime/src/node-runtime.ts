@@ -35,6 +35,8 @@ export interface NodeRuntimeOptions {
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
   readonly memory?: MemberMemory | undefined;
+  /** The member's `--quota-backend-bytes`, which determines how much address space its stores reserve. */
+  readonly quotaBytes?: number | undefined;
   /**
    * Whether the member fails at its next write if its data directory is deleted. By default it
    * keeps serving, so that an operator can still save a snapshot. Requires the default `walDir`.
@@ -75,6 +77,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
       meter,
       crash,
       read: calls.read,
+      quotaBytes: options.quotaBytes,
     }),
     peers,
     logger,

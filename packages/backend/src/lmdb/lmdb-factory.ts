@@ -10,6 +10,7 @@
  * | `NAME.creating`, `NAME.creating-lock` | a store being created; removed on the next open after a crash |
  * | `NAME.defrag`, `NAME.defrag-lock` | a defragmentation copy; removed on the next open after a crash |
  */
+import { stat } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import {
   type Clock,
@@ -30,6 +31,7 @@ import type { LmdbEngine } from './lmdb-backend.ts';
 import { LmdbCopies } from './lmdb-copies.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
+import { mapSizeFor } from './map-size.ts';
 import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
 import type { ReadCall } from './pages/page-reader.ts';
 import { assertSupportedPlatform } from './platform.ts';
@@ -56,10 +58,9 @@ export interface LmdbFactoryOptions {
   readonly notices?: Logger | undefined;
   readonly meter: Meter;
   readonly crash: CrashPoints;
-  /**
-   * Address space reserved for each store. Defaults to 16 GiB. A larger store is remapped, which
-   * has a cost.
-   */
+  /** The member's `--quota-backend-bytes`, which determines the initial map size of each store. */
+  readonly quotaBytes?: number | undefined;
+  /** Overrides the initial map size. */
   readonly mapSizeBytes?: number;
   /** The store whose sizes the metrics report. Defaults to `db`. */
   readonly meteredName?: string;
@@ -69,7 +70,6 @@ export interface LmdbFactoryOptions {
   readonly read?: ReadCall;
 }
 
-const mapSizeBytesDefault = 16 * 1024 ** 3;
 const creatingSuffix = '.creating';
 const copySuffix = '.defrag';
 const leftoverSuffixes = [creatingSuffix, copySuffix];
@@ -177,7 +177,8 @@ class LmdbBackendFactory implements BackendFactory {
     if (exists) await attempt('open', path, () => prepareDataFile(path));
     else await this.#create(path);
     this.#checked.add(name);
-    const engine = await this.#engine(path, crash);
+    const { size } = await attempt('open', path, () => stat(path));
+    const engine = await this.#engine(path, crash, size);
     try {
       checkFormat(engine, path);
     } catch (error) {
@@ -197,7 +198,7 @@ class LmdbBackendFactory implements BackendFactory {
       copyPath: path + copySuffix,
       crash,
       freeBytes: this.#options.freeBytes,
-      openEngine: (at, points) => this.#newEngine(at, points, live.get(formatBucket, formatKey)),
+      openEngine: (at, points) => this.#newEngine(at, points, live),
       onInstalled: (copy) => {
         live = copy;
         if (isMetered) this.#metered = copy;
@@ -237,18 +238,19 @@ class LmdbBackendFactory implements BackendFactory {
     await renameStore(creating, path);
   }
 
-  /** Creates an empty store with `named` as its format row. */
-  async #newEngine(path: string, crash: CrashPoints, named?: Buffer): Promise<LmdbEngine> {
-    const engine = await this.#engine(path, crash);
+  /** Creates an empty store. A copy gets the format row of its `source`, and a map that can hold it. */
+  async #newEngine(path: string, crash: CrashPoints, source?: LmdbEngine): Promise<LmdbEngine> {
+    const named = source?.get(formatBucket, formatKey);
+    const engine = await this.#engine(path, crash, source?.sizeInUseBytes() ?? 0);
     const first = new ChangeSet();
     first.set(formatBucket, formatKey, named ?? Buffer.from(format, 'latin1'));
     await engine.write(first).durable;
     return engine;
   }
 
-  async #engine(path: string, crash: CrashPoints): Promise<LmdbEngine> {
+  async #engine(path: string, crash: CrashPoints, storeBytes: number): Promise<LmdbEngine> {
     const lmdb = await loadLmdb();
-    const { mapSizeBytes = mapSizeBytesDefault, read } = this.#options;
+    const { quotaBytes = 0, mapSizeBytes = mapSizeFor(quotaBytes, storeBytes), read } = this.#options;
     await prepareLockFile(path);
     const displayPath = this.#displayPath(path);
     const engine = new lmdb.LmdbEngine({ path, displayPath, crash, mapSizeBytes, pool: this.#pool, read });

@@ -35,7 +35,8 @@ export async function isStoreInUse(path: string): Promise<boolean | undefined> {
   const { bareStore } = await loadLmdb();
   const store = bareStore();
   const maxReaders = Math.ceil(before.size / slotBytes) + slotBytes;
-  store.open({ path, maxReaders, keyBytes: Buffer.alloc(8) }, noSubdirFlag, 0);
+  // lmdb rounds the map up to the file's size. By default, it takes the largest map that the file has had.
+  store.open({ path, maxReaders, mapSize: 1, keyBytes: Buffer.alloc(8) }, noSubdirFlag, 0);
   store.close();
   const after = await attempt('read', lockPath, () => stat(lockPath));
   return after.size === before.size;
