@@ -16,6 +16,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
   ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
+  ['space', { summary: 'bytes per value in the store, by value size, compared with etcd' }],
   ['steady-memory', { summary: 'RSS under a light, steady load: embedded, with `thread`, and as kvd' }],
   ['startup', { summary: 'startup time without a saved index, with 1 and 10 million keys' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],

@@ -1,0 +1,95 @@
+/**
+ * Measures the bytes that a value takes in the store, by value size, after puts and again after a
+ * defragmentation. It counts pages in use, including 32-byte keys, and does not depend on timing.
+ *
+ *   npm run bench -- space [--values 100,256,...] [--megabytes 4] [--only kvd] [--directory DIR]
+ *     [--output DIR]
+ */
+import { rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { count, pair, times } from '../common/format.ts';
+import { markdownTable } from '../common/report.ts';
+import { resultsDirectory, writeResults } from '../common/results.ts';
+import { fill } from '../generator/fill.ts';
+import { serversToCompare } from '../load/side-by-side.ts';
+import type { Kind } from '../servers/servers.ts';
+import { SingleMember } from '../servers/single-member.ts';
+
+/** Bytes per value. */
+interface Space {
+  readonly written: number;
+  readonly defragmented: number;
+}
+
+interface Row {
+  readonly valueBytes: number;
+  readonly results: Partial<Record<Kind, Space>>;
+}
+
+const { values } = parseArgs({
+  options: {
+    values: { type: 'string', default: '100,256,400,700,1000,1500,1900,2100,4200,10000' },
+    megabytes: { type: 'string', default: '4' },
+    only: { type: 'string' },
+    directory: { type: 'string', default: join(tmpdir(), 'quorate-bench-space') },
+    output: { type: 'string', default: resultsDirectory },
+  },
+});
+/** The load generator stalls on a request of 64 KiB or more. */
+const requestBytesMax = 60_000;
+const port = 25_894;
+
+const sizes = values.values.split(',').map(Number);
+if (!sizes.every((size) => size >= 1 && size <= requestBytesMax)) {
+  throw new Error(`--values must be between 1 and ${requestBytesMax}`);
+}
+
+const rows: Row[] = [];
+for (const valueBytes of sizes) {
+  const results: Row['results'] = {};
+  for (const kind of serversToCompare(values.only)) results[kind] = await measure(kind, valueBytes);
+  rows.push({ valueBytes, results });
+}
+const head = ['value size', 'bytes per value, quorate / etcd', 'ratio', 'after defragmentation', 'ratio'];
+const table = markdownTable(
+  head,
+  rows.map((row) => [count(row.valueBytes), ...cells(row, 'written'), ...cells(row, 'defragmented')]),
+);
+process.stdout.write(`${table}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
+
+async function measure(kind: Kind, valueBytes: number): Promise<Space> {
+  const directory = join(values.directory, kind);
+  rmSync(directory, { recursive: true, force: true });
+  const member = new SingleMember({ kind, directory, port });
+  const keys = Math.ceil((Number(values.megabytes) * 1e6) / valueBytes);
+  const putsPerTxn = Math.min(10, Math.floor(requestBytesMax / valueBytes));
+  try {
+    await member.start();
+    await fill({ endpoint: member.endpoint, from: 0, to: keys, valueBytes, putsPerTxn });
+    const written = (await bytesInUse(member)) / keys;
+    await maintain(member, 'defragment');
+    return { written, defragmented: (await bytesInUse(member)) / keys };
+  } finally {
+    await member.end('SIGKILL');
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+async function bytesInUse(member: SingleMember): Promise<number> {
+  // Both servers commit their pending writes before they compute a hash.
+  await maintain(member, 'hash');
+  return Number((await maintain(member, 'status'))['dbSizeInUse']);
+}
+
+async function maintain(member: SingleMember, method: string): Promise<Record<string, unknown>> {
+  const response = await fetch(`http://${member.endpoint}/v3/maintenance/${method}`, { method: 'POST', body: '{}' });
+  if (!response.ok) throw new Error(`${method} failed: ${await response.text()}`);
+  return (await response.json()) as Record<string, unknown>;
+}
+
+function cells({ results }: Row, field: keyof Space): string[] {
+  const { kvd, etcd } = results;
+  return [pair(results, (space) => count(space[field])), kvd && etcd ? times(kvd[field] / etcd[field]) : '–'];
+}
