@@ -93,8 +93,8 @@ describe('links and paths', () => {
 
   test('no path outside of the repository is named', () => {
     const outside = /(?:^|[\s`("'=])((?:~|\/(?:work|tmp|home|root|opt|usr|var|etc|mnt|srv|proc|dev|Users))\/\S*)/gm;
-    // The standard path of the Linux watchdog device.
-    expect(problems(outside, (found) => found.startsWith('/dev/watchdog'))).toEqual([]);
+    // The standard paths of the Linux watchdog device and of a process's descriptors.
+    expect(problems(outside, (found) => /^\/dev\/(?:watchdog|fd\/)/.test(found))).toEqual([]);
   });
 });
 
@@ -170,6 +170,7 @@ describe('names', () => {
       'max-old-space-size',
       'max-semi-space-size',
       'no-expose-wasm',
+      'permission',
       'project',
       'reporter',
       'mode',
