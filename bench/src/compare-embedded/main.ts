@@ -38,6 +38,7 @@ if (values.baseline === undefined) throw new Error('--baseline must name a built
 const { kind } = values;
 if (kind !== 'plain' && kind !== 'shared' && kind !== 'cluster')
   throw new Error('--kind must be plain, shared or cluster');
+if (!/^\d+$/.test(values.values)) throw new Error('--values must be one size in bytes');
 
 const turnMs = 100;
 const warmUpMs = 2_000;
