@@ -7,7 +7,7 @@ import type { Platform } from './platform.ts';
 
 test.for([
   { thread: true, limitBytes: 256_000_000, warnings: 1 },
-  { thread: true, limitBytes: 320_000_000, warnings: 0 },
+  { thread: true, limitBytes: 288_000_000, warnings: 0 },
   { thread: false, limitBytes: 256_000_000, warnings: 0 },
 ])(
   'warns $warnings times with thread: $thread and a limit of $limitBytes',

@@ -4,8 +4,8 @@ import { memoryLimitBytes, memoryUse, nodeClock } from '@quorate/base/node';
 import { MemberMemory } from '@quorate/server';
 import { collectGarbage } from './platform/collect-garbage.ts';
 
-/** The limit at which the soak tests run a member with `thread` in a cgroup. It does not survive 256 MB. */
-export const threadLimitBytesMin = 320_000_000;
+/** The smallest multiple of 32 MB at which a member with `thread` survives the soak tests. */
+export const threadLimitBytesMin = 288_000_000;
 
 /** Warns if the container's limit is too low for a member with `thread`. */
 export function warnOfThreadMemory(logger: Logger, limitBytes: number | undefined = memoryLimitBytes()): void {
