@@ -17,6 +17,8 @@ const seconds = scaled(30);
 const keyCount = 2_000;
 const loads = [
   { callers: 1_000, valueBytes: 256 },
+  // The smallest rows that the store appends, which takes the most memory per byte.
+  { callers: 1_000, valueBytes: 400 },
   { callers: 300, valueBytes: 16 * 1024 },
   { callers: 12, valueBytes: 1024 * 1024 },
 ];

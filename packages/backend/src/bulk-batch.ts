@@ -9,7 +9,7 @@ const bulkBatchRows = 2_000;
 
 /** Offline batches compete with no other writer, so only memory limits their size. */
 const offlineBatchBytes = 16 * 1024 * 1024;
-const offlineBatchRows = 100_000;
+const offlineBatchRows = 10_000;
 
 /** Returns whether an online batch has reached its row or byte limit. */
 export function isBulkBatchFull(rows: number, bytes: number): boolean {
