@@ -17,7 +17,7 @@ import { type Backend, buckets, type Row } from '@quorate/backend';
 import { CorruptionError, invariant, type Key } from '@quorate/base';
 import { ConfState } from '@quorate/proto';
 
-const indexKey = 'consistent_index';
+export const consistentIndexKey = 'consistent_index';
 const confStateKey = 'conf_state';
 /** Size of the index and term, not counting the inverted copy. */
 const indexBytes = 16;
@@ -34,20 +34,24 @@ export interface StoredIndex {
 
 /** Reads the consistent index of a store or view. Throws CorruptionError if it is invalid. */
 export function readConsistentIndex(store: Pick<Backend, 'range'>): StoredIndex {
-  const row = rowOf(store, indexKey);
+  const row = rowOf(store, consistentIndexKey);
   const conf = rowOf(store, confStateKey);
   const confState = conf === undefined ? ConfState.create() : ConfState.decode(conf.value);
   if (row === undefined && conf !== undefined) {
     throw new CorruptionError('backend', 'cluster configuration is stored without a consistent index', {});
   }
   if (row === undefined) return { index: 0, term: 0, confState };
-  const { value } = row;
+  return { ...parseConsistentIndex(row.value), confState };
+}
+
+/** Decodes the row {@link consistentIndexKey}. Throws CorruptionError. */
+export function parseConsistentIndex(value: Buffer): Pick<StoredIndex, 'index' | 'term'> {
   const index = isComplete(value) ? readUint64(value, 0) : Number.NaN;
   const term = isComplete(value) ? readUint64(value, 8) : Number.NaN;
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(term)) {
     throw new CorruptionError('backend', 'invalid consistent index', { value: value.toString('hex') });
   }
-  return { index, term, confState };
+  return { index, term };
 }
 
 /** The consistent index of a running member; the only writer of these rows. */
@@ -118,7 +122,7 @@ export function consistentIndexRow({ index, term }: { readonly index: number; re
   writeUint64(value, index, 0);
   writeUint64(value, term, 8);
   for (let i = 0; i < indexBytes; i++) value[indexBytes + i] = ~value[i]!;
-  return { key: indexKey, value };
+  return { key: consistentIndexKey, value };
 }
 
 function rowOf(store: Pick<Backend, 'range'>, key: Key): Row | undefined {

@@ -10,7 +10,14 @@ export {
   isSerializableTxn,
   txnDepthMax,
 } from './check.ts';
-export { ConsistentIndex, consistentIndexRow, readConsistentIndex, type StoredIndex } from './consistent-index.ts';
+export {
+  ConsistentIndex,
+  consistentIndexKey,
+  consistentIndexRow,
+  parseConsistentIndex,
+  readConsistentIndex,
+  type StoredIndex,
+} from './consistent-index.ts';
 export { type EntryEffects, effectsOf, localReaderOf } from './entry-effects.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
 export { type ChangeOrigin, changeOriginOf, type MembershipChange, membershipChangeOf } from './membership-change.ts';

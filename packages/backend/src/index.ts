@@ -24,7 +24,7 @@ export { isReadableFormat, requireMinimumVersion } from './format.ts';
 export { type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 export { isLmdbFile } from './lmdb/pages/meta.ts';
 export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
-export { assertKnownFileFormat } from './lmdb/pages/stored-format.ts';
+export { assertKnownFileFormat, readRowInFile } from './lmdb/pages/stored-format.ts';
 export { type WalkedRow, type WalkSink, walkLmdbFile } from './lmdb/pages/walk.ts';
 export { mayHavePrinted } from './lmdb/printed-errors.ts';
 export { isStoreInUse } from './lmdb/store-in-use.ts';

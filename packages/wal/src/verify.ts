@@ -1,9 +1,10 @@
 /** Read-only WAL verification for `kvctl verify`, with the same checks as startup. */
 import { readLog } from './log-reader.ts';
 import type { WalLocation, WalMetadata, WalRecoveryBounds } from './options.ts';
+import type { Replayed } from './replay.ts';
 
 /** Summary of a valid log. */
-export interface WalReport {
+export interface WalReport extends Pick<Replayed, 'snapshot' | 'entries'> {
   readonly metadata: WalMetadata;
   readonly segments: readonly WalSegmentReport[];
   /** Index of the snapshot mark, after which the log starts. */
@@ -31,6 +32,8 @@ export async function verifyWal(location: WalLocation, bounds: WalRecoveryBounds
   const snapshotIndex = replayed.snapshot?.index ?? 0;
   return {
     metadata,
+    snapshot: replayed.snapshot,
+    entries: replayed.entries,
     segments: segments.map(({ name, header, end }) => ({
       name: name.name,
       sizeBytes: header.sizeBytes,

@@ -119,6 +119,32 @@ test.concurrent.for(cases)(
   },
 );
 
+test.concurrent.for([
+  { loss: 'nothing', advice: 'the WAL is complete. For a standalone member, the procedure is "Replay the WAL"' },
+  {
+    loss: 'its end',
+    advice: 'the WAL is corrupt or missing. For a standalone member, the procedure is "Restore a backup"',
+  },
+])('the files, not the flags, decide the procedure if the WAL has lost $loss', async ({ loss, advice }, context) => {
+  const cluster = await KvdCluster.create(1, []);
+  context.onTestFinished(() => cluster.close());
+  const member = cluster.members[0]!;
+  const { directory } = member.options;
+  const host = kvdHost(member);
+  await host.start([]);
+  for (const value of [needle, 'x'.repeat(2_000), 'the last value'])
+    await withClient(member.endpoint, (client) => client.put(value.slice(0, 8), value));
+  await host.stop();
+  rmSync(join(directory, 'db.index'), { force: true });
+  corruptStore(directory, 'value', needle);
+  const path = join(directory, 'wal', readdirSync(join(directory, 'wal')).sort()[0]!);
+  const bytes = readFileSync(path);
+  if (loss === 'its end') writeFileSync(path, bytes.fill(0, bytes.indexOf('the last value') & ~511));
+
+  const failure = await host.start(['--initial-cluster-state=existing']);
+  context.expect(failure?.replaceAll('\\"', '"')).toContain(advice);
+});
+
 /** Runs the commands in the procedure's section, and returns the flags that it adds to the next startup. */
 async function follow(procedure: string, directory: string): Promise<string[]> {
   const [, commands] = new RegExp(`### ${procedure}\n\n\`\`\`sh\n([^\`]+)\`\`\``).exec(manual)!;

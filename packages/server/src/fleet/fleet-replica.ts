@@ -271,9 +271,9 @@ export class FleetReplica implements Replica {
 
   /** Has the next member rebuild the store if it can. Otherwise the replica stays halted, and quarantine follows. */
   async #handleFault(fault: DataFault): Promise<void> {
-    const { config, notices } = this.#options;
+    const { notices } = this.#options;
     await this.#seat.mark(this.#runtime.disk, fault);
-    if (this.#closed.signal.aborted || !(await mayReplay(fault, config, this.#runtime))) return;
+    if (this.#closed.signal.aborted || !(await mayReplay(fault, this.#runtime))) return;
     await prepareReplay(this.#runtime);
     notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
       reason: fault.error.message,

@@ -4,7 +4,6 @@ import { BootstrapPeer } from '@quorate/proto';
 import { isStoreCorruption } from '../common/corruption-marker.ts';
 import { type DataFault, withAdvice } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
-import type { MemberConfig } from '../config.ts';
 import { currentMembers, type KnownCluster } from '../discovery/lineage.ts';
 import { type FoundReplica, PeerSearch } from '../discovery/peer-search.ts';
 import type { Runtime } from '../runtime.ts';
@@ -25,11 +24,11 @@ const searchPauseMs = 500;
  * Whether the replica rebuilds its store from the log instead of giving up its seat. A rebuild keeps
  * the corrupt store, and that file prevents another one, also in a later process.
  */
-export async function mayReplay({ error }: DataFault, config: MemberConfig, runtime: Runtime): Promise<boolean> {
+export async function mayReplay({ error }: DataFault, runtime: Runtime): Promise<boolean> {
   const { backends } = runtime;
   if (!isStoreCorruption(error) || !(await backends.exists(storeName))) return false;
   if (await backends.exists(corruptStoreName)) return false;
-  return chooseProcedure(await diagnose(error, config, runtime)) === 'Replay the WAL';
+  return chooseProcedure(await diagnose(error, runtime), 'an embedded member of a cluster') === 'Replay the WAL';
 }
 
 /** Passes on the running members of `cluster` after each search, until `stop` rejects this. */

@@ -126,12 +126,17 @@ function configWith(urls: readonly string[]): MemberConfig {
 /** Sets up member 1 with a store at index 20, a log committed to 30, and the given peers. */
 async function world(
   others: readonly Other[],
-  more: { readonly urls?: readonly string[]; readonly cut?: boolean } = {},
+  more: {
+    readonly urls?: readonly string[];
+    readonly cut?: boolean;
+    readonly storedIndex?: number;
+    readonly voters?: bigint[];
+  } = {},
 ) {
   const disk = new MemoryDisk();
   const backends = new MemoryBackendFactory();
   const own = await backends.open(storeName);
-  await fill(own, 20, 'own');
+  await fill(own, more.storedIndex ?? 20, 'own');
   await own.close();
   let crashAt: CrashPointName | undefined;
   const crash = {
@@ -159,7 +164,14 @@ async function world(
     metadata: { clusterId, memberId: 1n, incarnation: 5n },
     hardState: { term: 2, vote: 1n, commit: 30 },
     entries: Array.from({ length: 20 }, (_, i) => Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2 })),
-    snapshot: more.cut === false ? undefined : SnapshotMark.create({ index: 10, term: 1 }),
+    snapshot:
+      more.cut === false
+        ? undefined
+        : SnapshotMark.create({
+            index: 10,
+            term: 1,
+            confState: ConfState.encode(ConfState.create({ voters: more.voters ?? confState.voters })),
+          }),
     tornBytes: 0,
   };
   const config = configWith(more.urls ?? others.map(({ id }) => urlOf(id)));
@@ -219,6 +231,20 @@ test('replays a complete log if no peer has a snapshot', async () => {
   await w.rebuild();
   expect([await w.stored(storeName), await w.stored(corruptStoreName)]).toEqual([undefined, 'own at 20']);
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
+});
+
+test('neither replays nor continues a log that ends before the store', async () => {
+  for (const peers of [[], [{ id: 2n, index: 30 }]]) {
+    const w = await world(peers, { cut: false, storedIndex: 35 });
+    await expect(w.rebuild()).rejects.toThrow(StartError);
+    expect(await w.stored(storeName)).toBe('own at 35');
+  }
+});
+
+test('copies nothing from the former peers of a sole voter', async () => {
+  const w = await world([{ id: 2n, index: 50 }], { voters: [1n] });
+  await expect(w.rebuild()).rejects.toThrow('the cluster has no other member');
+  expect(await w.stored(storeName)).toBe('own at 20');
 });
 
 test('discovers unconfigured members through a configured one', async () => {

@@ -27,6 +27,7 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
+import { isOnlyMember, storedIndexOf } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -56,12 +57,23 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { config, runtime, wal, recovery } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
-  const urls = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
-  const isLogComplete = recovery.snapshot === undefined;
+  const { snapshot, entries, hardState } = recovery;
+  const storedIndex = await storedIndexOf(runtime);
+  const hasLostEnd = (storedIndex ?? 0) > (entries.at(-1)?.index ?? snapshot?.index ?? 0);
+  const isLogVerified = storedIndex !== undefined && !hasLostEnd;
+  // After --force-new-cluster, the settings may still name the former members, which have another history.
+  const peers = isLogVerified && isOnlyMember(recovery) ? [] : config.initialCluster;
+  const urls = peers.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
+  const isLogComplete = snapshot === undefined && (urls.length === 0 ? !hasLostEnd : isLogVerified);
   if (urls.length === 0 && !isLogComplete) throw noPeersError();
+  // A lagging peer is enough if the log has all later entries.
+  const floor =
+    isLogVerified && snapshot !== undefined
+      ? snapshot.index
+      : Math.max(hardState.commit, snapshot?.index ?? 0, storedIndex ?? 0);
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
-  const received = await new Search(parts, urls, snapshotter).receive(isLogComplete ? 0 : searchTimeoutMs);
+  const received = await new Search(parts, urls, snapshotter, floor).receive(isLogComplete ? 0 : searchTimeoutMs);
   if (typeof received === 'string') {
     if (!isLogComplete) throw new StartError(`--rebuild-store: ${received}`);
     const movedTo = await prepareReplay(runtime);
@@ -100,8 +112,8 @@ async function moveAside(runtime: Runtime): Promise<string | undefined> {
 
 function noPeersError(): StartError {
   return new StartError(
-    '--rebuild-store: the WAL is compacted, and --initial-cluster names no other member to copy a snapshot from. Add running ' +
-      `members, or ${recoveryGuide}`,
+    '--rebuild-store: the WAL is not complete, and the cluster has no other member, or --initial-cluster names no other member ' +
+      `to copy a snapshot from; ${recoveryGuide}`,
   );
 }
 
@@ -115,14 +127,14 @@ class Search {
   readonly #parts: RebuildOptions;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
-  /** Minimum acceptable snapshot index. A complete log has no use for a peer that lags. */
+  /** Minimum acceptable snapshot index. */
   readonly #floor: number;
 
-  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter) {
+  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter, floor: number) {
     this.#parts = parts;
     this.#urls = new Set(urls);
     this.#snapshotter = snapshotter;
-    this.#floor = parts.recovery.snapshot?.index ?? parts.recovery.hardState.commit;
+    this.#floor = floor;
   }
 
   /** Resolves with the received snapshot, or with why there is none. Tries each peer at least once. */

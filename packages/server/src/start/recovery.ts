@@ -13,6 +13,7 @@ import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
 import { walDirectory } from './bootstrap.ts';
+import { ignoreCorruption, isOnlyMember, storedIndexOf } from './evidence.ts';
 
 /** The heading of a procedure in the manual. */
 export type Procedure =
@@ -27,17 +28,24 @@ export interface Diagnosis {
   readonly store: 'intact' | 'corrupt or missing';
   /** A complete WAL starts at the first entry. */
   readonly wal: 'complete' | 'compacted' | 'corrupt or missing';
-  readonly member: 'a standalone member' | 'a kvd member of a cluster' | 'an embedded member of a cluster';
+  /** Whether the store has shown that the WAL has not lost its end. */
+  readonly isWalVerified: boolean;
+  /** Undefined if neither file says. The member's settings may be outdated. */
+  readonly isStandalone: boolean | undefined;
 }
+
+/** A column of the table. */
+export type MemberKind = 'a standalone member' | 'a kvd member of a cluster' | 'an embedded member of a cluster';
 
 /** Rows verified per event loop iteration, since an embedded member shares the loop. */
 const rowsPerTurn = 100;
 
-export function chooseProcedure({ store, wal, member }: Diagnosis): Procedure {
-  if (wal === 'complete') return 'Replay the WAL';
+export function chooseProcedure({ store, wal, isWalVerified }: Diagnosis, member: MemberKind): Procedure {
+  // With fewer entries than it has acknowledged, a voter could elect a leader that lacks committed ones.
+  if (wal === 'complete' && (isWalVerified || member === 'a standalone member')) return 'Replay the WAL';
   if (member === 'a standalone member') return store === 'intact' ? 'Restore the store' : 'Restore a backup';
   // A member without its WAL has forgotten its votes, so its ID must not be used again.
-  const keepsId = wal === 'compacted' && member === 'a kvd member of a cluster';
+  const keepsId = wal !== 'corrupt or missing' && member === 'a kvd member of a cluster';
   return keepsId ? 'Copy the store from a peer' : 'Replace the member';
 }
 
@@ -47,28 +55,34 @@ export async function withProcedure(error: unknown, config: MemberConfig, runtim
   // A replica of a fleet follows the procedure automatically.
   if ((fault?.kind !== 'corrupt' && fault?.kind !== 'incomplete') || config.discovery?.fleet !== undefined)
     return error;
-  const diagnosis = await diagnose(fault.error, config, runtime);
-  const advice =
-    `the store is ${diagnosis.store}, and the WAL is ${diagnosis.wal}. For ${diagnosis.member}, the procedure is ` +
-    `"${chooseProcedure(diagnosis)}": ${recoveryGuide}`;
+  const diagnosis = await diagnose(fault.error, runtime);
+  const { store, wal, isWalVerified, isStandalone } = diagnosis;
+  const inCluster = config.embedded === undefined ? 'a kvd member of a cluster' : 'an embedded member of a cluster';
+  const kinds: MemberKind[] = isStandalone === false ? [] : ['a standalone member'];
+  if (isStandalone !== true) kinds.push(inCluster);
+  const procedures = kinds.map((kind) => `For ${kind}, the procedure is "${chooseProcedure(diagnosis, kind)}"`);
+  const doubt = wal === 'complete' && !isWalVerified ? ', unless it has lost its end, which the store cannot show' : '';
+  const advice = `the store is ${store}, and the WAL is ${wal}${doubt}. ${procedures.join('. ')}: ${recoveryGuide}`;
   if (fault.error instanceof CorruptionError) return withAdvice(fault.error, advice);
   return new StaleDataError(`${fault.error.message}. Otherwise ${advice}`, fault.kind);
 }
 
 /** Checks the file that `error` is not about, without modifying it. No member may have the files open. */
-export async function diagnose(error: Error, config: MemberConfig, runtime: Runtime): Promise<Diagnosis> {
-  if (isStoreCorruption(error)) {
-    const wal = await walStateOf(runtime).catch(ignoreCorruption);
-    return { store: 'corrupt or missing', wal: wal ?? 'corrupt or missing', member: memberKindOf(config, 0) };
+export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosis> {
+  const { disk, logger } = runtime;
+  const bad = 'corrupt or missing';
+  const unknown = { store: bad, wal: bad, isWalVerified: false, isStandalone: undefined } as const;
+  if (!isStoreCorruption(error)) {
+    const voterCount = await verifyStore(runtime).catch(ignoreCorruption);
+    if (voterCount === undefined) return unknown;
+    return { ...unknown, store: 'intact', isStandalone: voterCount === 0 ? undefined : voterCount === 1 };
   }
-  const voterCount = await verifyStore(runtime).catch(ignoreCorruption);
-  const store = voterCount === undefined ? 'corrupt or missing' : 'intact';
-  return { store, wal: 'corrupt or missing', member: memberKindOf(config, voterCount ?? 0) };
-}
-
-async function walStateOf({ disk, logger }: Runtime): Promise<Diagnosis['wal']> {
-  const { snapshotIndex } = await verifyWal({ disk, directory: walDirectory, logger });
-  return snapshotIndex === 0 ? 'complete' : 'compacted';
+  const storedIndex = await storedIndexOf(runtime);
+  const bounds = { committedAtLeast: storedIndex ?? 0 };
+  const log = await verifyWal({ disk, directory: walDirectory, logger }, bounds).catch(ignoreCorruption);
+  if (log === undefined) return unknown;
+  const wal = log.snapshot === undefined ? 'complete' : 'compacted';
+  return { store: bad, wal, isWalVerified: storedIndex !== undefined, isStandalone: isOnlyMember(log) };
 }
 
 /** Verifies every row. Resolves with the number of voters, or undefined if the store is missing or marked as corrupt. */
@@ -85,17 +99,4 @@ async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promis
   } finally {
     await store.close();
   }
-}
-
-function ignoreCorruption(error: unknown): undefined {
-  if (!(error instanceof CorruptionError)) throw error;
-}
-
-/** The settings may be outdated, so they decide only if the store names no voters. */
-function memberKindOf(config: MemberConfig, voterCount: number): Diagnosis['member'] {
-  const { initialCluster, initialClusterState, discovery, embedded } = config;
-  const expectsPeers =
-    initialCluster.length > 1 || initialClusterState === 'existing' || (discovery?.expected ?? 1) !== 1;
-  if (voterCount === 0 ? !expectsPeers : voterCount === 1) return 'a standalone member';
-  return embedded === undefined ? 'a kvd member of a cluster' : 'an embedded member of a cluster';
 }

@@ -1,14 +1,15 @@
 /**
- * Reads a store's format before verifying it, because data from a later version could look like
- * corruption. All versions guarantee that the format row is the first row in the file and uses the
- * current checksum.
+ * Reads single rows of a store that may be corrupt. Its format is read before verifying it, because
+ * data from a later version could look like corruption.
+ * All versions guarantee that the format row is the first row in the file and uses the current checksum.
  */
-import { keyFromBytes } from '@quorate/base';
+import type { Key } from '@quorate/base';
+import type { Bucket } from '../../buckets.ts';
 import { assertKnownFormat, formatBucket, formatKey } from '../../format.ts';
 import { valueIn } from '../../row-checksum.ts';
 import { assertSupportedPlatform } from '../platform.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
-import { childAt, compareBytes, findFault, isLarge, keyAt, nodeOffset } from './page.ts';
+import { childAt, compareBytes, compareKey, findFault, isLarge, keyAt, nodeCount, nodeOffset } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
 /**
@@ -18,19 +19,19 @@ import type { ReadableFile } from './page-reader.ts';
 export async function assertKnownFileFormat(file: ReadableFile): Promise<void> {
   const meta = await readNewestMeta(file);
   if (meta === undefined) assertSupportedPlatform();
-  else assertKnownFormat(await readFormatRow(file, meta));
+  else assertKnownFormat((await readRowInFile(file, formatBucket, formatKey))?.toString('latin1'));
 }
 
-/** Returns the format row, or undefined if it is missing or corrupt. */
-async function readFormatRow(file: ReadableFile, meta: LmdbMeta): Promise<string | undefined> {
-  const leaf = await readFirstLeaf(file, meta);
-  if (leaf === undefined) return undefined;
-  const node = nodeOffset(leaf, 0);
-  const key = keyAt(leaf, node);
-  const isFormat = leaf[key.at] === formatBucket.id && keyFromBytes(leaf.subarray(key.at + 1, key.end)) === formatKey;
-  if (!isFormat || isLarge(leaf, node)) return undefined;
-  const stored = leaf.subarray(key.end, key.end + leaf.readUInt32LE(node));
-  return valueIn(formatBucket.id, formatKey, stored)?.toString('latin1');
+/** Returns a small row outside the key bucket, or undefined if it is missing, or it or the path to it is corrupt. */
+export async function readRowInFile(file: ReadableFile, bucket: Bucket, key: Key): Promise<Buffer | undefined> {
+  const meta = await readNewestMeta(file);
+  const stored = Buffer.from(String.fromCharCode(bucket.id) + key, 'latin1');
+  const leaf = meta && (await readLeafOf(file, meta, stored));
+  const node = leaf && nodeFor(leaf, stored);
+  if (leaf === undefined || node === undefined || compareKey(leaf, node, stored) !== 0 || isLarge(leaf, node))
+    return undefined;
+  const { end } = keyAt(leaf, node);
+  return valueIn(bucket.id, key, leaf.subarray(end, end + leaf.readUInt32LE(node)));
 }
 
 async function readNewestMeta(file: ReadableFile): Promise<LmdbMeta | undefined> {
@@ -40,8 +41,8 @@ async function readNewestMeta(file: ReadableFile): Promise<LmdbMeta | undefined>
   return first === undefined || second === undefined ? (first ?? second) : newerOf(first, second);
 }
 
-/** Returns the leftmost leaf, or undefined if the path to it is corrupt. */
-async function readFirstLeaf(file: ReadableFile, meta: LmdbMeta): Promise<Buffer | undefined> {
+/** Returns the leaf that would have `key`, or undefined if the path to it is corrupt. */
+async function readLeafOf(file: ReadableFile, meta: LmdbMeta, key: Buffer): Promise<Buffer | undefined> {
   const { main, pageSize, lastPage } = meta;
   let page = main.root ?? 0;
   for (let level = main.depth; level > 0 && page >= 2 && page <= lastPage; level--) {
@@ -50,7 +51,14 @@ async function readFirstLeaf(file: ReadableFile, meta: LmdbMeta): Promise<Buffer
     if (!isComplete || findFault(bytes, level === 1, { from: undefined, to: undefined }, compareBytes))
       return undefined;
     if (level === 1) return bytes;
-    page = childAt(bytes, nodeOffset(bytes, 0));
+    page = childAt(bytes, nodeFor(bytes, key));
   }
   return undefined;
+}
+
+/** Returns the offset of the last node that is not above `key`, or of the first one. */
+function nodeFor(page: Buffer, key: Buffer): number {
+  let i = 0;
+  while (i + 1 < nodeCount(page) && compareKey(page, nodeOffset(page, i + 1), key) <= 0) i++;
+  return nodeOffset(page, i);
 }
