@@ -143,6 +143,8 @@ test.concurrent.for([
 
   const failure = await host.start(['--initial-cluster-state=existing']);
   context.expect(failure?.replaceAll('\\"', '"')).toContain(advice);
+  const rebuildFailure = await host.start(['--rebuild-store=yes']);
+  context.expect(rebuildFailure === undefined).toBe(loss === 'nothing');
 });
 
 /** Runs the commands in the procedure's section, and returns the flags that it adds to the next startup. */
@@ -152,7 +154,7 @@ async function follow(procedure: string, directory: string): Promise<string[]> {
   const kvctl = `kvctl() { "${process.execPath}" "${kvctlProgram}" "$@"; }`;
   const result = await runCommand('sh', [
     '-ec',
-    `${kvctl}; cd "${directory}/.."\n${script!.replaceAll('DIR', directory)}`,
+    `${kvctl}; cd "${directory}/.."\n${script!.replace(/&&\s*$/, '').replaceAll('DIR', directory)}`,
   ]);
   if (result.code !== 0) throw new Error(`${procedure} failed: ${result.stderr}`);
   return flags.match(/\S+/g) ?? [];

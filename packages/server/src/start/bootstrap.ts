@@ -47,6 +47,7 @@ import {
   latestLineage,
   type StoredMember,
 } from './directory-check.ts';
+import { storedIndexOf } from './evidence.ts';
 import { type ForceNewClusterOptions, forceNewCluster } from './force-new-cluster.ts';
 import { checkPeersBeforeBootstrap, findCluster, ownMemberOrThrow } from './join.ts';
 import { rebuildStore } from './rebuild.ts';
@@ -291,9 +292,10 @@ async function withPeers(config: MemberConfig, { findPeers }: Runtime): Promise<
 }
 
 async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<void> {
-  const { wal, recovery } = await Wal.open(walOptions);
+  const storedIndex = await storedIndexOf(runtime);
+  const { wal, recovery } = await Wal.open(walOptions, { committedAtLeast: storedIndex ?? 0 });
   try {
-    await rebuildStore({ config, runtime, wal, recovery });
+    await rebuildStore({ config, runtime, wal, recovery, isLogVerified: storedIndex !== undefined });
   } finally {
     await wal.close();
   }

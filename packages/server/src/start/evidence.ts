@@ -1,7 +1,7 @@
 /** What the files of a member with a corrupt store still say about its history and its cluster. */
 import { consistentIndexKey, parseConsistentIndex, readConsistentIndex } from '@quorate/apply';
 import { buckets, readRowInFile } from '@quorate/backend';
-import { CorruptionError } from '@quorate/base';
+import { CorruptionError, type Disk } from '@quorate/base';
 import { ConfChange, ConfChangeType, ConfState, EntryType } from '@quorate/proto';
 import type { WalRecovery } from '@quorate/wal';
 import type { Runtime } from '../runtime.ts';
@@ -13,21 +13,15 @@ import { storeName } from '../snapshots/snapshotter.ts';
  */
 export async function storedIndexOf({ backends, disk }: Runtime): Promise<number | undefined> {
   if (!(await backends.exists(storeName))) return undefined;
+  // lmdb must not open a corrupt file, and a bad sector makes a read fail. A store in memory has no file.
+  if (await disk.exists(storeName)) return indexInFile(disk).catch(() => undefined);
+  const store = await backends.open(storeName);
   try {
-    // lmdb must not open a corrupt file. A store in memory has none.
-    if (!(await disk.exists(storeName))) {
-      const store = await backends.open(storeName);
-      try {
-        return readConsistentIndex(store).index;
-      } finally {
-        await store.close();
-      }
-    }
-    const file = await disk.open(storeName, { write: false });
-    const row = await readRowInFile(file, buckets.meta, consistentIndexKey).finally(() => file.close());
-    return row && parseConsistentIndex(row).index;
+    return readConsistentIndex(store).index;
   } catch (error) {
     return ignoreCorruption(error);
+  } finally {
+    await store.close();
   }
 }
 
@@ -50,4 +44,10 @@ export function isOnlyMember({
 
 export function ignoreCorruption(error: unknown): undefined {
   if (!(error instanceof CorruptionError)) throw error;
+}
+
+async function indexInFile(disk: Disk): Promise<number | undefined> {
+  const file = await disk.open(storeName, { write: false });
+  const row = await readRowInFile(file, buckets.meta, consistentIndexKey).finally(() => file.close());
+  return row && parseConsistentIndex(row).index;
 }

@@ -129,14 +129,14 @@ async function world(
   more: {
     readonly urls?: readonly string[];
     readonly cut?: boolean;
-    readonly storedIndex?: number;
+    readonly isLogVerified?: boolean;
     readonly voters?: bigint[];
   } = {},
 ) {
   const disk = new MemoryDisk();
   const backends = new MemoryBackendFactory();
   const own = await backends.open(storeName);
-  await fill(own, more.storedIndex ?? 20, 'own');
+  await fill(own, 20, 'own');
   await own.close();
   let crashAt: CrashPointName | undefined;
   const crash = {
@@ -175,7 +175,8 @@ async function world(
     tornBytes: 0,
   };
   const config = configWith(more.urls ?? others.map(({ id }) => urlOf(id)));
-  const rebuild = (): Promise<void> => rebuildStore({ config, runtime, wal, recovery });
+  const rebuild = (): Promise<void> =>
+    rebuildStore({ config, runtime, wal, recovery, isLogVerified: more.isLogVerified ?? true });
   const arm = (name: CrashPointName | undefined): void => {
     crashAt = name;
     backends.crash({ keepUnflushed: false });
@@ -233,19 +234,27 @@ test('replays a complete log if no peer has a snapshot', async () => {
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
-test('neither replays nor continues a log that ends before the store', async () => {
-  for (const peers of [[], [{ id: 2n, index: 30 }]]) {
-    const w = await world(peers, { cut: false, storedIndex: 35 });
+test('neither replays a log that may have lost its end, nor continues it from a lagging peer', async () => {
+  const lagging = [{ id: 2n, index: 16 }];
+  for (const [peers, cut] of [
+    [[], false],
+    [lagging, false],
+    [lagging, true],
+  ] as const) {
+    const w = await world(peers, { cut, isLogVerified: false });
     await expect(w.rebuild()).rejects.toThrow(StartError);
-    expect(await w.stored(storeName)).toBe('own at 35');
+    expect(await w.stored(storeName)).toBe('own at 20');
   }
 });
 
-test('copies nothing from the former peers of a sole voter', async () => {
-  const w = await world([{ id: 2n, index: 50 }], { voters: [1n] });
-  await expect(w.rebuild()).rejects.toThrow('the cluster has no other member');
-  expect(await w.stored(storeName)).toBe('own at 20');
-});
+test.each([true, false])(
+  'copies nothing from the former peers of a sole member (verified: %s)',
+  async (isLogVerified) => {
+    const w = await world([{ id: 2n, index: 50 }], { voters: [1n], isLogVerified });
+    await expect(w.rebuild()).rejects.toThrow('the cluster has no other member');
+    expect(await w.stored(storeName)).toBe('own at 20');
+  },
+);
 
 test('discovers unconfigured members through a configured one', async () => {
   const w = await world(

@@ -27,7 +27,7 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
-import { isOnlyMember, storedIndexOf } from './evidence.ts';
+import { isOnlyMember } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -47,6 +47,8 @@ export interface RebuildOptions {
   readonly runtime: Runtime;
   readonly wal: Wal;
   readonly recovery: WalRecovery;
+  /** Whether the log is known to reach the index of the corrupt store. */
+  readonly isLogVerified: boolean;
 }
 
 /**
@@ -54,23 +56,20 @@ export interface RebuildOptions {
  * with StartError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
-  const { config, runtime, wal, recovery } = parts;
+  const { config, runtime, wal, recovery, isLogVerified } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
-  const { snapshot, entries, hardState } = recovery;
-  const storedIndex = await storedIndexOf(runtime);
-  const hasLostEnd = (storedIndex ?? 0) > (entries.at(-1)?.index ?? snapshot?.index ?? 0);
-  const isLogVerified = storedIndex !== undefined && !hasLostEnd;
+  const { snapshot, hardState } = recovery;
+  const named = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   // After --force-new-cluster, the settings may still name the former members, which have another history.
-  const peers = isLogVerified && isOnlyMember(recovery) ? [] : config.initialCluster;
-  const urls = peers.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
-  const isLogComplete = snapshot === undefined && (urls.length === 0 ? !hasLostEnd : isLogVerified);
+  const isAlone = isOnlyMember(recovery);
+  const urls = isAlone ? [] : named;
+  // Without a store, every startup replays the log.
+  const isTrusted = isLogVerified || (isAlone && named.length === 0) || !(await backends.exists(storeName));
+  const isLogComplete = snapshot === undefined && isTrusted;
   if (urls.length === 0 && !isLogComplete) throw noPeersError();
   // A lagging peer is enough if the log has all later entries.
-  const floor =
-    isLogVerified && snapshot !== undefined
-      ? snapshot.index
-      : Math.max(hardState.commit, snapshot?.index ?? 0, storedIndex ?? 0);
+  const floor = Math.max(snapshot?.index ?? 0, isLogVerified && snapshot !== undefined ? 0 : hardState.commit);
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const received = await new Search(parts, urls, snapshotter, floor).receive(isLogComplete ? 0 : searchTimeoutMs);
@@ -112,7 +111,7 @@ async function moveAside(runtime: Runtime): Promise<string | undefined> {
 
 function noPeersError(): StartError {
   return new StartError(
-    '--rebuild-store: the WAL is not complete, and the cluster has no other member, or --initial-cluster names no other member ' +
+    '--rebuild-store: the WAL is not known to be complete, and the cluster has no other member, or --initial-cluster names no other member ' +
       `to copy a snapshot from; ${recoveryGuide}`,
   );
 }

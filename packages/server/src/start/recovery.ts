@@ -37,6 +37,9 @@ export interface Diagnosis {
 /** A column of the table. */
 export type MemberKind = 'a standalone member' | 'a kvd member of a cluster' | 'an embedded member of a cluster';
 
+const unverifiedAdvice =
+  '. The store cannot show whether the WAL has lost its end, so in a cluster, first wait until the other members have a leader';
+
 /** Rows verified per event loop iteration, since an embedded member shares the loop. */
 const rowsPerTurn = 100;
 
@@ -61,7 +64,7 @@ export async function withProcedure(error: unknown, config: MemberConfig, runtim
   const kinds: MemberKind[] = isStandalone === false ? [] : ['a standalone member'];
   if (isStandalone !== true) kinds.push(inCluster);
   const procedures = kinds.map((kind) => `For ${kind}, the procedure is "${chooseProcedure(diagnosis, kind)}"`);
-  const doubt = wal === 'complete' && !isWalVerified ? ', unless it has lost its end, which the store cannot show' : '';
+  const doubt = wal === 'corrupt or missing' || isWalVerified ? '' : unverifiedAdvice;
   const advice = `the store is ${store}, and the WAL is ${wal}${doubt}. ${procedures.join('. ')}: ${recoveryGuide}`;
   if (fault.error instanceof CorruptionError) return withAdvice(fault.error, advice);
   return new StaleDataError(`${fault.error.message}. Otherwise ${advice}`, fault.kind);
@@ -82,7 +85,9 @@ export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosi
   const log = await verifyWal({ disk, directory: walDirectory, logger }, bounds).catch(ignoreCorruption);
   if (log === undefined) return unknown;
   const wal = log.snapshot === undefined ? 'complete' : 'compacted';
-  return { store: bad, wal, isWalVerified: storedIndex !== undefined, isStandalone: isOnlyMember(log) };
+  const isWalVerified = storedIndex !== undefined;
+  // The lost end of a log may have added members.
+  return { store: bad, wal, isWalVerified, isStandalone: isOnlyMember(log) && (isWalVerified || undefined) };
 }
 
 /** Verifies every row. Resolves with the number of voters, or undefined if the store is missing or marked as corrupt. */
