@@ -70,7 +70,8 @@ export class EmbeddedMember implements Replica {
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const { onRejected, fleet } = context;
     // A replica of a fleet repairs itself, or gives its own advice.
-    const onFatal = (error: unknown): void => context.onFatal(fleet === undefined ? withRecoveryGuide(error) : error);
+    const explain = (error: unknown): unknown => (fleet === undefined ? withRecoveryGuide(error) : error);
+    const onFatal = (error: unknown): void => context.onFatal(explain(error));
     const host = await storage.createRuntime(options, {
       logs,
       meter: context.meter ?? meter,
@@ -105,7 +106,7 @@ export class EmbeddedMember implements Replica {
         await server?.stop(undefined);
         await runtime.peers.stop();
       } else await started.close();
-      throw error;
+      throw explain(error);
     }
   }
 
