@@ -70,9 +70,11 @@ test('shrinks a failure to the fault that causes it, and prints the timeline and
 test('the command prints a tally, and rejects invalid options', () => {
   const main = fileURLToPath(new URL('../dist/sim/main.js', import.meta.url));
   const run = (...flags: string[]) => spawnSync(process.execPath, [main, ...flags], { encoding: 'utf8' });
-  expect(run('--seed', '1', '--only', 'kv')).toMatchObject({
+  expect(run('--seed', '1', '--workload', 'kv', '--only', 'kv')).toMatchObject({
     status: 0,
     stdout: expect.stringMatching(/\ntally \{"clusters":1,"failures":0,.*\}\n$/),
   });
   expect(run('--seeds', 'many')).toMatchObject({ status: 2, stderr: expect.stringContaining('--seeds must be') });
+  const typo = run('--seed', '1', '--only', 'typo');
+  expect(typo).toMatchObject({ status: 2, stderr: expect.stringContaining('no part named typo') });
 });
