@@ -293,9 +293,9 @@ async function withPeers(config: MemberConfig, { findPeers }: Runtime): Promise<
 
 async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<void> {
   const storedIndex = await storedIndexOf(runtime);
-  const { wal, recovery } = await Wal.open(walOptions, { committedAtLeast: storedIndex ?? 0 });
+  const { wal, recovery } = await Wal.open(walOptions);
   try {
-    await rebuildStore({ config, runtime, wal, recovery, isLogVerified: storedIndex !== undefined });
+    await rebuildStore({ config, runtime, wal, recovery, storedIndex });
   } finally {
     await wal.close();
   }

@@ -2,7 +2,7 @@
 import { consistentIndexKey, parseConsistentIndex, readConsistentIndex } from '@quorate/apply';
 import { buckets, readRowInFile } from '@quorate/backend';
 import { CorruptionError, type Disk } from '@quorate/base';
-import { ConfChange, ConfChangeType, ConfState, EntryType } from '@quorate/proto';
+import { ConfChange, ConfChangeType, ConfState, type Entry, EntryType } from '@quorate/proto';
 import type { WalRecovery } from '@quorate/wal';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
@@ -40,6 +40,13 @@ export function isOnlyMember({
     else if (type !== ConfChangeType.CONF_CHANGE_UPDATE_NODE) members.add(nodeId);
   }
   return members.size === 1 && members.has(metadata.memberId);
+}
+
+/** Returns whether the member is alone, and its log does not show that it always was. */
+export function mayHaveFormerPeersOnly(log: Pick<WalRecovery, 'metadata' | 'snapshot' | 'entries'>): boolean {
+  const isAboutPeer = ({ type, data }: Entry): boolean =>
+    type === EntryType.ENTRY_CONF_CHANGE && ConfChange.decode(data).nodeId !== log.metadata.memberId;
+  return isOnlyMember(log) && (log.snapshot !== undefined || log.entries.some(isAboutPeer));
 }
 
 export function ignoreCorruption(error: unknown): undefined {

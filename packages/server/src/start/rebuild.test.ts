@@ -11,7 +11,16 @@ import {
   silentMeter,
 } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { ConfState, Entry, Message, PeerMember, SnapshotMark } from '@quorate/proto';
+import {
+  ConfChange,
+  ConfChangeType,
+  ConfState,
+  Entry,
+  EntryType,
+  Message,
+  PeerMember,
+  SnapshotMark,
+} from '@quorate/proto';
 import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
@@ -129,8 +138,10 @@ async function world(
   more: {
     readonly urls?: readonly string[];
     readonly cut?: boolean;
-    readonly isLogVerified?: boolean;
+    readonly storedIndex?: number | undefined;
     readonly voters?: bigint[];
+    /** Configuration changes at the start of the log. */
+    readonly changes?: readonly Partial<ConfChange>[];
   } = {},
 ) {
   const disk = new MemoryDisk();
@@ -163,7 +174,14 @@ async function world(
   const recovery: WalRecovery = {
     metadata: { clusterId, memberId: 1n, incarnation: 5n },
     hardState: { term: 2, vote: 1n, commit: 30 },
-    entries: Array.from({ length: 20 }, (_, i) => Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2 })),
+    entries: Array.from({ length: 20 }, (_, i) => {
+      const change = more.changes?.[i];
+      const content = change && {
+        type: EntryType.ENTRY_CONF_CHANGE,
+        data: ConfChange.encode(ConfChange.create(change)),
+      };
+      return Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2, ...content });
+    }),
     snapshot:
       more.cut === false
         ? undefined
@@ -175,8 +193,7 @@ async function world(
     tornBytes: 0,
   };
   const config = configWith(more.urls ?? others.map(({ id }) => urlOf(id)));
-  const rebuild = (): Promise<void> =>
-    rebuildStore({ config, runtime, wal, recovery, isLogVerified: more.isLogVerified ?? true });
+  const rebuild = (): Promise<void> => rebuildStore({ config, runtime, wal, recovery, storedIndex: 20, ...more });
   const arm = (name: CrashPointName | undefined): void => {
     crashAt = name;
     backends.crash({ keepUnflushed: false });
@@ -234,27 +251,52 @@ test('replays a complete log if no peer has a snapshot', async () => {
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
-test('neither replays a log that may have lost its end, nor continues it from a lagging peer', async () => {
-  const lagging = [{ id: 2n, index: 16 }];
-  for (const [peers, cut] of [
-    [[], false],
-    [lagging, false],
-    [lagging, true],
-  ] as const) {
-    const w = await world(peers, { cut, isLogVerified: false });
+test('does not continue a log that may have lost its end from a lagging peer', async () => {
+  for (const cut of [false, true]) {
+    const w = await world([{ id: 2n, index: 16 }], { cut, storedIndex: undefined });
     await expect(w.rebuild()).rejects.toThrow(StartError);
     expect(await w.stored(storeName)).toBe('own at 20');
   }
 });
 
-test.each([true, false])(
-  'copies nothing from the former peers of a sole member (verified: %s)',
-  async (isLogVerified) => {
-    const w = await world([{ id: 2n, index: 50 }], { voters: [1n], isLogVerified });
-    await expect(w.rebuild()).rejects.toThrow('the cluster has no other member');
+test('replays a log that cannot be verified if the settings name no peer', async () => {
+  const w = await world([], { cut: false, storedIndex: undefined });
+  await w.rebuild();
+  expect([await w.stored(storeName), await w.stored(corruptStoreName)]).toEqual([undefined, 'own at 20']);
+});
+
+test('continues a log that has lost its end only from a peer that has reached the store', async () => {
+  for (const peers of [[], [{ id: 2n, index: 34 }]]) {
+    const w = await world(peers, { cut: false, storedIndex: 35 });
+    await expect(w.rebuild()).rejects.toThrow(StartError);
     expect(await w.stored(storeName)).toBe('own at 20');
+  }
+  const w = await world([{ id: 2n, index: 35 }], { storedIndex: 35, voters: [1n] });
+  await w.rebuild();
+  expect([await w.stored(storeName), w.marks]).toEqual(['m2 at 35', [35]]);
+});
+
+const added = (nodeId: bigint): Partial<ConfChange> => ({ type: ConfChangeType.CONF_CHANGE_ADD_NODE, nodeId });
+
+test.each([20, undefined])(
+  'copies nothing from the former peers of a sole member (store at %s)',
+  async (storedIndex) => {
+    const former = [{ id: 2n, index: 50 }];
+    const compacted = await world(former, { voters: [1n], storedIndex });
+    await expect(compacted.rebuild()).rejects.toThrow('the cluster has no other member');
+    expect(await compacted.stored(storeName)).toBe('own at 20');
+    const changes = [added(1n), added(2n), { type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 2n }];
+    const complete = await world(former, { cut: false, changes, storedIndex });
+    await complete.rebuild().catch(() => undefined);
+    expect(complete.asked).toEqual([]);
   },
 );
+
+test('copies from a peer whose addition the log has lost', async () => {
+  const w = await world([{ id: 2n, index: 50 }], { cut: false, changes: [added(1n)], storedIndex: undefined });
+  await w.rebuild();
+  expect(await w.stored(storeName)).toBe('m2 at 50');
+});
 
 test('discovers unconfigured members through a configured one', async () => {
   const w = await world(

@@ -27,7 +27,7 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
-import { isOnlyMember } from './evidence.ts';
+import { mayHaveFormerPeersOnly } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -41,14 +41,15 @@ const searchTimeoutMs = 30_000;
 const searchPauseMs = 500;
 
 const markerText = 'being rebuilt from the other members';
+const unverifiedMessage = 'the WAL may lack entries or a vote that this member has acknowledged';
 
 export interface RebuildOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly wal: Wal;
   readonly recovery: WalRecovery;
-  /** Whether the log is known to reach the index of the corrupt store. */
-  readonly isLogVerified: boolean;
+  /** The index that the corrupt store has applied, unless it is missing or unreadable. */
+  readonly storedIndex: number | undefined;
 }
 
 /**
@@ -56,20 +57,23 @@ export interface RebuildOptions {
  * with StartError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
-  const { config, runtime, wal, recovery, isLogVerified } = parts;
+  const { config, runtime, wal, recovery, storedIndex } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
-  const { snapshot, hardState } = recovery;
+  const { snapshot, hardState, entries } = recovery;
+  const hasLostEnd = (storedIndex ?? 0) > (entries.at(-1)?.index ?? snapshot?.index ?? 0);
+  const isLogVerified = storedIndex !== undefined && !hasLostEnd;
   const named = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   // After --force-new-cluster, the settings may still name the former members, which have another history.
-  const isAlone = isOnlyMember(recovery);
-  const urls = isAlone ? [] : named;
-  // Without a store, every startup replays the log.
-  const isTrusted = isLogVerified || (isAlone && named.length === 0) || !(await backends.exists(storeName));
-  const isLogComplete = snapshot === undefined && isTrusted;
+  const urls = mayHaveFormerPeersOnly(recovery) && !hasLostEnd ? [] : named;
+  // An unverified log is the last resort: without a peer to ask, or without a store, as at any startup.
+  const isTrusted = isLogVerified || named.length === 0 || !(await backends.exists(storeName));
+  const isLogComplete = snapshot === undefined && !hasLostEnd && isTrusted;
   if (urls.length === 0 && !isLogComplete) throw noPeersError();
   // A lagging peer is enough if the log has all later entries.
-  const floor = Math.max(snapshot?.index ?? 0, isLogVerified && snapshot !== undefined ? 0 : hardState.commit);
+  const floor =
+    isLogVerified && snapshot ? snapshot.index : Math.max(snapshot?.index ?? 0, hardState.commit, storedIndex ?? 0);
+  if (!isLogVerified) logger.warn(unverifiedMessage, { hasLostEnd, advice: recoveryGuide });
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const received = await new Search(parts, urls, snapshotter, floor).receive(isLogComplete ? 0 : searchTimeoutMs);
