@@ -52,9 +52,9 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'snapshot-installed-before-wal-sync',
       fault: 'After a crash, the store is ahead of a log that has no record of the snapshot.',
-      from: `wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
+      from: `wal.append(hardState, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();`,
-      to: 'wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });',
+      to: 'wal.append(hardState, [], { index, term, confState: ConfState.encode(confState) });',
     },
     {
       id: 'request-in-snapshot-reproposed',

@@ -1,5 +1,5 @@
 /** A member that misses writes and catches up through a snapshot, in virtual time. */
-import { services } from '@quorate/proto';
+import { MessageType, services } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import type { SimMember } from './cluster/sim-member.ts';
@@ -36,12 +36,55 @@ async function outrun({ cluster, leader }: Scene): Promise<void> {
   }
 }
 
+/** Elects a leader in a term that the lagging member does not hear of. */
+async function changeLeader({ cluster, leader, other }: Scene): Promise<SimMember> {
+  const { term } = leader;
+  leader.crash('process');
+  leader.start();
+  const elected = (): SimMember | undefined => cluster.leaderOf([leader, other]);
+  await cluster.waitFor(() => ((elected()?.term ?? 0) > term ? undefined : 'an election'));
+  return elected()!;
+}
+
 test('serves only serializable reads while it cannot hear the leader', () =>
   withLaggingMember(async ({ cluster: { requests }, leader, lagging }) => {
     await requests.send(leader, put, { key });
 
     expect((await requests.send(lagging, range, { key, serializable: true })).response?.count).toBe(0);
     expect((await requests.send(lagging, range, { key })).response).toBeUndefined();
+  }));
+
+test("enters the sender's term when it rebuilds its store from a snapshot", () =>
+  withLaggingMember(async (scene) => {
+    const { cluster, lagging } = scene;
+    const { term } = await changeLeader(scene);
+    lagging.crash('process');
+    lagging.volume.defect = 'rebuilding';
+
+    lagging.start();
+    await cluster.waitFor(() => (lagging.running ? undefined : 'the rebuild'));
+
+    expect(lagging.running!.raftStatus).toMatchObject({ term, vote: 0n });
+  }));
+
+test("keeps the term that it learned from a leader's snapshot if it crashes during the installation", () =>
+  withLaggingMember(async (scene) => {
+    const { cluster, lagging } = scene;
+    const leader = await changeLeader(scene);
+    await cluster.requests.send(leader, put, { key });
+    const [sender, receiver] = [leader, lagging].map(
+      ({ id }) => cluster.network.liveEndpoints().find(({ identity }) => identity.memberId === id)!.handler,
+    );
+    const { message, chunks } = await sender!.state();
+    lagging.arm('snapshotAfterWalRecord', 1, 'power');
+
+    const offer = { ...message, type: MessageType.MSG_SNAP, to: lagging.id!, term: leader.term };
+    cluster.spawn(receiver!.receiveSnapshot(offer, chunks));
+    await cluster.waitFor(() => (lagging.alive ? 'the power failure' : undefined));
+    lagging.start();
+    await cluster.waitFor(() => (lagging.running ? undefined : 'the restart'));
+
+    expect(lagging.running!.raftStatus).toMatchObject({ term: leader.term, lastIndex: leader.running!.appliedIndex });
   }));
 
 test('recovers from a power failure right after a snapshot replaced its store', () =>

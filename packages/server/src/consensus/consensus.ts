@@ -256,7 +256,10 @@ export class Consensus {
     const { index, term, confState } = metadata;
     // Cancels a running compaction, whose older snapshot record would move the log start back.
     this.#compactor.restartsAt(index);
-    wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
+    // After a crash in its old term, the member would acknowledge the snapshot's entries to a deposed leader.
+    const isNewTerm = message.term > this.#storage.initialState().hardState.term;
+    const hardState = isNewTerm ? { term: message.term, vote: message.vote, commit: index } : undefined;
+    wal.append(hardState, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();
     crash.hit('snapshotAfterWalRecord');
     this.dropRetainedLog();

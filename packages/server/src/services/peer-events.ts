@@ -117,8 +117,10 @@ export class PeerEvents implements PeerHandler {
   }
 
   async state(): Promise<SnapshotStream> {
-    const { memberId, live } = this.#options;
-    return live.transfer.open(Message.create({ from: memberId }), live.state.backend);
+    const { memberId, consensus, live } = this.#options;
+    const { message, chunks } = await live.transfer.open(Message.create({ from: memberId }), live.state.backend);
+    // The term is read last, so that no entry of the snapshot was committed in a later one.
+    return { message: { ...message, term: consensus.rawNode.term }, chunks };
   }
 
   hash(query: HashQuery): Promise<PeerHashResponse> {

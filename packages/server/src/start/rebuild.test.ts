@@ -17,6 +17,7 @@ import {
   ConfState,
   Entry,
   EntryType,
+  type HardState,
   Message,
   PeerMember,
   SnapshotMark,
@@ -48,6 +49,8 @@ interface Other {
   readonly id: bigint;
   readonly index: number;
   readonly leads?: boolean;
+  /** The term that it sends with its snapshot. Earlier releases send none. */
+  readonly term?: number;
   readonly clusterId?: bigint;
   /** An error to throw instead of returning a snapshot. */
   readonly failure?: unknown;
@@ -94,7 +97,7 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
   }
 
   async fetchState(url: string): Promise<SnapshotStream> {
-    const { id, index, failure } = this.#at(url)!;
+    const { id, index, term = 0, failure } = this.#at(url)!;
     this.asked.push(`m${id}`);
     if (failure !== undefined) throw failure;
     const theirs = await new MemoryBackendFactory().open('db');
@@ -110,7 +113,7 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
       pause: () => Promise.resolve(),
       onFatal: () => expect.unreachable(),
     });
-    return snapshotter.prepare(Message.create({ from: id }), theirs);
+    return snapshotter.prepare(Message.create({ from: id, term }), theirs);
   }
 
   #at(url: string): Other | undefined {
@@ -140,6 +143,7 @@ async function world(
     readonly cut?: boolean;
     readonly storedIndex?: number | undefined;
     readonly voters?: bigint[];
+    readonly term?: number;
     /** Configuration changes at the start of the log. */
     readonly changes?: readonly Partial<ConfChange>[];
   } = {},
@@ -167,13 +171,17 @@ async function world(
     peers,
   } as unknown as Runtime;
   const marks: number[] = [];
+  const states: (HardState | undefined)[] = [];
   const wal = {
-    append: (_state: unknown, _entries: unknown, mark: { index: number }) => void marks.push(mark.index),
+    append: (state: HardState | undefined, _entries: unknown, mark: { index: number }) => {
+      states.push(state);
+      marks.push(mark.index);
+    },
     sync: () => Promise.resolve(),
   } as unknown as Wal;
   const recovery: WalRecovery = {
     metadata: { clusterId, memberId: 1n, incarnation: 5n },
-    hardState: { term: 2, vote: 1n, commit: 30 },
+    hardState: { term: more.term ?? 2, vote: 1n, commit: 30 },
     entries: Array.from({ length: 20 }, (_, i) => {
       const change = more.changes?.[i];
       const content = change && {
@@ -206,7 +214,7 @@ async function world(
     await backend.close();
     return `${owner} at ${index}`;
   };
-  return { disk, marks, asked: peers.asked, rebuild, arm, stored };
+  return { disk, marks, states, asked: peers.asked, rebuild, arm, stored };
 }
 
 test("installs the leader's snapshot, keeps the corrupt store and records the snapshot in the WAL", async () => {
@@ -221,6 +229,20 @@ test("installs the leader's snapshot, keeps the corrupt store and records the sn
   expect(w.marks).toEqual([40]);
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
+
+test.each([
+  { own: 2, sent: 5, recorded: { term: 5, vote: 0n, commit: 30 } },
+  { own: 1, sent: 0, recorded: { term: 2, vote: 0n, commit: 30 } },
+  { own: 2, sent: 2, recorded: undefined },
+  { own: 3, sent: 2, recorded: undefined },
+])(
+  'adopts only a later term with a snapshot of term 2 (own term $own, sent $sent)',
+  async ({ own, sent, recorded }) => {
+    const w = await world([{ id: 2n, index: 50, term: sent }], { term: own });
+    await w.rebuild();
+    expect(w.states).toEqual([recorded]);
+  },
+);
 
 test('skips peers that are behind the start of the log, belong to another cluster or fail', async () => {
   const w = await world([

@@ -9,7 +9,7 @@
  * 1. Durably receive the snapshot into `db.next`. After a crash, it is discarded.
  * 2. Durably write the corruption marker. After a crash from here on, no startup uses the corrupt store.
  * 3. Move the corrupt store aside.
- * 4. Sync a snapshot record to the WAL, which only advances the start of the log.
+ * 4. Sync a snapshot record to the WAL, together with the sender's term if that is later.
  * 5. Rename `db.next` to `db`.
  * 6. Remove the marker.
  *
@@ -83,10 +83,12 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
     logger.warn('moved the corrupt store aside; it will be rebuilt from the log', { movedTo });
     return;
   }
-  const { index, term, confState } = received;
+  const { index, term, confState } = received.metadata;
   await writeCorruptionMarker(disk, markerText);
   const damaged = await moveAside(runtime);
-  wal.append(undefined, [], { index, term, confState: ConfState.encode(confState ?? ConfState.create()) });
+  // In its old term, the member would acknowledge the snapshot's entries to a deposed leader that lacks them.
+  const newState = received.term > hardState.term ? { ...hardState, term: received.term, vote: 0n } : undefined;
+  wal.append(newState, [], { index, term, confState: ConfState.encode(confState ?? ConfState.create()) });
   await wal.sync();
   crash.hit('snapshotAfterWalRecord');
   await snapshotter.swap(index);
@@ -125,6 +127,12 @@ interface Candidate {
   readonly info: RemoteInfo;
 }
 
+interface Received {
+  readonly metadata: SnapshotMetadata;
+  /** The latest term that the sender is known to have reached. */
+  readonly term: number;
+}
+
 /** Finds a peer with a usable snapshot and receives it. */
 class Search {
   readonly #parts: RebuildOptions;
@@ -141,7 +149,7 @@ class Search {
   }
 
   /** Resolves with the received snapshot, or with why there is none. Tries each peer at least once. */
-  async receive(timeoutMs: number): Promise<SnapshotMetadata | string> {
+  async receive(timeoutMs: number): Promise<Received | string> {
     const { clock } = this.#parts.runtime;
     const deadlineMs = clock.nowMs() + timeoutMs;
     for (;;) {
@@ -187,7 +195,7 @@ class Search {
     );
   }
 
-  async #receiveFrom({ url, info }: Candidate): Promise<SnapshotMetadata | undefined> {
+  async #receiveFrom({ url, info }: Candidate): Promise<Received | undefined> {
     const { runtime, recovery } = this.#parts;
     const own: PeerIdentity = recovery.metadata;
     try {
@@ -196,7 +204,8 @@ class Search {
       if (metadata === undefined || !this.#fitsLog(metadata))
         throw new Error('its snapshot does not fit the local log');
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
-      return metadata;
+      // Members of earlier releases do not send their term.
+      return { metadata, term: Math.max(message.term, metadata.term) };
     } catch (error) {
       // A local disk error is fatal. A corrupt stream only disqualifies that peer.
       if (error instanceof FatalError && !(error instanceof CorruptionError)) throw error;
