@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 
 const packages = fileURLToPath(new URL('../packages', import.meta.url));
 const sources = /^(?:client|recipes|rpc|quorate)\/src\/.*(?<!\.test)\.ts$/;
-const notSimulated = /\/testing\/|^rpc\/src\/(?:h2|gateway|grpc-js|tls)\//;
+const notSimulated = /\/testing\/|^rpc\/src\/(?:h2|gateway|grpc-js|tls)\/|\/shared-replica\.ts$/;
 /** A top-level constant whose value is an integer or a product of integers. */
 const constant = /^(export )?const (\w+)(?=(?:: number)? = \d[\d_ *]*;)/gm;
 const limitName = /(?:Max|Size|Keys|Count|Below|WindowBytes|(?:Size|Bytes)Default)$/;

@@ -151,7 +151,7 @@ export const log: readonly Mutant[] = [
       test: powerFailure,
     },
   ]),
-  ...faultsIn('packages/server/src/member.ts', 'packages/sim/src/disk-failure.test.ts', [
+  ...faultsIn('packages/server/src/start/bootstrap.ts', 'packages/sim/src/disk-failure.test.ts', [
     {
       id: 'background-sync-failure-ignored',
       fault: 'A member whose idle mark fails to sync keeps running, and never campaigns again.',

@@ -100,7 +100,7 @@ export const membership: readonly Mutant[] = [
       to: 'program !== undefined && !isAtLeast(program, needed)',
     },
   ]),
-  ...faultsIn('packages/server/src/discovery/join-rules.ts', 'packages/server/src/discovery/join-rules.test.ts', [
+  ...faultsIn('packages/formation/src/join-rules.ts', 'packages/formation/src/join-rules.test.ts', [
     {
       id: 'running-learner-id-reused',
       fault: 'A new member is assigned the id of a learner that is already running.',

@@ -11,7 +11,7 @@ export interface SourcePoint extends CodePoint {
   readonly kind: Unit['kind'] | undefined;
 }
 
-const packageNames = ['client', 'recipes', 'server', 'quorate', 'standby'];
+const packageNames = ['client', 'recipes', 'server', 'formation', 'fleet', 'quorate', 'standby'];
 
 /** Returns the units that start on a changed line or continue on it. */
 export function changedPoints(root: string, lines: Lines): SourcePoint[] {

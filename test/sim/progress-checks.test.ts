@@ -16,9 +16,10 @@ import {
   type Watcher,
   type WatchUpdate,
 } from '@quorate/client';
+import { Startup } from '@quorate/formation';
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
-import { Member } from '@quorate/server';
+import type { Member } from '@quorate/server';
 import { appsOf, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import type { Quorate } from 'quorate/internal';
@@ -248,7 +249,7 @@ function silentStream<Stream>(): Stream {
 
 /** Makes every later startup of a member hang. */
 function stallStartups(): void {
-  vi.spyOn(Member, 'start').mockImplementation(never);
+  vi.spyOn(Startup.prototype, 'recover').mockImplementation(never);
 }
 
 function crashAll(cluster: SimCluster): void {
@@ -413,11 +414,11 @@ function everyHost(change: (host: SimMember) => void): Tamper {
 
 /** Makes the startup of every host hang that is no longer a member. */
 function stallRemovedMembers(cluster: SimCluster): void {
-  if (vi.isMockFunction(Member.start)) return;
-  const { start } = Member;
-  vi.spyOn(Member, 'start').mockImplementation((config, runtime) =>
-    cluster.members.some(({ name }) => name === config.name) ? start.call(Member, config, runtime) : never(),
-  );
+  const { recover } = Startup.prototype;
+  if (vi.isMockFunction(recover)) return;
+  vi.spyOn(Startup.prototype, 'recover').mockImplementation(function (this: Startup) {
+    return cluster.members.some(({ name }) => name === this.config.name) ? recover.call(this) : never();
+  });
 }
 
 /** An application that embeds a member. */

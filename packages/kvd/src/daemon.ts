@@ -11,6 +11,7 @@
  */
 import { join, resolve as resolvePath } from 'node:path';
 import { type Clock, type CrashPoints, type Logger, Problems } from '@quorate/base';
+import { startMember } from '@quorate/formation';
 import {
   acquireDataDir,
   type DataDir,
@@ -29,7 +30,7 @@ import {
   etcdVersion,
   GrpcPeerTransport,
   isStoreCorruption,
-  Member,
+  type Member,
   type MemberConfig,
   type Runtime,
   recoveryGuide,
@@ -184,7 +185,7 @@ export class Daemon {
     const isNew = (await runtime.disk.list(walDirectory)).length === 0;
     const config = await this.#memberConfig(isNew);
     if (isNew) await checkInitialCluster({ ...this.#config, member: config }, this.#options.resolveHost);
-    return { server, member: await Member.start(config, runtime) };
+    return { server, member: await startMember(config, runtime) };
   }
 
   #openAudit(): AuditFile | undefined {

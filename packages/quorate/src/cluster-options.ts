@@ -1,7 +1,8 @@
 /** The `cluster` options of `open`: membership and peer discovery, named after kvd's flags. */
 import { type OptionTable, warnOnce } from '@quorate/client/internal';
+import type { FormationSettings } from '@quorate/formation';
 import { type HostLookup, peerFinder, reachableUrls } from '@quorate/runtime';
-import type { DiscoverySettings, Runtime } from '@quorate/server';
+import type { Runtime } from '@quorate/server';
 import { type PeerTlsOptions, type PortOptions, peerTlsNames } from './ports.ts';
 
 /** Options for discovering, bootstrapping and rejoining a cluster. */
@@ -183,7 +184,7 @@ export function withOwnMember<
 }
 
 /** Returns the discovery settings, or undefined if the member starts from `members` only. */
-export function discoverySettingsOf(cluster: ClusterOptions | undefined): DiscoverySettings | undefined {
+export function discoverySettingsOf(cluster: ClusterOptions | undefined): FormationSettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (cluster?.voters !== undefined) {
     const { voters, voterGraceMs: graceMs = voterGraceDefaultMs } = cluster;

@@ -100,14 +100,15 @@ test('startup errors name the options of open() and the methods of db', async ()
 });
 
 test.each([
-  'start/join.ts',
-  'start/identity-check.ts',
-  'membership/peer-admission.ts',
-  'discovery/agreement.ts',
-  'discovery/discover.ts',
-  'discovery/join-rules.ts',
+  'formation/src/join.ts',
+  'formation/src/identity-check.ts',
+  'server/src/membership/peer-admission.ts',
+  'formation/src/agreement.ts',
+  'formation/src/discover.ts',
+  'formation/src/join-rules.ts',
+  'fleet/src/fleet-discovery.ts',
 ])('no message in %s hard-codes a flag or a kvctl command', (file) => {
-  const source = readFileSync(new URL(`../../server/src/${file}`, import.meta.url), 'utf8');
+  const source = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
   const strings = source.replace(/\/\*[\s\S]*?\*\/|\/\/.*/g, '').match(/'[^'\n]*'|`[^`]*`/g)!;
   expect(strings.filter((text) => /kvctl|--[a-z]/.test(text))).toEqual([]);
 });

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
-import type { Platform } from './platform.ts';
+import type { Platform } from './replicas/platform.ts';
 
 test('only a clustered member monitors its event loop, until it closes, and warns without a logger', async () => {
   const emitWarning = vi.fn();

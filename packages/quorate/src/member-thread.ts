@@ -2,11 +2,11 @@
 import { nextTick } from 'node:process';
 import { microtask } from '@quorate/base';
 import { limitThreadGarbage, parentThread } from '@quorate/runtime';
-import { hostReplica } from './locked-replica.ts';
 import { threadPlatform } from './node-platform.ts';
 import type { WorkerData } from './node-thread.ts';
-import type { Batch } from './thread/frames.ts';
-import { threadProtocolVersion } from './thread/protocol.ts';
+import { hostReplica } from './replicas/locked-replica.ts';
+import type { Batch } from './replicas/thread/frames.ts';
+import { threadProtocolVersion } from './replicas/thread/protocol.ts';
 
 const parent = parentThread<WorkerData, Batch, Batch>();
 const { version, directory, startup } = parent.data;

@@ -11,10 +11,10 @@ import { op } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
 import type { OpenOptions } from './options.ts';
-import type { Platform } from './platform.ts';
 import type { Quorate } from './quorate.ts';
+import type { Platform } from './replicas/platform.ts';
+import { ThreadChannel } from './replicas/thread/thread-channel.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
-import { ThreadChannel } from './thread/thread-channel.ts';
 
 function newDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'memory-'));
@@ -34,9 +34,8 @@ async function startMeasured(
   more: Partial<MemoryLimit> = {},
 ): Promise<{ db: Quorate; memory: MemberMemory }> {
   const memory = new MemberMemory(nodeClock, { limitBytes: 256e6, usedBytes, ...more });
-  const startMember: Platform['startMember'] = (config, runtime) =>
-    nodePlatform.startMember(config, { ...runtime, memory });
-  return { db: await start({ ...nodePlatform, startMember }), memory };
+  const adaptMember: Platform['adaptMember'] = ({ config, runtime }) => ({ config, runtime: { ...runtime, memory } });
+  return { db: await start({ ...nodePlatform, adaptMember }), memory };
 }
 
 test.for([false, true])('a long list is complete and in order, with thread: %s', async (thread) => {

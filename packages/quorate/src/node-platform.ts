@@ -6,6 +6,7 @@ import { dirname, resolve } from 'node:path';
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, MemoryDisk, noCrashPoints } from '@quorate/base';
 import { ownerChannel } from '@quorate/client/internal';
+import { peerChannels } from '@quorate/fleet';
 import type { ByteBudget } from '@quorate/rpc';
 import {
   acquireDataDir,
@@ -26,16 +27,7 @@ import {
   warnOfLoopDelay,
   warnOfThreadMemory,
 } from '@quorate/runtime';
-import {
-  etcdVersion,
-  GrpcPeerTransport,
-  Member,
-  type MemberMemory,
-  type PeerTransport,
-  peerChannels,
-  type Runtime,
-  type SharedDirectory,
-} from '@quorate/server';
+import { etcdVersion, GrpcPeerTransport, type MemberMemory, type PeerTransport, type Runtime } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
 import { prepareWorker } from './node-thread.ts';
@@ -46,8 +38,9 @@ import {
   type OpenOptions,
   peerSecretOf,
 } from './options.ts';
-import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './platform.ts';
 import { peerTlsOf } from './ports.ts';
+import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './replicas/platform.ts';
+import type { SharedDirectory } from './replicas/shared-replica.ts';
 import { standaloneTransport } from './standalone-transport.ts';
 
 /** Next.js evaluates a module in several build workers, and again after each change. */
@@ -70,7 +63,6 @@ export const nodePlatform: Platform = {
       clock: nodeClock,
       logger: logs.peers,
     }),
-  startMember: (config, runtime, fleet) => Member.start(config, runtime, fleet),
   checkThreadMemory: warnOfThreadMemory,
   prepareThread: () => prepareWorker(),
   memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),

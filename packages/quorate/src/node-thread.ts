@@ -2,9 +2,9 @@
 import { createRequire } from 'node:module';
 import { type DataDirReference, hasCode, isInspected, startWorkerThread } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
-import type { StartThread, ThreadStartup } from './platform.ts';
-import type { Batch } from './thread/frames.ts';
-import { threadProtocolVersion } from './thread/protocol.ts';
+import type { StartThread, ThreadStartup } from './replicas/platform.ts';
+import type { Batch } from './replicas/thread/frames.ts';
+import { threadProtocolVersion } from './replicas/thread/protocol.ts';
 
 export interface WorkerData {
   readonly version: number;

@@ -3,14 +3,14 @@ import { withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
-import type { ReplicaContext } from './embedded-member.ts';
-import { replicaStarter } from './locked-replica.ts';
 import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { type OpenOptions, parseOpenOptions } from './options.ts';
-import type { Platform } from './platform.ts';
 import { Quorate } from './quorate.ts';
-import { startShared } from './shared.ts';
+import type { ReplicaContext } from './replicas/embedded-member.ts';
+import { replicaStarter } from './replicas/locked-replica.ts';
+import type { Platform } from './replicas/platform.ts';
+import { startShared } from './replicas/shared.ts';
 
 /**
  * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is

@@ -3,6 +3,7 @@
  */
 import type { Clock, Logger, Meter, NestLogger } from '@quorate/base';
 import { laterOptionNames, normalizeOptions, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
+import { standalonePeerUrl } from '@quorate/formation';
 import {
   type AutoCompaction,
   type InitialMember,
@@ -12,7 +13,6 @@ import {
   resolveSettings,
   type SettingNames,
   type SettingProblem,
-  standalonePeerUrl,
 } from '@quorate/server';
 import { type ClusterOptions, checkDiscovery, clusterNames, discoverySettingsOf } from './cluster-options.ts';
 import type { LogTarget } from './logger.ts';

@@ -5,10 +5,11 @@
 import { unlessAborted, withSignal } from '@quorate/base';
 import { type CallOptions, ClosedError, KvError } from '@quorate/client';
 import { Calls, deadlineError, parseOptions, Services, shutdownLimitNames } from '@quorate/client/internal';
+import type { Replica } from '@quorate/fleet';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
-import { type Replica, SharedReplica } from '@quorate/server';
-import { EmbeddedMember } from './embedded-member.ts';
-import type { ExclusiveStorage, Platform } from './platform.ts';
+import { EmbeddedMember } from './replicas/embedded-member.ts';
+import type { ExclusiveStorage, Platform } from './replicas/platform.ts';
+import { SharedReplica } from './replicas/shared-replica.ts';
 
 /** Serves the member's methods on a server that the application owns. */
 interface ExternalServer {

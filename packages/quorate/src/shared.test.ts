@@ -5,14 +5,15 @@ import { join } from 'node:path';
 import { Server } from '@grpc/grpc-js';
 import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
+import { Startup } from '@quorate/formation';
 import { Share } from '@quorate/rpc';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
-import { DirectoryOwner, Member } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
 import { open } from './open.ts';
 import type { DurableOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
+import { DirectoryOwner } from './replicas/directory-owner.ts';
 
 const eventually = { timeout: 20_000 };
 
@@ -98,7 +99,7 @@ describe('a shared directory', () => {
   test('retries a takeover whose member fails to start', async () => {
     const { owner, other } = await pair();
     await other.text.put('k', 'v');
-    const start = vi.spyOn(Member, 'start').mockRejectedValueOnce(new Error('the port is still in use'));
+    const start = vi.spyOn(Startup.prototype, 'recover').mockRejectedValueOnce(new Error('the port is still in use'));
     onTestFinished(() => start.mockRestore());
 
     await owner.close();

@@ -3,7 +3,7 @@ import { warnOfThreadMemory } from '@quorate/runtime';
 import { expect, test, vi } from 'vitest';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
-import type { Platform } from './platform.ts';
+import type { Platform } from './replicas/platform.ts';
 
 test.for([
   { thread: true, limitBytes: 256_000_000, warnings: 1 },

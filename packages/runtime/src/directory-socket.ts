@@ -12,9 +12,14 @@ import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
 import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
 import { type ByteBudget, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
-import type { DirectorySocket } from '@quorate/server';
 import { sharedMarkerName, socketDirectoryName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
+
+/** The listening side of a shared directory's socket. */
+export interface DirectorySocket {
+  /** Stops accepting calls, gives running ones `limitMs` to finish, and closes all connections. */
+  close(limitMs: number): Promise<void>;
+}
 
 const socketName = join(socketDirectoryName, 'member');
 /** The longest socket address that all platforms accept (unix(7)). */

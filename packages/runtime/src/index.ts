@@ -13,7 +13,7 @@ export {
   unmarkShared,
 } from './data-dir.ts';
 export { type DefragmentDataDirOptions, defragmentDataDir } from './defragment-data-dir.ts';
-export { isSharedDataDir, SocketPath } from './directory-socket.ts';
+export { type DirectorySocket, isSharedDataDir, SocketPath } from './directory-socket.ts';
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';

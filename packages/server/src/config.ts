@@ -21,18 +21,6 @@ export interface DiscoverySettings {
   readonly rejoins: boolean;
   /** `--initial-cluster` lists the initial members, so the cluster ID follows etcd's rule. */
   readonly isStatic?: boolean;
-  /** Set for a replica of a fleet, which is a member only while it has a seat. */
-  readonly fleet?: FleetSettings | undefined;
-}
-
-/** Settings of a fleet: any number of identical replicas, of which the leader seats a few. */
-export interface FleetSettings {
-  /** Target number of voters. */
-  readonly voters: number;
-  /** How long a voter may be absent before it is replaced. */
-  readonly graceMs: number;
-  /** This replica's failure domain, if it has one. Never empty. */
-  readonly zone?: string | undefined;
 }
 
 /** `--auto-compaction-mode` and `--auto-compaction-retention`: how much history is retained. */

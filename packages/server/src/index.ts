@@ -3,63 +3,77 @@ export {
   corruptionMarkerName,
   hasCorruptionMarker,
   isStoreCorruption,
+  removeCorruptionMarker,
 } from './common/corruption-marker.ts';
-export { recoveryGuide, withAdvice } from './common/data-faults.ts';
+export {
+  type DataFault,
+  dataFaultOf,
+  type FaultKind,
+  recoveryGuide,
+  StaleDataError,
+  type Successor,
+  withAdvice,
+} from './common/data-faults.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
 export { bufferGarbageBytes, MemberMemory, type MemoryLimit, memorySizes } from './common/member-memory.ts';
-export type { SettingNames } from './common/setting-names.ts';
+export type { ReplicaHealth } from './common/replica-health.ts';
+export { kvdSettingNames, type SettingNames, settingNamesOf } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {
   type AutoCompaction,
   type DiscoverySettings,
-  type FleetSettings,
   type InitialMember,
   type MemberConfig,
   memberDefaults,
   requestTimeoutMs,
 } from './config.ts';
+export type { Consensus } from './consensus/consensus.ts';
 export { Leadership } from './consensus/leadership.ts';
-export type { FleetHost } from './discovery/fleet-host.ts';
-export { standalonePeerUrl } from './discovery/lineage.ts';
-export { type FleetMemberContext, FleetReplica, type ReplicaHealth } from './fleet/fleet-replica.ts';
-export { fleetKeepalive, peerChannels } from './fleet/peer-channels.ts';
-export type { OpenPeerChannel, PeerTarget } from './fleet/peer-target.ts';
-export { Member } from './member.ts';
-export { computeAddedMemberId, computeClusterId, computeMemberId } from './membership/member-ids.ts';
-export { sortedPeerUrls } from './membership/peer-urls.ts';
-export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
-export type { PeerSecretOptions } from './peers/peer-secrets.ts';
-export type {
-  DiscoveryHandler,
-  DiscoveryPeers,
-  DiscoveryResponse,
-  HashQuery,
-  JoinRequest,
-  LeaseQuery,
-  PeerAddress,
-  PeerHandler,
-  PeerIdentity,
-  PeerInfo,
-  PeerTransport,
-  RemoteInfo,
-  SnapshotChunks,
-  SnapshotStream,
-} from './peers/peer-transport.ts';
-export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
-export { DirectoryOwner, type DirectorySocket } from './replica/directory-owner.ts';
-export { Forwarder, rawMethod } from './replica/forwarder.ts';
-export { MovableChannel } from './replica/movable-channel.ts';
-export type { LeaveMode, Replica, ReplicaStatus } from './replica/replica.ts';
-export type { Settings } from './replica/shared-protocol.ts';
+export { caughtUp, type ReadIndex } from './consensus/read-index.ts';
+export { Member, type MemberParts, type MembershipAutomation } from './member.ts';
+export { checkAutomaticChange } from './membership/cluster-rules.ts';
+export type { ClusterServer } from './membership/cluster-server.ts';
+export { epochMarker, epochOf, firstEpoch, isEarlierEpoch, nextEpoch, unknownEpoch } from './membership/epoch.ts';
+export type { FeatureGate } from './membership/feature-gate.ts';
 export {
-  type DirectoryLock,
-  type OwnerChannel,
-  type SharedDirectory,
-  SharedReplica,
-} from './replica/shared-replica.ts';
+  computeAddedMemberId,
+  computeClusterId,
+  computeMemberId,
+  initialClusterId,
+  isBootstrappedBy,
+  isVoterReplacementId,
+  voterReplacementId,
+} from './membership/member-ids.ts';
+export type { MembershipChanges } from './membership/membership-changes.ts';
+export { rejectedMemberError } from './membership/peer-admission.ts';
+export { sortedPeerUrls } from './membership/peer-urls.ts';
+export { promotionMarkerName } from './membership/self-promotion.ts';
+export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
+export { type PeerSecretOptions, PeerSecrets } from './peers/peer-secrets.ts';
+export { twoClustersAdvice } from './peers/peer-server.ts';
+export {
+  type DiscoveryHandler,
+  type DiscoveryPeers,
+  type DiscoveryResponse,
+  type HashQuery,
+  type JoinRequest,
+  type LeaseQuery,
+  type PeerAddress,
+  type PeerHandler,
+  type PeerIdentity,
+  type PeerInfo,
+  PeerRejection,
+  type PeerSender,
+  type PeerTransport,
+  type RemoteInfo,
+  type SnapshotChunks,
+  type SnapshotStream,
+} from './peers/peer-transport.ts';
+export { peerConnectOptions } from './peers/peer-wire.ts';
 export { resolveSettings, type SettingProblem } from './resolve-settings.ts';
 export type { ListThreads, PasswordHasher, PersistentText, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export type { Relay, RelayedCall } from './services/channel-calls.ts';
+export { Forwarder, rawMethod } from './services/forwarder.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';
 export { memberServices } from './services/services.ts';
@@ -67,6 +81,21 @@ export { exportSteps } from './snapshots/backup-stream-rows.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';
-export { type Booted, initialMemberIds, walDirectory } from './start/bootstrap.ts';
+export {
+  createData,
+  type DirectoryGuard,
+  initialMemberIds,
+  type MemberData,
+  type NewMember,
+  type OpenLog,
+  recoverData,
+  refuseOrphanStore,
+  type StoredMember,
+  walDirectory,
+} from './start/bootstrap.ts';
+export { corruptStoreName, prepareReplay } from './start/rebuild.ts';
+export { chooseProcedure, diagnose, withProcedure } from './start/recovery.ts';
+export { removeIndexFile } from './state/index-file.ts';
+export type { LiveState } from './state/live-state.ts';
 export type { RevisionSample } from './state/past-revisions.ts';
 export { StateMachine, type StateMachineOptions } from './state/state-machine.ts';

@@ -5,7 +5,7 @@
 
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
-import { CorruptionError, Deferred, type MemberId, Problems } from '@quorate/base';
+import { CorruptionError, type MemberId, Problems } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
 import {
   AlarmType,
@@ -13,6 +13,7 @@ import {
   KvError,
   MemberAttributesSet,
   type Member as MemberInfo,
+  type PeerJoinResponse,
   type ResponseHeader,
 } from '@quorate/proto';
 import { Quota } from '@quorate/quota';
@@ -32,13 +33,6 @@ import type { ReadIndex } from './consensus/read-index.ts';
 import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
-import { AbsenceTracker } from './discovery/absence-tracker.ts';
-import type { FleetHost } from './discovery/fleet-host.ts';
-import { JoinServer } from './discovery/join-server.ts';
-import { MembershipExecutor } from './discovery/membership-executor.ts';
-import { PeerLocator } from './discovery/peer-locator.ts';
-import { SeatKeeper } from './discovery/seat-keeper.ts';
-import { promoteWhenCaughtUp, type SelfPromotion } from './discovery/self-promotion.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
 import { ClusterServer } from './membership/cluster-server.ts';
@@ -48,7 +42,8 @@ import { FeatureGate } from './membership/feature-gate.ts';
 import { MembershipChanges } from './membership/membership-changes.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
-import type { PeerIdentity } from './peers/peer-transport.ts';
+import { promoteWhenCaughtUp, type SelfPromotion } from './membership/self-promotion.ts';
+import type { JoinRequest, PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm } from './problems/active-alarm.ts';
 import { HealthMonitor } from './problems/health-monitor.ts';
 import type { Runtime } from './runtime.ts';
@@ -63,9 +58,7 @@ import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
-import { type Booted, boot } from './start/bootstrap.ts';
-import { checkRunningMember } from './start/directory-check.ts';
-import { withProcedure } from './start/recovery.ts';
+import type { MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
@@ -91,6 +84,22 @@ interface Layers {
   readonly live: LiveState;
   readonly features: FeatureGate;
   readonly access: Access;
+}
+
+/** The parts of a member with which a higher package observes and changes the membership. */
+export interface MemberParts extends Layers {
+  readonly identity: PeerIdentity;
+  readonly admission: PeerAdmission;
+  readonly changes: MembershipChanges;
+  readonly cluster: ClusterServer;
+}
+
+/** Changes the membership without an operator. */
+export interface MembershipAutomation {
+  /** Called once Raft runs, before the member checks its data against that of its peers. */
+  start(): void;
+  /** Handles the request of a member without data to join the cluster. */
+  join(request: JoinRequest): Promise<PeerJoinResponse>;
 }
 
 export class Member implements MemberServices {
@@ -137,71 +146,21 @@ export class Member implements MemberServices {
   #failure: { readonly error: unknown } | undefined;
   #closing: Promise<void> | undefined;
 
-  /**
-   * Opens or creates the data directory, connects to the peers and starts Raft. Resolves when the
-   * member is running; use {@link published} to wait until the cluster knows its name and client
-   * URLs. Throws StartError for invalid settings and CorruptionError for inconsistent data.
-   * `fleet` is the replica that runs the member, and is required with `DiscoverySettings.fleet`.
-   */
-  static async start(config: MemberConfig, runtime: Runtime, fleet?: FleetHost): Promise<Member> {
-    try {
-      return await Member.#start(config, runtime, fleet);
-    } catch (error) {
-      throw await withProcedure(error, config, runtime);
-    }
-  }
-
-  static async #start(config: MemberConfig, runtime: Runtime, fleet: FleetHost | undefined): Promise<Member> {
-    const walFailure = new Deferred<unknown>();
-    const booted = await boot(config, runtime, (error) => walFailure.resolve(error), fleet);
+  /** Builds a member on open data, which it owns from now on. It does nothing until {@link start}. */
+  static async create(config: MemberConfig, runtime: Runtime, data: MemberData): Promise<Member> {
     // Term 1 holds only the bootstrap configuration.
-    if (booted.hardState.term === 1 && booted.appliedIndex === 0) await markNewCluster(booted.backend);
-    const member = new Member(config, runtime, booted, fleet);
-    void walFailure.promise.then((error) => member.#fail(error, runtime));
-    const layers = member.#layers;
-    const absences = new AbsenceTracker(layers);
-    const executor = new MembershipExecutor({ ...layers, changes: member.#changes }, member.cluster);
-    const automation = { ...layers, absences, executor };
-    try {
-      await member.#run(booted, new JoinServer(automation));
-    } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
-      // The state machine closes the store only if it has opened.
-      if (!layers.live.isServing) await booted.backend.close();
-      await member.release();
-      throw error;
-    }
-    const locator = new PeerLocator(
-      {
-        ...layers,
-        admission: member.#admission,
-        checkNeighbors: (own, running) => checkRunningMember(own, running, layers),
-      },
-      booted.identity,
-      absences,
-    );
-    member.#legacyHistory.check();
-    try {
-      if (config.initialCorruptCheck) await member.#corruptionMonitor.checkBeforeServing();
-      member.#scrubber.start();
-      member.#corruptionMonitor.start();
-      member.#promotion = await promoteWhenCaughtUp(layers, member.cluster);
-    } catch (error) {
-      await member.stop();
-      throw error;
-    }
-    const settings = config.discovery?.fleet;
-    if (settings !== undefined)
-      fleet?.started(new SeatKeeper(automation, locator, booted.identity, settings), booted.seat);
+    if (data.hardState.term === 1 && data.appliedIndex === 0) await markNewCluster(data.backend);
+    const member = new Member(config, runtime, data);
+    void data.walFailure.then((error) => member.#fail(error, runtime));
     return member;
   }
 
   /** Builds the layers from the bottom up. Tick listeners run in the order of construction. */
-  private constructor(config: MemberConfig, host: Runtime, booted: Booted, fleet: FleetHost | undefined) {
+  private constructor(config: MemberConfig, host: Runtime, data: MemberData) {
     const runtime: Runtime = { ...host, onFatal: (error) => this.#fail(error, host) };
     const { clock, logger, meter, peers, random, passwords, tokenSigner: signer, listThreads } = runtime;
     const { bcryptCost, electionMs, maxRequestBytes, maxTxnOps, warningApplyMs } = config;
-    const { identity, wal } = booted;
+    const { identity, wal } = data;
     const { memberId } = identity;
     this.identity = identity;
     this.config = config;
@@ -215,7 +174,7 @@ export class Member implements MemberServices {
     const live = new LiveState({ config, runtime, identity, wal });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
-    const consensus = new Consensus({ config, runtime, recovered: booted, state: live, historyReaders });
+    const consensus = new Consensus({ config, runtime, recovered: data, state: live, historyReaders });
     const { headers, leadership, proposals, reads } = consensus;
     this.headers = headers;
     this.leadership = leadership;
@@ -296,7 +255,7 @@ export class Member implements MemberServices {
     this.elections = new ElectionServer(this.#recipes);
     this.#changes = new MembershipChanges(layers);
     consensus.node.changes.setGate(this.#changes);
-    this.cluster = new ClusterServer({ ...layers, fleet }, this.#changes);
+    this.cluster = new ClusterServer(layers, this.#changes);
     this.maintenance = new MaintenanceServer(layers, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
@@ -330,6 +289,39 @@ export class Member implements MemberServices {
     consensus.onTick(() => {
       if (live.isServing) this.#past.sample(clock.wallMs(), live.state.store.currentRevision);
     });
+  }
+
+  /**
+   * Connects to the peers and starts Raft on the `data` that the member was created with. Resolves
+   * when the member is running; use {@link published} to wait until the cluster knows its name and
+   * client URLs. Rejects with CorruptionError for inconsistent data, after closing the files.
+   */
+  async start(data: MemberData, automation: MembershipAutomation): Promise<void> {
+    try {
+      await this.#run(data, automation);
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      // The state machine closes the store only if it has opened.
+      if (!this.#layers.live.isServing) await data.backend.close();
+      await this.release();
+      throw error;
+    }
+    automation.start();
+    this.#legacyHistory.check();
+    try {
+      if (this.config.initialCorruptCheck) await this.#corruptionMonitor.checkBeforeServing();
+      this.#scrubber.start();
+      this.#corruptionMonitor.start();
+      this.#promotion = await promoteWhenCaughtUp(this.#layers, this.cluster);
+    } catch (error) {
+      await this.stop();
+      throw error;
+    }
+  }
+
+  get parts(): MemberParts {
+    const { identity, cluster } = this;
+    return { ...this.#layers, identity, cluster, admission: this.#admission, changes: this.#changes };
   }
 
   /** Halts the member and reports a fatal error to the host, unless it is already stopping. */
@@ -489,7 +481,7 @@ export class Member implements MemberServices {
   }
 
   /** Opens the state machine, connects to the peers and starts Raft. */
-  async #run(booted: Booted, joins: JoinServer): Promise<void> {
+  async #run(data: MemberData, joins: MembershipAutomation): Promise<void> {
     const { runtime, consensus, live, access } = this.#layers;
     const { cluster } = this;
     const membersChanged = (): void => {
@@ -498,8 +490,8 @@ export class Member implements MemberServices {
       // A bootstrapped member learns only now that it is the sole voter.
       consensus.campaignIfSoleVoter();
     };
-    const { backend, knownIndex } = booted;
-    booted.knownIndex = undefined;
+    const { backend, knownIndex } = data;
+    data.knownIndex = undefined;
     await live.start({ consensus, authListener: access, membersChanged }, backend, knownIndex);
     const handlers = { admission: this.#admission, leaseKeeper: this.#leaseKeeper, cluster, joins };
     await runtime.peers.start(this.identity, new PeerEvents({ ...this.#layers, ...handlers }));

@@ -1,7 +1,7 @@
 /** Planted bugs in the handover of a fleet's seats. They were written along with its workload. */
 import type { PlantedBug } from '../planted-bug.ts';
 
-const rules = 'packages/server/src/discovery/seat-rules.ts';
+const rules = 'packages/fleet/src/seat-rules.ts';
 const origin = 'the design of cluster.voters';
 const deployments = 'the deployment bugs that 0.11.0 fixed';
 
@@ -29,7 +29,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'safety',
     origin,
     fault: 'A replica trusts the member list of a lagging member, and discards its data while it still has a seat.',
-    file: 'packages/server/src/fleet/leader-finder.ts',
+    file: 'packages/fleet/src/leader-finder.ts',
     from: 'if (response.confirmed) return response;',
     to: 'return response;',
   },
@@ -47,7 +47,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'safety',
     origin: deployments,
     fault: 'A script without the cluster option turns the directory of a replica without a seat into a second cluster.',
-    file: 'packages/server/src/start/directory-check.ts',
+    file: 'packages/formation/src/directory-check.ts',
     from: "isSeatless ? 'seatless' : 'empty'",
     to: "'empty'",
   },
@@ -56,7 +56,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'safety',
     origin: deployments,
     fault: 'An empty replica waits for a healthy cluster only on its first attempt to open.',
-    file: 'packages/server/src/discovery/discover.ts',
+    file: 'packages/fleet/src/fleet-discovery.ts',
     from: 'if (stored?.peerUrls?.join() === peerUrls.join()) return stored;',
     to: "if (stored?.peerUrls?.join() === peerUrls.join()) return disk.remove('never-opened').then(() => stored);",
   },
@@ -65,7 +65,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'safety',
     origin: deployments,
     fault: 'An empty replica opens while a voter is missing, so a surge deployment deletes a second disk.',
-    file: 'packages/server/src/fleet/readiness.ts',
+    file: 'packages/fleet/src/readiness.ts',
     from: 'missing.length === 0 || canLoseVoter(available, seats)',
     to: 'available.length > 0',
   },
@@ -74,7 +74,7 @@ export const bugs: readonly PlantedBug[] = [
     kind: 'liveness',
     origin: deployments,
     fault: 'Voters are dialed only at their listed addresses, so they never meet after all of them have moved.',
-    file: 'packages/server/src/discovery/peer-locator.ts',
+    file: 'packages/formation/src/peer-locator.ts',
     from: 'peers.found?.(member.memberId, member.url)',
     to: 'void member',
   },

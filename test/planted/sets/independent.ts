@@ -70,7 +70,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A leaving voter counts only spares as successors, so leave() without waitForSpare resolves as soon as the last spare becomes a learner, before the seat has moved.',
-    file: 'packages/server/src/fleet/departure.ts',
+    file: 'packages/fleet/src/departure.ts',
     from: 'status === undefined || status.spares > 0 || status.handover;',
     to: 'status === undefined || status.spares > 0;',
   },
@@ -80,7 +80,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A new replica takes every error except UNAVAILABLE, including a timeout, as proof that a voter runs, so it opens while the cluster cannot survive the loss of another voter.',
-    file: 'packages/server/src/fleet/opening-gate.ts',
+    file: 'packages/fleet/src/opening-gate.ts',
     from: 'error.status === Status.UNIMPLEMENTED',
     to: 'error.status !== Status.UNAVAILABLE',
   },
@@ -90,7 +90,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A learner is looked up in the list of expired members, which holds only voters, so a learner that dies during a handover is never replaced and the seat is never filled.',
-    file: 'packages/server/src/discovery/seat-rules.ts',
+    file: 'packages/fleet/src/seat-rules.ts',
     from: 'if (isAbsentFor(learner, learnerGraceMs)) return',
     to: 'if (expired.includes(learner)) return',
   },
@@ -100,7 +100,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'An attach stream that fails before the first status is taken for an incompatible owner, so the surviving processes fail instead of taking over when an owner is killed during startup.',
-    file: 'packages/server/src/replica/shared-replica.ts',
+    file: 'packages/quorate/src/replicas/shared-replica.ts',
     from: 'if (error.status === Status.UNIMPLEMENTED) throw new StartError(incompatibleOwner);',
     to: 'if (!wasServing) throw new StartError(incompatibleOwner);',
   },
@@ -110,7 +110,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A process whose takeover fails keeps the lock and the socket, so its retry attaches to itself and no process ever runs the member again.',
-    file: 'packages/server/src/replica/shared-replica.ts',
+    file: 'packages/quorate/src/replicas/shared-replica.ts',
     from: '        await this.#resign();\n        if (failures.push(error)',
     to: '        if (failures.push(error)',
   },
@@ -120,7 +120,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'The forwarder pauses a stream under backpressure but does not listen for the drain event, so the watches of a process that fell behind once never get another event.',
-    file: 'packages/server/src/replica/forwarder.ts',
+    file: 'packages/server/src/services/forwarder.ts',
     from: '    stream.onDrain(() => writable.notify());\n',
     to: '',
   },

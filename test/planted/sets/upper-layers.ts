@@ -68,7 +68,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'An empty replica checks only its own cluster ID before it bootstraps, so new replicas that reach only a spare start a second, empty cluster.',
-    file: 'packages/server/src/discovery/discover.ts',
+    file: 'packages/formation/src/discover.ts',
     from: '    const client = [own, ...others].find(({ clusterId }) => clusterId !== 0n);',
     to: '    const client = own.clusterId === 0n ? undefined : own;',
   },
@@ -78,7 +78,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'A cluster recognizes a replica only if one of its known members remains, so a spare that missed the replacement of all voters is rejected as foreign forever.',
-    file: 'packages/server/src/discovery/lineage.ts',
+    file: 'packages/formation/src/lineage.ts',
     from: '  const removed = known.members.filter(({ id }) => wasRemoved(id));',
     to: '  const removed = known.members.filter(({ id }) => wasRemoved(id) && remaining.length > 0);',
   },
@@ -88,7 +88,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'Calls in flight are left to drain when their voter stops serving, so the watches of a spare stall on a voter that is partitioned from the cluster.',
-    file: 'packages/server/src/fleet/voter-channel.ts',
+    file: 'packages/fleet/src/voter-channel.ts',
     from: "      const error = unavailable('the voter no longer serves calls', connection.target.url, true);\n      for (const call of [...connection.calls]) call.abort(error);\n",
     to: '',
   },
@@ -98,7 +98,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'The owner releases the directory lock concurrently with closing its replica, so the next owner starts a member while the old one still uses the files and ports.',
-    file: 'packages/server/src/replica/shared-replica.ts',
+    file: 'packages/quorate/src/replicas/shared-replica.ts',
     from: '    await this.#owned?.close();\n    if (!this.#options.broken.aborted) await this.#lock?.release();',
     to: '    await Promise.all([this.#owned?.close(), this.#options.broken.aborted ? undefined : this.#lock?.release()]);',
   },
@@ -108,7 +108,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'An attached process overwrites its leaving flag with that of the owner, so a host forgets leave() when a newly started process wins a takeover.',
-    file: 'packages/server/src/replica/shared-replica.ts',
+    file: 'packages/quorate/src/replicas/shared-replica.ts',
     from: '        this.#isLeaving ||= isLeaving;',
     to: '        this.#isLeaving = isLeaving;',
   },
@@ -118,7 +118,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault:
       'The forwarder reports local failures as UNKNOWN instead of UNAVAILABLE, so the watches of attached processes fail permanently when the owner closes gracefully.',
-    file: 'packages/server/src/replica/forwarder.ts',
+    file: 'packages/server/src/services/forwarder.ts',
     from: '  return new StatusError(Status.UNAVAILABLE, error instanceof Error ? error.message : String(error));',
     to: '  return new StatusError(Status.UNKNOWN, error instanceof Error ? error.message : String(error));',
   },

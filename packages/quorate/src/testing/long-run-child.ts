@@ -13,7 +13,7 @@ import { nodeClock } from '@quorate/runtime';
 import { op, type Quorate } from '../index.ts';
 import { nodePlatform } from '../node-platform.ts';
 import { open, openOn } from '../open.ts';
-import type { Platform } from '../platform.ts';
+import type { Platform } from '../replicas/platform.ts';
 
 const keys = Array.from({ length: 1_000 }, (_, i) => `counter/${i}`);
 const value = 'x'.repeat(100);
@@ -70,7 +70,7 @@ class LeapClock implements Clock {
 async function live(dataDir: string, updates: number, minutes: number): Promise<Report> {
   const clock = new LeapClock();
   let backend: Backend | undefined;
-  const startMember: Platform['startMember'] = (config, runtime) => {
+  const adaptMember: Platform['adaptMember'] = ({ config, runtime }) => {
     const { backends } = runtime;
     const open: typeof backends.open = async (name, reading) => {
       backend = await backends.open(name, reading);
@@ -79,9 +79,9 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
     const exists = (name: string): Promise<boolean> => backends.exists(name);
     const replace = (from: string, to: string): Promise<void> => backends.replace(from, to);
     const remove = (name: string): Promise<void> => backends.remove(name);
-    return nodePlatform.startMember(config, { ...runtime, clock, backends: { open, exists, replace, remove } });
+    return { config, runtime: { ...runtime, clock, backends: { open, exists, replace, remove } } };
   };
-  const db = await openOn({ ...nodePlatform, startMember }, { dataDir });
+  const db = await openOn({ ...nodePlatform, adaptMember }, { dataDir });
   const startMs = performance.now();
   let [done, rejected, fileBytes] = [0, 0, 0];
   for (let minute = leapMinutes; minute <= minutes; minute += leapMinutes) {

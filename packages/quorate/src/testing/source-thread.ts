@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { build, type RolldownOutput } from 'rolldown';
 import { nodePlatform } from '../node-platform.ts';
 import { prepareWorker } from '../node-thread.ts';
-import type { Platform } from '../platform.ts';
+import type { Platform } from '../replicas/platform.ts';
 
 let bundle: Promise<RolldownOutput> | undefined;
 

@@ -1,4 +1,4 @@
-/** The errors that condemn a member's data, but not its process. A fleet's replica survives them. */
+/** The errors that condemn a member's data, but not its process. Its host may survive them. */
 import { CorruptionError, type LogFields } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
 import { StartError } from './start-error.ts';

@@ -61,7 +61,7 @@ export function checkRemove(view: ClusterView, id: MemberId): void {
 /**
  * Throws KvError unhealthy if a quorum of the voters would not be connected after an automatic
  * change. Unlike the checks for operators, it does not wait for new connections to prove stable,
- * because a replica that is shutting down has only seconds to hand over its seat.
+ * because a voter that is shutting down has only seconds to be replaced.
  */
 export function checkAutomaticChange(view: ClusterView, change: 'promote' | 'remove', id: MemberId): void {
   const voters = view.members.filter((member) => (member.id === id ? change === 'promote' : !member.isLearner));

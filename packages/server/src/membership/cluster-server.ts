@@ -53,14 +53,13 @@ export interface ClusterServerOptions {
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
-  /** The replica of a fleet that runs this member, if any. */
-  readonly fleet?: { status(): Promise<FleetStatusResponse> } | undefined;
 }
 
 export class ClusterServer {
   readonly #options: ClusterServerOptions;
   readonly #promoted: Counter;
   readonly #changes: MembershipChanges;
+  #fleetStatus: (() => Promise<FleetStatusResponse>) | undefined;
 
   constructor(options: ClusterServerOptions, changes: MembershipChanges) {
     this.#options = options;
@@ -87,10 +86,13 @@ export class ClusterServer {
     });
   }
 
-  /** Describes the replicas of a fleet. A member without `voters` reports that it has no seats. */
+  /** Serves the FleetStatus method. The response is empty unless a handler has been set. */
   async fleetStatus(): Promise<FleetStatusResponse> {
-    const { fleet, headers } = this.#options;
-    return FleetStatusResponse.create({ ...(await fleet?.status()), header: headers.header(0) });
+    return FleetStatusResponse.create({ ...(await this.#fleetStatus?.()), header: this.#options.headers.header(0) });
+  }
+
+  setFleetStatusHandler(handler: () => Promise<FleetStatusResponse>): void {
+    this.#fleetStatus = handler;
   }
 
   /**

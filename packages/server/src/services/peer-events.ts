@@ -15,7 +15,6 @@ import { RolledBackError } from '../common/data-faults.ts';
 import { settingNamesOf } from '../common/setting-names.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import type { JoinServer } from '../discovery/join-server.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
@@ -42,7 +41,7 @@ export interface PeerEventsOptions {
   readonly admission: PeerAdmission;
   readonly leaseKeeper: Pick<LeaseKeeper, 'query'>;
   readonly cluster: Pick<ClusterServer, 'promoteHere'>;
-  readonly joins: Pick<JoinServer, 'join'>;
+  readonly joins: Pick<PeerHandler, 'join'>;
 }
 
 export class PeerEvents implements PeerHandler {

@@ -13,7 +13,7 @@
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
 import { assertKnownFileFormat, type Backend, type OpenScan } from '@quorate/backend';
-import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
+import { type ClusterId, CorruptionError, Deferred, formatId, type MemberId } from '@quorate/base';
 import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {
   ConfChange,
@@ -29,35 +29,20 @@ import {
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
 import { corruptionMarkerName, hasCorruptionMarker, removeCorruptionMarker } from '../common/corruption-marker.ts';
 import { StaleDataError } from '../common/data-faults.ts';
-import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
-import { discover, type NewMember } from '../discovery/discover.ts';
-import { readDiscoveryFile, removeDiscoveryFile } from '../discovery/discovery-file.ts';
-import type { FleetHost } from '../discovery/fleet-host.ts';
-import { nextEpoch, unknownEpoch } from '../membership/epoch.ts';
-import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
+import { computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { type FoundIndex, fits, takeIndexFile } from '../state/index-file.ts';
-import {
-  checkDirectoryWithoutData,
-  checkMemberDirectory,
-  latestLineage,
-  type StoredMember,
-} from './directory-check.ts';
 import { storedIndexOf } from './evidence.ts';
-import { type ForceNewClusterOptions, forceNewCluster } from './force-new-cluster.ts';
-import { checkPeersBeforeBootstrap, findCluster, ownMemberOrThrow } from './join.ts';
 import { rebuildStore } from './rebuild.ts';
-import { finishRetirement, retire } from './retirement.ts';
-import { readSeatFile, removeSeatFile, type SeatRecord, writeSeatFile } from './seat-file.ts';
 
 export const walDirectory = 'wal';
 
 /** The recovered log and store, ready for Raft and the state machine. */
-export interface Booted extends RecoveredLog {
+export interface MemberData extends RecoveredLog {
   readonly backend: Backend;
   /**
    * Key index for {@link backend}, possibly only up to some revision. The state machine consumes it
@@ -66,40 +51,62 @@ export interface Booted extends RecoveredLog {
   knownIndex?: IndexRestore | SavedIndex | undefined;
   /** Whether this startup created the data. */
   readonly created: boolean;
-  /** What the member of a fleet's replica last knew about its cluster. */
-  seat?: SeatRecord | undefined;
+  /** Resolves with the error if the log fails, also in a background write that no caller awaits. */
+  readonly walFailure: Promise<unknown>;
 }
 
-/**
- * Recovers the data directory, or initializes it on the first startup. `onWalFailure` also reports
- * the log's background writes, which no caller awaits.
- */
-export async function boot(
-  config: MemberConfig,
-  runtime: Runtime,
-  onWalFailure: (error: unknown) => void,
-  fleet?: FleetHost,
-): Promise<Booted> {
-  const walOptions = { ...walOptionsOf(config, runtime), onFailure: onWalFailure };
-  if (config.discovery?.fleet !== undefined) await finishRetirement(runtime, walDirectory);
-  const restarted = (await Wal.exists(walOptions)) ? await bootFromData(config, runtime, walOptions) : undefined;
-  const booted = restarted ?? (await createMember(config, runtime, walOptions, fleet));
-  await removeDiscoveryFile(runtime.disk);
-  if (fleet !== undefined) booted.seat = await readSeatFile(runtime.disk, booted.identity);
-  return booted;
+/** The identity and initial membership of a new member. */
+export interface NewMember {
+  readonly identity: PeerIdentity;
+  /** Initial members of the new cluster. Undefined if the member joins with an empty log. */
+  readonly founders: readonly InitialMember[] | undefined;
 }
 
-/** Resolves with undefined if the data was a copy, and has been set aside. */
-async function bootFromData(
+/** What a member's files say about its cluster. */
+export interface StoredMember {
+  readonly identity: PeerIdentity;
+  /** The member list in the store. */
+  readonly members: readonly MemberRecord[];
+  readonly removedIds: readonly bigint[];
+  readonly appliedIndex: number;
+  /** The index after which the log starts. */
+  readonly logStart: number;
+  /** The entries in the log, which may start before the applied index. */
+  readonly entries: readonly Entry[];
+}
+
+/** An open log, and how far the store has applied it. */
+export interface OpenLog extends Pick<RecoveredLog, 'hardState' | 'confState' | 'appliedIndex'> {
+  readonly wal: Wal;
+  /** All entries that the log retains. */
+  readonly entries: readonly Entry[];
+}
+
+/** Makes the decisions of a restart that depend on more than the store and the log. */
+export interface DirectoryGuard {
+  /** Returns the initial members, if the previous process crashed while bootstrapping a cluster with them. */
+  promisedMembers(): Promise<readonly InitialMember[] | undefined>;
+  /** Rejects if the data must not serve. `config` lists the promised members, if there are any. */
+  admit(stored: StoredMember, config: MemberConfig): Promise<void>;
+  /** Implements `--force-new-cluster`, and returns the resulting log. */
+  forceNewCluster(log: OpenLog, stored: StoredMember): Promise<{ entries: Entry[]; hardState: HardState }>;
+}
+
+type OpenFiles = Omit<MemberData, 'walFailure'>;
+
+/** Recovers the store and the log. Resolves with undefined if the directory has no log. */
+export async function recoverData(
   config: MemberConfig,
   runtime: Runtime,
-  walOptions: WalOptions,
-): Promise<Booted | undefined> {
+  guard: DirectoryGuard,
+): Promise<MemberData | undefined> {
+  const { walOptions, walFailure } = walOptionsOf(config, runtime);
+  if (!(await Wal.exists(walOptions))) return undefined;
   if (await mustRebuild(config, runtime)) await rebuild(await withPeers(config, runtime), runtime, walOptions);
-  const initialMembers = (await readDiscoveryFile(runtime.disk))?.promised?.founding.founders;
-  if (initialMembers === undefined) return restartMember(config, runtime, walOptions);
-  // The previous process crashed while bootstrapping a cluster with these members.
-  return restartMember({ ...config, initialCluster: initialMembers, initialClusterState: 'new' }, runtime, walOptions);
+  const initialCluster = await guard.promisedMembers();
+  const resumed: MemberConfig =
+    initialCluster === undefined ? config : { ...config, initialCluster, initialClusterState: 'new' };
+  return { ...(await restartMember({ config: resumed, runtime, walOptions, guard })), walFailure };
 }
 
 /** Returns the IDs of the initial members by name, in configuration order. */
@@ -109,9 +116,13 @@ export function initialMemberIds(config: MemberConfig): Map<string, MemberId> {
   );
 }
 
-function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
+function walOptionsOf(
+  config: MemberConfig,
+  runtime: Runtime,
+): { walOptions: WalOptions; walFailure: Promise<unknown> } {
   const { disk, clock, random, logger, meter, crash } = runtime;
-  return {
+  const walFailure = new Deferred<unknown>();
+  const walOptions: WalOptions = {
     disk,
     directory: walDirectory,
     clock,
@@ -120,22 +131,19 @@ function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
     meter,
     crash,
     segmentSizeBytes: config.walSegmentBytes,
+    onFailure: (error) => walFailure.resolve(error),
   };
+  return { walOptions, walFailure: walFailure.promise };
 }
 
-async function createMember(
+/** Creates the log and the store of a new member, in a directory that {@link refuseOrphanStore} has accepted. */
+export async function createData(
   config: MemberConfig,
   runtime: Runtime,
-  walOptions: WalOptions,
-  fleet: FleetHost | undefined,
-): Promise<Booted> {
-  await checkDirectoryWithoutData(config, runtime);
-  await refuseOrphanStore(runtime);
-  await removeSeatFile(runtime.disk);
-  const { identity, founders: initialMembers } =
-    config.discovery === undefined ? await firstStart(config, runtime) : await discover(config, runtime, fleet);
+  { identity, founders: initialMembers }: NewMember,
+): Promise<MemberData> {
+  const { walOptions, walFailure } = walOptionsOf(config, runtime);
   const { memberId, clusterId } = identity;
-  if (fleet !== undefined) await carryOverCluster(runtime, identity);
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
   // A joining member starts empty and receives the log or a snapshot from the leader.
@@ -161,32 +169,8 @@ async function createMember(
     confState: ConfState.create(),
     appliedIndex: 0,
     created: true,
+    walFailure,
   };
-}
-
-/** Keeps what a spare knew about its cluster, because its log will not say that until it has caught up. */
-async function carryOverCluster({ disk }: Runtime, identity: PeerIdentity): Promise<void> {
-  const { epoch = unknownEpoch, knownMembers: members = [] } = (await readDiscoveryFile(disk)) ?? {};
-  await writeSeatFile(disk, { ...identity, epoch, members });
-}
-
-/**
- * Derives a new member's identity from the static configuration, after checking it with the peers.
- */
-async function firstStart(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
-  refuseUnusableCertificate(config, runtime);
-  const joins = config.initialClusterState === 'existing';
-  const ids = joins ? await findCluster(config, runtime) : await bootstrapIds(config, runtime);
-  const identity = { ...ids, incarnation: randomId(runtime.random) };
-  return { identity, founders: joins ? undefined : config.initialCluster };
-}
-
-/** A member that does not depend on TLS connections to peers can work with such a certificate. */
-function refuseUnusableCertificate({ initialCluster }: MemberConfig, { peers }: Runtime): void {
-  const urls = initialCluster.flatMap(({ peerUrls }) => peerUrls);
-  if (initialCluster.length < 2 || !urls.every((url) => url.startsWith('https:'))) return;
-  const problem = peers.certificateProblem?.();
-  if (problem !== undefined) throw new StartError(`peers would reject this member's certificate: ${problem}`);
 }
 
 const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
@@ -195,27 +179,10 @@ const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
 };
 
 /**
- * Computes an initial member's IDs from the configuration. Rejects with StartError if it is invalid
- * or conflicts with what the peers report.
- */
-async function bootstrapIds(
-  config: MemberConfig,
-  runtime: Runtime,
-): Promise<Pick<PeerIdentity, 'clusterId' | 'memberId'>> {
-  const own = ownMemberOrThrow(config);
-  const ids = initialMemberIds(config);
-  if (new Set(ids.values()).size !== ids.size)
-    throw new StartError('two members of the initial cluster have the same URLs');
-  const identity = { clusterId: computeClusterId([...ids.values()]), memberId: ids.get(own.name)! };
-  await checkPeersBeforeBootstrap(config, runtime, identity);
-  return identity;
-}
-
-/**
  * Refuses to start if the store has data but the log is missing, because acknowledged writes may
  * have been lost with it.
  */
-async function refuseOrphanStore(runtime: Runtime): Promise<void> {
+export async function refuseOrphanStore(runtime: Runtime): Promise<void> {
   if (!(await runtime.backends.exists(storeName))) return;
   const backend = await runtime.backends.open(storeName);
   let index: number;
@@ -301,17 +268,14 @@ async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOp
   }
 }
 
-async function restartMember(
-  config: MemberConfig,
-  runtime: Runtime,
-  walOptions: WalOptions,
-): Promise<Booted | undefined> {
+async function restartMember(restart: Restart): Promise<OpenFiles> {
+  const { runtime } = restart;
   const found = await takeIndexFile(runtime);
   const allRows = new IndexRestore(runtime.checksum);
   const reading = found === undefined ? { visitor: allRows } : { wantedFrom: found.index.firstRowToRead };
   const store = await openStore(runtime, reading);
   try {
-    return await restartOn(store, found ?? allRows, { config, runtime, walOptions });
+    return await restartOn(store, found ?? allRows, restart);
   } catch (error) {
     await store?.close();
     throw error;
@@ -337,6 +301,7 @@ interface Restart {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly walOptions: WalOptions;
+  readonly guard: DirectoryGuard;
 }
 
 /**
@@ -346,8 +311,8 @@ interface Restart {
 async function restartOn(
   store: Backend | undefined,
   known: IndexRestore | FoundIndex,
-  { config, runtime, walOptions }: Restart,
-): Promise<Booted | undefined> {
+  { config, runtime, walOptions, guard }: Restart,
+): Promise<OpenFiles> {
   const stored = store === undefined ? 0 : readConsistentIndex(store).index;
   // This snapshotter receives nothing, so the cluster ID is irrelevant.
   const snapshotter = new Snapshotter({ ...runtime, clusterId: 0n, pause: () => Promise.resolve() });
@@ -368,16 +333,10 @@ async function restartOn(
     logStart: logStart.index,
     entries: recovery.entries,
   };
-  const verdict = await checkMemberDirectory(data, config, runtime).catch(async (error: unknown) => {
+  await guard.admit(data, config).catch(async (error: unknown) => {
     await wal.close();
     throw error;
   });
-  if (verdict === 'retire') {
-    await wal.close();
-    await store?.close();
-    await retire(runtime, walDirectory, { clusterId, retiredData: 'keep' });
-    return undefined;
-  }
   const isReplaced = received === logStart.index && stored < logStart.index;
   const misfit = misfitOf({
     appliedIndex: isReplaced ? received : stored,
@@ -398,7 +357,7 @@ async function restartOn(
   const proposal = await resumeBootstrap(config, wal, recovery, clusterId);
   const before = { ...(proposal ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
-    ? await forceNewEpoch({ ...before, wal }, data, runtime)
+    ? await guard.forceNewCluster({ ...before, wal }, data)
     : before;
   const lastIndex = entries.at(-1)?.index ?? logStart.index;
   runtime.logger.info('restarting a member', {
@@ -421,20 +380,6 @@ async function restartOn(
     appliedIndex,
     created: false,
   };
-}
-
-/** Forces a new cluster, whose epoch is above any that the directory has heard of. */
-async function forceNewEpoch(
-  log: Omit<ForceNewClusterOptions, 'memberId' | 'epoch' | 'logger'>,
-  stored: StoredMember,
-  { clock, disk, logger }: Runtime,
-): ReturnType<typeof forceNewCluster> {
-  const { identity } = stored;
-  const seat = await readSeatFile(disk, identity);
-  const epoch = nextEpoch(Math.max(latestLineage(stored).epoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
-  const forced = await forceNewCluster({ ...log, memberId: identity.memberId, epoch, logger });
-  if (seat !== undefined) await writeSeatFile(disk, { ...identity, epoch, members: [] });
-  return forced;
 }
 
 /**

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { memberDefaults } from '../config.ts';
 import { Proposals } from '../consensus/proposals.ts';
 import type { Member } from '../member.ts';
-import { Forwarder } from '../replica/forwarder.ts';
+import { Forwarder } from '../services/forwarder.ts';
 import { guardedMethods } from '../services/guarded-methods.ts';
 import { MemberChannel } from '../services/member-channel.ts';
 import { memberServices } from '../services/services.ts';

@@ -1,13 +1,24 @@
 /** A member for tests, with a manual clock and stubbed peers. */
 
 import type { BackendFactory } from '@quorate/backend';
-import { type Disk, type LogFields, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
+import {
+  type Disk,
+  type LogFields,
+  noCrashPoints,
+  randomId,
+  SeededRandom,
+  silentLogger,
+  silentMeter,
+} from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { crc32c } from '@quorate/wal';
 import { MemberMemory } from '../common/member-memory.ts';
 import type { MemberConfig } from '../config.ts';
 import { Member } from '../member.ts';
+import { computeClusterId } from '../membership/member-ids.ts';
 import type { PeerHandler, PeerTransport, SnapshotStream } from '../peers/peer-transport.ts';
+import type { Runtime } from '../runtime.ts';
+import { createData, initialMemberIds, type NewMember, recoverData } from '../start/bootstrap.ts';
 import { kvdAdvice } from '../state/space-watch.ts';
 
 export interface ManualMember {
@@ -23,6 +34,8 @@ export interface ManualMember {
   readonly receive: (state: SnapshotStream) => ReturnType<PeerHandler['receiveSnapshot']>;
 }
 
+const unavailable = (): Promise<never> => Promise.reject(new Error('not available in this test'));
+
 export function manualMember(
   config: MemberConfig,
   stores: BackendFactory,
@@ -35,7 +48,6 @@ export function manualMember(
   const warn = (message: string, fields?: LogFields): void => void notices.push({ message, fields });
   let handler: PeerHandler | undefined;
   let clusterId = 0n;
-  const unavailable = (): Promise<never> => Promise.reject(new Error('not available in this test'));
   const peers = {
     start: (identity, ours) => {
       clusterId = identity.clusterId;
@@ -88,8 +100,25 @@ export function manualMember(
     failures,
     notices,
     until,
-    start: () => until(Member.start(config, runtime)),
+    start: () => until(startMember(config, runtime)),
     clusterId: () => clusterId,
     receive: ({ message, chunks }) => handler!.receiveSnapshot(message, chunks),
   };
+}
+
+/** Starts one of the initial members, on whatever data it has. */
+async function startMember(config: MemberConfig, runtime: Runtime): Promise<Member> {
+  const guard = { promisedMembers: async () => undefined, admit: async () => {}, forceNewCluster: unavailable };
+  const data =
+    (await recoverData(config, runtime, guard)) ?? (await createData(config, runtime, initialMember(config, runtime)));
+  const member = await Member.create(config, runtime, data);
+  await member.start(data, { start: () => {}, join: unavailable });
+  return member;
+}
+
+function initialMember(config: MemberConfig, { random }: Runtime): NewMember {
+  const ids = initialMemberIds(config);
+  const clusterId = computeClusterId([...ids.values()]);
+  const identity = { clusterId, memberId: ids.get(config.name)!, incarnation: randomId(random) };
+  return { identity, founders: config.initialCluster };
 }

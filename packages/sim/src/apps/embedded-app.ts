@@ -4,8 +4,15 @@
  */
 import { type Clock, type Logger, SimulatedCrash } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
-import type { OwnerChannel, SharedDirectory } from '@quorate/server';
-import { type DurableOptions, openOn, type Platform, type Quorate, type Storage } from 'quorate/internal';
+import {
+  type DurableOptions,
+  type OwnerChannel,
+  openOn,
+  type Platform,
+  type Quorate,
+  type SharedDirectory,
+  type Storage,
+} from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, logUniform } from '../cluster/random.ts';
 import { isInjected } from '../cluster/sim-disk.ts';

@@ -4,7 +4,7 @@
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
 import type { ServiceMethod } from '@quorate/rpc';
-import type { DirectorySocket } from '@quorate/server';
+import type { DirectorySocket } from 'quorate/internal';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';

@@ -4,15 +4,9 @@
  */
 import type { Clock, Random } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
-import {
-  type FleetHost,
-  fleetKeepalive,
-  Member,
-  type MemberConfig,
-  memberDefaults,
-  type Runtime,
-} from '@quorate/server';
-import { type Platform, type Storage, standaloneTransport } from 'quorate/internal';
+import { fleetKeepalive } from '@quorate/fleet';
+import { type Member, memberDefaults } from '@quorate/server';
+import { type MemberSetup, type Platform, type Storage, standaloneTransport } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { originOf } from '../cluster/sim-network.ts';
@@ -54,7 +48,8 @@ export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openSt
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
     peerChannels: () => (peer) =>
       simChannel(parseEndpoint(peer.url), peerLink(originOf(peer.url), options), fleetKeepalive),
-    startMember: (config, runtime, fleet) => startMember(config, runtime, fleet, options),
+    adaptMember: (setup) => adaptMember(setup, host),
+    onMemberStarted: (member) => registerMember(member, options),
   };
 }
 
@@ -78,13 +73,7 @@ export function simStorage(options: SimPlatformOptions): Storage {
   };
 }
 
-async function startMember(
-  config: MemberConfig,
-  runtime: Runtime,
-  fleet: FleetHost | undefined,
-  options: SimPlatformOptions,
-): Promise<Member> {
-  const { cluster, directory } = options.host;
+function adaptMember({ config, runtime }: MemberSetup, { cluster, directory }: Host): MemberSetup {
   const { host } = directory;
   // The seed also draws settings for which `open` has no option.
   const drawn = Object.entries(cluster.config).filter(
@@ -96,11 +85,13 @@ async function startMember(
     host.setMember(undefined);
     return disconnect();
   };
-  const member = await Member.start({ ...config, ...Object.fromEntries(drawn) }, runtime, fleet);
-  if (options.host.started === undefined || !host.process.alive) return member;
-  options.host.started(member, options.isClosing);
-  host.setMember(member);
-  return member;
+  return { config: { ...config, ...Object.fromEntries(drawn) }, runtime };
+}
+
+function registerMember(member: Member, { host: { directory, started }, isClosing }: SimPlatformOptions): void {
+  if (started === undefined || !directory.host.process.alive) return;
+  started(member, isClosing);
+  directory.host.setMember(member);
 }
 
 function peerLink(url: string, { host: { cluster, directory, ports }, linkTo }: SimPlatformOptions): Link {

@@ -13,8 +13,9 @@ import {
   silentLogger,
   silentMeter,
 } from '@quorate/base';
+import { startMember } from '@quorate/formation';
 import {
-  Member,
+  type Member,
   type MemberConfig,
   MemberMemory,
   type PasswordHasher,
@@ -241,7 +242,7 @@ export class SimMember {
     });
     if (this.#program !== undefined) return;
     const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
-    Member.start({ ...config, rebuildStore }, this.#runtime(simProcess, memory)).then(
+    startMember({ ...config, rebuildStore }, this.#runtime(simProcess, memory)).then(
       (member) => this.#started(simProcess, member),
       (error: unknown) => this.fail(error, simProcess),
     );

@@ -2,8 +2,10 @@
  * Runs `--force-new-cluster`: on the survivor of an outage, whose other voters return later, and on
  * a copy of a voter, which must have no effect on the fleet.
  */
+
+import { standalonePeerUrl, startMember } from '@quorate/formation';
 import type { Change } from '@quorate/mvcc';
-import { Member, standalonePeerUrl, storeName } from '@quorate/server';
+import { storeName } from '@quorate/server';
 import { standaloneTransport } from 'quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import { assertNoViolations, type SimCluster } from '../../cluster/sim-cluster.ts';
@@ -100,7 +102,7 @@ async function forceNewCluster(cluster: SimCluster, volume: Volume, onReady: Fle
   const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true };
   const run = async (host: ProgramHost): Promise<void> => {
     const replayed = new Map<number, readonly Change[]>();
-    const member = await Member.start(config, {
+    const member = await startMember(config, {
       ...host.runtime(),
       peers: standaloneTransport(),
       onChanges: (revision, changes) => void replayed.set(revision, [...changes]),

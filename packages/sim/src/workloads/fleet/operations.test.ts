@@ -1,5 +1,5 @@
 /** Feeds violations to the checks of the deployer's operations and of a settled fleet. */
-import { Member } from '@quorate/server';
+import { Startup } from '@quorate/formation';
 import { afterEach, expect, test, vi } from 'vitest';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import { contextOf } from '../testing/sabotage.ts';
@@ -14,7 +14,7 @@ const seedsMax = 20;
 const outage = 'an outage';
 const leftover = 'a host that once ran alone';
 const never = (): Promise<never> => new Promise(() => {});
-const stallStartups: Sabotage = () => vi.spyOn(Member, 'start').mockImplementation(never);
+const stallStartups: Sabotage = () => vi.spyOn(Startup.prototype, 'recover').mockImplementation(never);
 const neverReady: Sabotage = () => vi.spyOn(Replica.prototype, 'db', 'get').mockReturnValue(undefined);
 const keepMembers: Sabotage = ({ checks }) => vi.spyOn(checks, 'isMember').mockReturnValue(true);
 

@@ -1,0 +1,80 @@
+/** Exports the state of a fleet as metrics on each replica, and warns when its quorum is at risk. */
+import { type Clock, formatId, type Logger, type Meter, type Problem, Problems } from '@quorate/base';
+import type { FleetSettings } from '@quorate/formation';
+import type { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
+import { downMs } from './seat-rules.ts';
+
+export interface FleetMonitorOptions {
+  readonly clock: Clock;
+  readonly meter: Meter;
+  readonly settings: FleetSettings;
+  /** Logger for warnings that must always be visible. */
+  readonly notices: Logger;
+}
+
+/** Longer than it usually takes to move a seat back to a zone that has returned. */
+const unevenMaxMs = 600_000;
+
+export class FleetMonitor {
+  readonly #clock: Clock;
+  readonly #problems: Problems;
+  #response: PeerSeatResponse | undefined;
+  /** Since when the fleet has had zones, but could not lose one. */
+  #unevenSinceMs: number | undefined;
+
+  constructor({ clock, meter, settings, notices }: FleetMonitorOptions, hasSeat: () => boolean) {
+    this.#clock = clock;
+    this.#problems = new Problems({ clock, logger: notices });
+    const gauge = (name: string, help: string, read: () => number | boolean | undefined): void =>
+      meter.observedGauge({ name, help }, () => Number(read() ?? 0));
+    const status = (): FleetStatusResponse | undefined => this.#response?.status;
+    gauge('quorate_fleet_has_seat', 'Whether this replica is a voter.', hasSeat);
+    gauge(
+      'quorate_fleet_has_leader',
+      "Whether the leader confirmed this replica's last report.",
+      () => !!this.#response,
+    );
+    gauge('quorate_fleet_replicas', 'Replicas, with or without a seat.', () => this.#response?.replicaCount);
+    gauge('quorate_fleet_seats', 'Target number of voters.', () => status()?.seats);
+    gauge('quorate_fleet_voters', 'Voters that are running.', () => status()?.voters);
+    gauge('quorate_fleet_spares', 'Replicas that would take a vacant seat.', () => status()?.spares);
+    gauge('quorate_fleet_handover', 'Whether a seat is being handed over.', () => status()?.handover);
+    gauge('quorate_fleet_can_lose_voter', 'Whether any one replica may be stopped.', () => status()?.canLoseVoter);
+    if (settings.zone === undefined) return;
+    gauge('quorate_fleet_zones', 'Zones that have a running voter.', () => status()?.zones);
+    gauge('quorate_fleet_can_lose_zone', 'Whether any one zone may be stopped.', () => status()?.canLoseZone);
+  }
+
+  /** Takes the leader's confirmed response to the latest report, or undefined if there was none. */
+  update(response: PeerSeatResponse | undefined): void {
+    this.#response = response;
+    if (response?.status === undefined) return;
+    this.#checkVoters(response.status);
+    this.#checkZones(response.status);
+  }
+
+  #checkVoters({ replicas, spares }: FleetStatusResponse): void {
+    const down = replicas.filter(({ role, absentMs }) => role === 'voter' && absentMs >= downMs);
+    this.#problems.report(
+      'voter down',
+      down[0] && {
+        level: 'warn',
+        message: 'a voter of the fleet is down; do not stop another replica until it is back or replaced',
+        facts: { voters: down.map(({ name, memberID }) => name || formatId(memberID)).join(), spares },
+        solution: 'all voters of the fleet are running',
+      },
+    );
+  }
+
+  #checkZones({ seats, zones, canLoseZone }: FleetStatusResponse): void {
+    const nowMs = this.#clock.nowMs();
+    this.#unevenSinceMs = zones === 0 || seats === 1 || canLoseZone ? undefined : (this.#unevenSinceMs ?? nowMs);
+    const problem: Problem = {
+      level: 'warn',
+      message: 'the fleet would not survive the loss of a zone; run replicas with cluster.zone in three or more zones',
+      facts: { zones },
+      solution: 'the fleet would survive the loss of a zone',
+    };
+    this.#problems.report('uneven zones', nowMs - (this.#unevenSinceMs ?? nowMs) >= unevenMaxMs ? problem : undefined);
+  }
+}

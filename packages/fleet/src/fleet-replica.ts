@@ -1,0 +1,597 @@
+/**
+ * One of any number of identical replicas, of which the leader seats a few as voters
+ * (seat-rules.ts). This class performs the I/O of the state machine in replica-state.ts:
+ * one loop takes it through discovery, quarantine and its successive members, and another reports to the leader.
+ * Calls go to the replica's own member while that is a voter, and otherwise to another voter's peer
+ * port.
+ */
+
+import {
+  backoffDelayMs,
+  Deferred,
+  type Logger,
+  type Meter,
+  noMember,
+  type Random,
+  type Timer,
+  unlessAborted,
+} from '@quorate/base';
+import { ClosedError } from '@quorate/client';
+import {
+  CopiedDirectoryError,
+  type FleetSettings,
+  type FormationConfig,
+  type KnownCluster,
+  ownPeerOf,
+  ownUrlsOf,
+  readSeatFile,
+  recoverSeat,
+  Startup,
+} from '@quorate/formation';
+import {
+  type FleetStatusResponse,
+  KvError,
+  kvService,
+  PeerSeatRequest,
+  type PeerSeatResponse,
+  RangeRequest,
+  Status,
+} from '@quorate/proto';
+import { type ServiceMethod, StatusError } from '@quorate/rpc';
+import {
+  corruptStoreName,
+  type DataFault,
+  dataFaultOf,
+  isEarlierEpoch,
+  type Member,
+  type MemberData,
+  type NewMember,
+  prepareReplay,
+  type ReplicaHealth,
+  type Runtime,
+  requestTimeoutMs,
+  walDirectory,
+} from '@quorate/server';
+import { Departure } from './departure.ts';
+import { FleetDiscovery, type FoundCluster, type ReportedCluster } from './fleet-discovery.ts';
+import { FleetMonitor } from './fleet-monitor.ts';
+import { foreignReason, LeaderFinder, supersededReason, unmanagedReason } from './leader-finder.ts';
+import { failingChannel, MovableChannel } from './movable-channel.ts';
+import { Opening } from './opening.ts';
+import type { OpeningGateOptions } from './opening-gate.ts';
+import { peerMethodsOf } from './peer-methods.ts';
+import { targetsOf } from './peer-target.ts';
+import { mayReplay, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
+import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
+import {
+  holdsNoSeat,
+  identityIn,
+  initialState,
+  isCurrent,
+  knownCluster,
+  mayUseData,
+  memberIn,
+  next,
+  type Phase,
+  type ReplicaEvent,
+  type ReplicaState,
+  seatIn,
+  voterIn,
+} from './replica-state.ts';
+import { finishRetirement, keptSuffixes, retire } from './retirement.ts';
+import { reportIntervalMs, SeatKeeper } from './seat-keeper.ts';
+import { carryOverCluster, SeatRecorder } from './seat-recorder.ts';
+import { unavailable, VoterChannel } from './voter-channel.ts';
+
+/** What the host of a member needs from the replica. */
+export interface MemberHostContext {
+  /** Aborts the startup. */
+  readonly stop: AbortSignal;
+  /** Replaces Runtime.onRejected. */
+  readonly onRejected: () => void;
+  /** Replaces Runtime.onFatal. */
+  readonly onFatal: (error: unknown) => void;
+  /** Additional methods for the peer port. */
+  readonly peerMethods: readonly ServiceMethod[];
+  readonly health: ReplicaHealth;
+}
+
+/** The runtime and the ports for one member. The ports also respond while there is no member yet. */
+export interface MemberHost {
+  readonly config: FormationConfig;
+  readonly runtime: Runtime;
+  /** Serves a running member, and resolves once it is published. The result, or a failure, closes the host. */
+  serve(member: Member): Promise<Replica>;
+  /** Closes the ports of a host that serves no member. */
+  close(): Promise<void>;
+}
+
+export interface FleetReplicaOptions extends OpeningGateOptions {
+  readonly config: FormationConfig;
+  readonly settings: FleetSettings;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly meter: Meter;
+  /** Starts the replica as if `leave` had been called. */
+  readonly isLeaving?: boolean | undefined;
+  /** Creates a runtime with a new peer transport, and opens the ports. */
+  readonly openHost: (context: MemberHostContext) => Promise<MemberHost>;
+  /** Called if a member cannot be started or stopped after the replica has opened. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Delay between reports during a handover, and the backoff while there is no leader. */
+const reportBackoff = { initialMs: 100, maxMs: reportIntervalMs };
+/** Failed reports after which a member also searches the addresses in `join`. */
+const failuresBeforeSearch = 4;
+/** Limits the description of another replica's fault, which gets logged. */
+const faultLengthMax = 300;
+
+const noVoterHere = failingChannel(() => unavailable('this replica is not a voter', '', false));
+
+export class FleetReplica implements Replica, ReportedCluster {
+  readonly channel: MovableChannel;
+  readonly #options: FleetReplicaOptions;
+  readonly #remote: VoterChannel;
+  /** Serves the calls of other replicas, which are never passed on to a third. */
+  readonly #local: MovableChannel;
+  readonly #finder: LeaderFinder;
+  readonly #opening: Opening;
+  readonly #monitor: FleetMonitor;
+  readonly #departure: Departure;
+  readonly #startedMs: number;
+  readonly #seat: SeatRecorder;
+  readonly #closed = new AbortController();
+  #state: ReplicaState = initialState;
+  /** Stops the current member, or its startup. */
+  #stopMember = new AbortController();
+  /** Limits the phases `halting` and `quarantined`. */
+  #healingTimer: Timer | undefined;
+  /** The runtime of the latest member. Set before the first event. */
+  #runtime!: Runtime;
+  #running: Promise<void> = Promise.resolve();
+  #nextSeat = new Deferred<bigint | string>();
+  /** Ends the pause before the next report. */
+  #wakeup = new Deferred<void>();
+  /** Whether a leader has been found that does not manage seats. */
+  #isUnmanaged = false;
+
+  /** Resolves when the replica can serve calls, as a voter or as a client. */
+  static async start(options: FleetReplicaOptions, stop: AbortSignal): Promise<FleetReplica> {
+    const replica = new FleetReplica(options);
+    replica.#running = replica.#runMembers().catch((error: unknown) => replica.#fail(error));
+    replica.#runReports().catch((error: unknown) => replica.#fail(error));
+    try {
+      await unlessAborted(replica.#opening.opened, stop);
+    } catch (error) {
+      await replica.close();
+      throw error;
+    }
+    return replica;
+  }
+
+  private constructor(options: FleetReplicaOptions) {
+    const { clock, random, openChannel } = options;
+    this.#options = options;
+    this.channel = new MovableChannel(clock);
+    this.#local = new MovableChannel(clock);
+    this.#remote = new VoterChannel(openChannel, random);
+    this.#finder = new LeaderFinder(openChannel);
+    this.#opening = new Opening(options, this.#closed.signal);
+    this.#seat = new SeatRecorder(options.logger);
+    this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
+    this.#departure = new Departure(clock);
+    this.#startedMs = clock.nowMs();
+    if (options.isLeaving === true) this.#departure.begin();
+    this.#route();
+  }
+
+  get status(): ReplicaStatus {
+    const { cluster, leader } = this.#state;
+    const client = { memberId: noMember, clusterId: cluster.clusterId, leader };
+    return this.#voter()?.status ?? { ...client, clientPorts: [], metricsPorts: [] };
+  }
+
+  get confirmedCluster(): KnownCluster | undefined {
+    return this.#state.isConfirmed ? this.#state.cluster : undefined;
+  }
+
+  get voterUrls(): readonly string[] {
+    return this.#finder.memberUrls;
+  }
+
+  async compacted(): Promise<void> {
+    await this.#voter()?.compacted();
+  }
+
+  /**
+   * Resolves when this replica has no seat. It then remains a client until it is closed. A voter
+   * keeps its seat for as long as no other replica can take it.
+   */
+  leave(mode: LeaveMode = 'leave'): Promise<void> {
+    if (this.#closed.signal.aborted) return Promise.reject(closedError());
+    this.#departure.begin();
+    this.#wakeup.resolve();
+    return this.#departure.finished(mode);
+  }
+
+  /** Stops the replica. A voter keeps its seat and its data. */
+  async close(): Promise<void> {
+    this.#closed.abort(closedError());
+    this.#stopMember.abort(closedError());
+    this.#healingTimer?.cancel();
+    this.#wakeup.resolve();
+    this.#departure.abort(closedError());
+    this.#remote.close();
+    this.#finder.close();
+    await this.#running;
+    await this.#opening.settled();
+  }
+
+  get #clusterId(): bigint {
+    return this.#state.cluster.clusterId;
+  }
+
+  #fail(error: unknown): void {
+    if (this.#opening.isOpen) this.#options.onFatal(error);
+    else this.#opening.fail(error);
+  }
+
+  /** The only place where the state changes. */
+  #dispatch(event: ReplicaEvent): void {
+    const before = this.#state.phase;
+    this.#state = next(this.#state, event);
+    const { phase } = this.#state;
+    this.#route();
+    if (this.#closed.signal.aborted) return;
+    if (phase.at !== before.at) this.#enter(phase);
+    const identity = memberIn(phase)?.identity;
+    if (identity !== undefined) this.#seat.update(this.#runtime.disk, { ...identity, ...knownCluster(this.#state) });
+  }
+
+  /** Changes the state, and reports that to the leader without delay. */
+  #dispatchAndReport(event: ReplicaEvent): void {
+    this.#dispatch(event);
+    this.#wakeup.resolve();
+  }
+
+  #enter(phase: Phase): void {
+    this.#healingTimer?.cancel();
+    if (phase.at === 'halting' || phase.at === 'retiring') this.#stopMember.abort(new Error('the member must stop'));
+    if (phase.at !== 'halting' && phase.at !== 'quarantined') return;
+    if (phase.fault.kind === 'superseded') this.#remote.update(this.#clusterId, []);
+    this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(phase.fault)));
+  }
+
+  async #runMembers(): Promise<void> {
+    while (!this.#closed.signal.aborted) {
+      this.#stopMember = new AbortController();
+      try {
+        await this.#runMember(this.#hostContext(this.#stopMember.signal));
+      } finally {
+        await this.#seat.settled();
+      }
+      const { phase } = this.#state;
+      if (phase.at === 'halting') await this.#handleFault(phase.fault);
+      if (phase.at === 'retiring') await this.#retire(phase);
+    }
+  }
+
+  /** Starts a member, and resolves once it has stopped. */
+  async #runMember(context: MemberHostContext): Promise<void> {
+    const { stop } = context;
+    const stopped = new Promise((resolve) => stop.addEventListener('abort', resolve));
+    let published: Replica;
+    try {
+      published = await this.#startMember(context);
+    } catch (error) {
+      if (error === stop.reason) return;
+      const fault = dataFaultOf(error);
+      if (fault === undefined || !(stop.aborted || mayUseData(this.#state.phase))) throw error;
+      this.#dispatch({ type: 'faulted', fault });
+      return;
+    }
+    this.#dispatch({ type: 'published', published });
+    this.#tryToOpen(undefined);
+    this.#wakeup.resolve();
+    await stopped;
+    await published.close();
+  }
+
+  /** Takes the replica through the phases before its member runs. Resolves once that is published. */
+  async #startMember(context: MemberHostContext): Promise<Replica> {
+    const host = await this.#options.openHost(context);
+    const startup = new Startup(host.config, host.runtime);
+    this.#runtime = host.runtime;
+    let member: Member;
+    try {
+      const { phase } = this.#state;
+      if (phase.at === 'halting') await this.#quarantine(phase.fault, context.stop);
+      const data = (await this.#recover(startup)) ?? (await this.#create(startup, context.stop));
+      member = await this.#run(startup, data);
+    } catch (error) {
+      await host.close();
+      throw error;
+    }
+    return host.serve(member);
+  }
+
+  /** Resolves with undefined if the directory has no data, or had a copy, which has been set aside. */
+  async #recover(startup: Startup): Promise<MemberData | undefined> {
+    await finishRetirement(this.#runtime, walDirectory);
+    try {
+      return await startup.recover();
+    } catch (error) {
+      if (!(error instanceof CopiedDirectoryError)) throw error;
+      await retire(this.#runtime, walDirectory, { clusterId: error.clusterId, retiredData: 'keep' });
+      return undefined;
+    }
+  }
+
+  async #create(startup: Startup, stop: AbortSignal): Promise<MemberData> {
+    await startup.prepareNewMember();
+    let outcome: NewMember | 'renewed' = 'renewed';
+    while (outcome === 'renewed') outcome = await this.#discover(startup, stop);
+    await carryOverCluster(this.#runtime.disk, outcome.identity);
+    return startup.create(outcome);
+  }
+
+  /** Resolves once the replica has a seat, or a new incarnation. A spare stays here. */
+  async #discover({ config, runtime }: Startup, stop: AbortSignal): Promise<NewMember | 'renewed'> {
+    const discovery = await FleetDiscovery.start(config, runtime, this);
+    for (;;) {
+      const found = await discovery.round();
+      const isSeatless = typeof found === 'object' && 'running' in found;
+      const outcome = isSeatless ? await this.#waitForSeat(discovery, found, stop) : found;
+      if (outcome !== undefined) return outcome;
+      await discovery.pause();
+    }
+  }
+
+  /** Reports to `found` until its leader assigns a member ID. Returns undefined if the leader is unreachable. */
+  async #waitForSeat(
+    discovery: FleetDiscovery,
+    found: FoundCluster,
+    stop: AbortSignal,
+  ): Promise<NewMember | 'renewed' | undefined> {
+    this.#finder.addSearchResults(found.running.toSorted((a, b) => a.appliedIndex - b.appliedIndex));
+    this.#dispatchAndReport({ type: 'found', own: discovery.own, cluster: found.recorded });
+    for (;;) {
+      const seat = await unlessAborted(this.#nextSeat.promise, stop);
+      if (typeof seat === 'string') {
+        discovery.waitForLeader(seat);
+        return undefined;
+      }
+      if ((await discovery.recordConfirmation()) === 'renewed') return 'renewed';
+      const { phase } = this.#state;
+      if (phase.at === 'seatless' && !phase.isRecorded) this.#dispatchAndReport({ type: 'recorded' });
+      const member = await discovery.takeSeat(found, seat);
+      if (member !== undefined) return member;
+    }
+  }
+
+  async #run(startup: Startup, data: MemberData): Promise<Member> {
+    const { config, settings } = this.#options;
+    const seat = await readSeatFile(this.#runtime.disk, data.identity);
+    const { member, automation } = await startup.run(data);
+    member.cluster.setFleetStatusHandler(() => this.#fetchStatus());
+    const own = ownPeerOf(config, data.identity.incarnation);
+    this.#dispatchAndReport({ type: 'started', own, member: new SeatKeeper(automation, settings), seat });
+    return member;
+  }
+
+  /** Has the next member rebuild the store if it can. Otherwise the replica stays halted, and quarantine follows. */
+  async #handleFault(fault: DataFault): Promise<void> {
+    const { notices } = this.#options;
+    await this.#seat.mark(this.#runtime.disk, fault);
+    if (this.#closed.signal.aborted || !(await mayReplay(fault, this.#runtime))) return;
+    await prepareReplay(this.#runtime);
+    notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
+      reason: fault.error.message,
+      movedTo: corruptStoreName,
+    });
+    this.#dispatch({ type: 'rebuilding' });
+  }
+
+  /** Searches for a leader to report to. Rejects with the reason of `stop` when the quarantine ends. */
+  async #quarantine(fault: DataFault, stop: AbortSignal): Promise<never> {
+    const { notices, onWait } = this.#options;
+    const seat = await recoverSeat(this.#runtime.disk, walDirectory);
+    if (seat === undefined) throw unhealedError(fault);
+    notices.warn('the data of this replica must not serve; it is set aside once a quorum can do without it', {
+      reason: fault.error.message,
+    });
+    onWait?.(unhealedError(fault));
+    this.#dispatch({ type: 'halted', seat });
+    return searchUntilStopped(this.#runtime, this.#state.cluster, stop, (members) => {
+      this.#finder.addSearchResults(members);
+      this.#wakeup.resolve();
+    });
+  }
+
+  async #retire({ data }: Extract<Phase, { at: 'retiring' }>): Promise<void> {
+    const { config, logger, notices } = this.#options;
+    const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
+    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
+    await retire(this.#runtime, walDirectory, { clusterId, epoch, knownMembers, retiredData: data, peerUrls });
+    const suffix = keptSuffixes[data];
+    const facts = { data: suffix === undefined ? 'deleted' : `kept in db${suffix} and wal${suffix}` };
+    if (data !== 'superseded') logger.info('gave up the seat; continuing as a client', facts);
+    else
+      notices.warn(
+        'left a superseded cluster for the current one, which lacks any writes that only this data has',
+        facts,
+      );
+    this.#dispatch({ type: 'retired' });
+    this.#departure.hasNoSeat();
+  }
+
+  #hostContext(stop: AbortSignal): MemberHostContext {
+    return {
+      stop,
+      // A peer's rejection only prompts a search and a report, because the peer may be a forced copy.
+      onRejected: () => {
+        memberIn(this.#state.phase)?.search().catch(this.#options.onFatal);
+        this.#wakeup.resolve();
+      },
+      onFatal: (error) => {
+        const fault = dataFaultOf(error);
+        if (fault === undefined) this.#options.onFatal(error);
+        else this.#dispatch({ type: 'faulted', fault });
+      },
+      peerMethods: peerMethodsOf({
+        channel: this.#local,
+        clusterId: () => this.#clusterId,
+        report: (request) => this.#respondTo(request),
+      }),
+      health: {
+        isVoter: () => this.#voter() !== undefined,
+        hasLeader: () => this.#state.leader !== noMember,
+        read: () => this.#read(),
+      },
+    };
+  }
+
+  #respondTo(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined {
+    const member = memberIn(this.#state.phase);
+    const responder = member?.identity.memberId ?? noMember;
+    return member?.report(request).then((response) => {
+      if (response.confirmed) this.#warnOfFault(request, response);
+      return { ...response, responder, leaving: this.#departure.hasBegun };
+    });
+  }
+
+  /** Reports on the leader that another replica is about to set its data aside. */
+  #warnOfFault({ fault, replica, memberId, epoch }: PeerSeatRequest, response: PeerSeatResponse): void {
+    const isSuperseded = memberId !== noMember && isEarlierEpoch(epoch, response.epoch);
+    const text = isSuperseded ? `${replica?.name}: superseded` : fault;
+    if (text === '') return;
+    this.#options.notices.warn('a replica is setting its data aside', { replica: text.slice(0, faultLengthMax) });
+  }
+
+  async #read(): Promise<void> {
+    if (!this.#opening.isOpen) throw new Error(this.#opening.gate.obstacle ?? 'the replica is waiting for its cluster');
+    const { signal } = this.#closed;
+    const timeoutMs = requestTimeoutMs(this.#options.config);
+    const request = RangeRequest.encode(RangeRequest.create({ key: Buffer.from([0]), keysOnly: true }));
+    await this.channel.connect(timeoutMs, signal);
+    await this.channel.unary(kvService.methods.range.path, request, { timeoutMs, signal, metadata: {} });
+  }
+
+  async #fetchStatus(): Promise<FleetStatusResponse> {
+    const member = memberIn(this.#state.phase);
+    // A separate finder keeps a failure here from interrupting the replica's reports.
+    const finder = new LeaderFinder(this.#options.openChannel);
+    const request = PeerSeatRequest.create({ listsReplicas: true, epoch: knownCluster(this.#state).epoch });
+    const response = await finder.report(request, this.#clusterId, member, this.#closed.signal);
+    finder.close();
+    if (typeof response === 'string' && response !== unmanagedReason) throw new KvError('noLeader');
+    if (typeof response !== 'string' && response.status !== undefined) return response.status;
+    throw new StatusError(
+      Status.FAILED_PRECONDITION,
+      'the leader must run quorate 0.11.0 or later with cluster.voters',
+    );
+  }
+
+  async #runReports(): Promise<void> {
+    const { clock } = this.#options;
+    for (let failures = 0; !this.#closed.signal.aborted; ) {
+      this.#wakeup = new Deferred();
+      const isConfirmed = this.#clusterId !== 0n && this.#state.phase.at !== 'halting' && (await this.#report());
+      if (this.#closed.signal.aborted) return;
+      failures = isConfirmed ? 0 : failures + 1;
+      if (failures >= failuresBeforeSearch) {
+        this.#departure.lostLeader(memberIn(this.#state.phase)?.isConnectedToQuorum === true);
+        // The members that this one knows may all have been replaced, or have moved.
+        this.#finder.addSearchResults((await memberIn(this.#state.phase)?.search()) ?? []);
+      }
+      this.#route();
+      this.#tryToOpen(undefined);
+      const isUrgent = !isConfirmed || !this.#opening.isOpen || this.#isChangingRole() || this.#departure.isWaiting;
+      const timer = clock.after(isUrgent ? backoffDelayMs(reportBackoff, failures) : reportIntervalMs, () =>
+        this.#wakeup.resolve(),
+      );
+      await this.#wakeup.promise;
+      timer.cancel();
+    }
+  }
+
+  #isChangingRole(): boolean {
+    return this.#state.phase.at === 'member' && this.#voter() === undefined;
+  }
+
+  /** Sends one report and acts on the response. Returns whether the leader confirmed it. */
+  async #report(): Promise<boolean> {
+    const { phase } = this.#state;
+    const { voters } = this.#options.settings;
+    const { epoch, members } = knownCluster(this.#state);
+    const request = PeerSeatRequest.create({
+      ...identityIn(phase),
+      voters,
+      leaving: this.#departure.hasBegun,
+      uptimeMs: Math.floor(this.#options.clock.nowMs() - this.#startedMs),
+      knownMembers: [...members],
+      epoch,
+      fault: phase.at === 'quarantined' ? `${this.#options.config.name}: ${phase.fault.kind}` : '',
+    });
+    const response = await this.#finder.report(request, this.#clusterId, memberIn(phase), this.#closed.signal);
+    if (this.#closed.signal.aborted || !isCurrent(this.#state.phase, phase)) return false;
+    this.#monitor.update(typeof response === 'string' ? undefined : response);
+    if (typeof response === 'string') this.#unconfirmed(response);
+    else this.#confirmed(response, request, phase);
+    if (request.leaving && holdsNoSeat(this.#state.phase)) this.#departure.hasNoSeat();
+    return typeof response !== 'string';
+  }
+
+  #unconfirmed(reason: string): void {
+    if (reason === foreignReason || reason === supersededReason) this.#remote.update(this.#clusterId, []);
+    this.#dispatch({ type: 'unconfirmed' });
+    if (this.#state.phase.at === 'quarantined') return;
+    this.#opening.gate.lostLeader();
+    this.#announceSeat(reason);
+    if (reason !== unmanagedReason || this.#state.phase.at !== 'member') return;
+    if (!this.#isUnmanaged) this.#options.notices.warn('voters are not replaced automatically', { reason });
+    this.#isUnmanaged = true;
+  }
+
+  #confirmed(response: PeerSeatResponse, request: PeerSeatRequest, sentIn: Phase): void {
+    const { members, serving } = response;
+    this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
+    this.#dispatch({ type: 'confirmed', sentIn, response, nowMs: this.#options.clock.nowMs() });
+    const { phase } = this.#state;
+    if (sentIn.at === 'quarantined') this.#options.onWait?.(undefined);
+    if (request.replica === undefined || request.replica.incarnation !== identityIn(phase).replica?.incarnation) return;
+    const seat = seatIn(sentIn, members);
+    if (sentIn.at === 'seatless') this.#announceSeat(this.#departure.hasBegun ? noMember : (seat?.id ?? noMember));
+    const isVoter = seat?.isLearner === false;
+    this.#departure.update(response, request.leaving && isVoter);
+    // A voter opens when its own member is ready, as any member does.
+    if (!isVoter || this.#voter() !== undefined) this.#tryToOpen(response);
+  }
+
+  #tryToOpen(confirmed: PeerSeatResponse | undefined): void {
+    if (confirmed === undefined && this.#voter() === undefined) return;
+    const response = confirmed ?? (this.#isUnmanaged ? 'unmanaged' : undefined);
+    this.#opening.attempt({ disk: this.#runtime.disk, phase: this.#state.phase, clusterId: this.#clusterId, response });
+  }
+
+  #announceSeat(seat: bigint | string): void {
+    const waiting = this.#nextSeat;
+    this.#nextSeat = new Deferred();
+    waiting.resolve(seat);
+  }
+
+  #voter(): Replica | undefined {
+    return voterIn(this.#state.phase);
+  }
+
+  #route(): void {
+    const voter = this.#voter();
+    this.#local.moveTo(voter?.channel ?? noVoterHere);
+    this.channel.moveTo(voter?.channel ?? this.#remote);
+  }
+}
+
+function closedError(): ClosedError {
+  return new ClosedError({ details: 'the replica is closed', sent: true });
+}

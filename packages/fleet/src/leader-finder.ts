@@ -1,0 +1,136 @@
+/** Delivers a replica's reports to the leader, which it finds by asking the known members. */
+import { formatId, type MemberId, noMember } from '@quorate/base';
+import { RpcError } from '@quorate/client';
+import type { Channel } from '@quorate/client/internal';
+import type { FoundReplica } from '@quorate/formation';
+import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
+import { isEarlierEpoch } from '@quorate/server';
+import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
+import type { SeatedMember } from './seated-member.ts';
+
+/** Time to wait for one member before asking the next. */
+const timeoutMs = 2_000;
+
+export const unmanagedReason: string =
+  'the leader does not manage seats: all members must run quorate 0.10.0 or later with cluster.voters';
+
+export const foreignReason: string =
+  'the replica belongs to another cluster than the one that it found. To join that one, start it with an empty data directory';
+
+export const supersededReason: string =
+  'the only leader that responded was removed, or belongs to a cluster that a forced recovery has superseded';
+
+export class LeaderFinder {
+  readonly #open: OpenPeerChannel;
+  /** The members in the last confirmed response, and those heard of since. */
+  readonly #members = new Map<MemberId, PeerMember>();
+  /** Where members have responded since then, which may not be their listed URLs. */
+  readonly #found = new Map<MemberId, string>();
+  #leader: MemberId = noMember;
+  /** The connection of the last request, which normally leads to the leader. */
+  #connection: { readonly target: PeerTarget; readonly channel: Channel } | undefined;
+
+  constructor(open: OpenPeerChannel) {
+    this.#open = open;
+  }
+
+  get memberUrls(): string[] {
+    return [...[...this.#members.values()].flatMap(({ peerUrls }) => peerUrls), ...this.#found.values()];
+  }
+
+  /** Records a member's view of the cluster, which may be outdated. */
+  learn({ leader, members }: { readonly leader: MemberId; readonly members: readonly PeerMember[] }): void {
+    for (const member of members) this.#members.set(member.id, member);
+    if (leader !== noMember) this.#leader = leader;
+  }
+
+  /** Records the members that a search has found. Later ones take precedence. */
+  addSearchResults(members: readonly FoundReplica[]): void {
+    for (const member of members) {
+      this.learn(member);
+      this.#found.set(member.memberId, member.url);
+    }
+  }
+
+  /**
+   * Resolves with the leader's confirmed response, or with the reason why there is none. `local` is
+   * the replica's own member, if it has one.
+   */
+  async report(
+    request: PeerSeatRequest,
+    clusterId: bigint,
+    local: SeatedMember | undefined,
+    signal: AbortSignal,
+  ): Promise<PeerSeatResponse | string> {
+    if (local !== undefined) this.learn(local.view());
+    const tried: PeerTarget[] = [];
+    let reason = 'the cluster has no leader: a quorum of its voters must be running';
+    for (let target = this.#next(tried); target !== undefined && !signal.aborted; target = this.#next(tried)) {
+      tried.push(target);
+      try {
+        const isLocal = target.id === local?.identity.memberId;
+        const response = await (isLocal ? local.report(request) : this.#send(target, request, clusterId, signal));
+        const isRemoved = response.confirmed && local?.hasRemoved(response.leader) === true;
+        if (isRemoved || isEarlierEpoch(response.epoch, request.epoch)) {
+          if (target.id === response.leader || response.isForeign) reason = supersededReason;
+          continue;
+        }
+        if (response.isForeign) reason = foreignReason;
+        if (response.confirmed) {
+          this.#members.clear();
+          this.#found.clear();
+        }
+        this.learn(response);
+        if (response.confirmed) return response;
+      } catch (error) {
+        this.close();
+        if (target.id !== this.#leader || reason === foreignReason) continue;
+        const isUnmanaged = error instanceof RpcError && error.status === Status.UNIMPLEMENTED;
+        reason = isUnmanaged ? unmanagedReason : `the leader at ${target.url} did not respond: ${String(error)}`;
+      }
+    }
+    return reason;
+  }
+
+  close(): void {
+    this.#connection?.channel.close();
+    this.#connection = undefined;
+  }
+
+  #next(tried: readonly PeerTarget[]): PeerTarget | undefined {
+    const current = this.#connection?.target;
+    const found = [...this.#found].map(([id, url]) => ({ id, url }));
+    const all = [
+      ...(current?.id === this.#leader ? [current] : []),
+      ...found,
+      ...targetsOf([...this.#members.values()]),
+    ];
+    const left = all.filter((one) => !tried.some((other) => isSameTarget(one, other)));
+    return left.find(({ id }) => id === this.#leader) ?? left[0];
+  }
+
+  #send(
+    target: PeerTarget,
+    request: PeerSeatRequest,
+    clusterId: bigint,
+    signal: AbortSignal,
+  ): Promise<PeerSeatResponse> {
+    if (this.#connection === undefined || !isSameTarget(this.#connection.target, target)) {
+      this.close();
+      this.#connection = { target, channel: this.#open(target) };
+    }
+    return sendReport(this.#connection.channel, request, clusterId, signal);
+  }
+}
+
+/** Sends a report to one member. Rejects with RpcError. */
+export async function sendReport(
+  channel: Channel,
+  request: PeerSeatRequest,
+  clusterId: bigint,
+  signal: AbortSignal,
+): Promise<PeerSeatResponse> {
+  const attempt = { timeoutMs, signal, metadata: { [clusterIdHeader]: formatId(clusterId) } };
+  const { path } = services.peer.methods.seat;
+  return PeerSeatResponse.decode(await channel.unary(path, PeerSeatRequest.encode(request), attempt));
+}

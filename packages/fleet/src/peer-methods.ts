@@ -1,0 +1,40 @@
+/** The methods that a replica of a fleet adds to its peer port. */
+import { formatId } from '@quorate/base';
+import type { Channel } from '@quorate/client/internal';
+import { type PeerSeatRequest, type PeerSeatResponse, Status, services } from '@quorate/proto';
+import { type Reply, type ServerCall, type ServiceMethod, StatusError, serviceHandlers } from '@quorate/rpc';
+import { Forwarder } from '@quorate/server';
+import { clusterIdHeader } from './peer-target.ts';
+
+export interface ServedReplica {
+  /** Serves the calls of other replicas, which are never passed on to a third. */
+  readonly channel: Channel;
+  clusterId(): bigint;
+  /** Handles another replica's report. Returns undefined if this replica runs no member. */
+  report(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined;
+}
+
+export function peerMethodsOf(replica: ServedReplica): ServiceMethod[] {
+  const seat = serviceHandlers(services.peer, {
+    seat: (request, _call, reply) => {
+      const response = replica.report(request);
+      if (response === undefined)
+        return reply.fail(new StatusError(Status.UNAVAILABLE, 'this replica is not a member'));
+      response.then(
+        (value) => reply.ok(value),
+        (error: unknown) => reply.fail(error),
+      );
+    },
+  });
+  const calls = new Forwarder(replica.channel).methods.filter(
+    ({ path }) => !path.startsWith(`/${services.peer.name}/`),
+  );
+  return [...seat, ...calls].map((method) => {
+    const handler = method.handler as (request: never, call: ServerCall, out: Pick<Reply<unknown>, 'fail'>) => void;
+    const checked: typeof handler = (request, call, out) => {
+      if (call.metadata.get(clusterIdHeader) === formatId(replica.clusterId())) handler(request, call, out);
+      else out.fail(new StatusError(Status.UNAVAILABLE, 'the peer port only serves the replicas of its cluster'));
+    };
+    return { ...method, handler: checked } as ServiceMethod;
+  });
+}

@@ -1,0 +1,48 @@
+/** Keeps the seat file of a replica's member current, without delaying the replica's reports. */
+
+import type { Disk, Logger } from '@quorate/base';
+import { isSameCluster, readDiscoveryFile, recoverSeat, type SeatRecord, writeSeatFile } from '@quorate/formation';
+import { type DataFault, type PeerIdentity, unknownEpoch, walDirectory } from '@quorate/server';
+
+export class SeatRecorder {
+  readonly #logger: Logger;
+  #last: SeatRecord | undefined;
+  #writing: Promise<void> | undefined;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /** Writes `record` if it is new. During another write it does nothing, so call it repeatedly. */
+  update(disk: Disk, record: SeatRecord): void {
+    const last = this.#last;
+    if (this.#writing !== undefined || (last?.incarnation === record.incarnation && isSameCluster(last, record)))
+      return;
+    this.#last = record;
+    this.#writing = writeSeatFile(disk, record)
+      // The member does not depend on the file, and reports a failing disk itself.
+      .catch((error: unknown) => this.#logger.warn('cannot write the seat file', { reason: String(error) }))
+      .finally(() => {
+        this.#writing = undefined;
+      });
+  }
+
+  /** Resolves when no write is in progress. */
+  async settled(): Promise<void> {
+    await this.#writing;
+  }
+
+  /** Durably records a fault that the next startup might not detect again. */
+  async mark(disk: Disk, { kind, error, successor }: DataFault): Promise<void> {
+    if (kind !== 'rolledBack' && kind !== 'superseded') return;
+    const seat = await recoverSeat(disk, walDirectory);
+    if (seat === undefined || seat.fault !== undefined) return;
+    await writeSeatFile(disk, { ...seat, ...successor, fault: { kind, reason: error.message } });
+  }
+}
+
+/** Keeps what a spare knew about its cluster, because its log will not say that until it has caught up. */
+export async function carryOverCluster(disk: Disk, identity: PeerIdentity): Promise<void> {
+  const { epoch = unknownEpoch, knownMembers: members = [] } = (await readDiscoveryFile(disk)) ?? {};
+  await writeSeatFile(disk, { ...identity, epoch, members });
+}

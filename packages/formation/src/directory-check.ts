@@ -1,0 +1,181 @@
+/** Collects what directory-rules.ts decides on, from the data directory and from the peers. */
+
+import { memberOf, membershipChangeOf } from '@quorate/apply';
+import { type ClusterId, randomId } from '@quorate/base';
+import { BootstrapPeer, EntryType, KvError, PeerMember } from '@quorate/proto';
+import {
+  type Consensus,
+  caughtUp,
+  epochOf,
+  type LiveState,
+  type MemberConfig,
+  type Runtime,
+  StaleDataError,
+  StartError,
+  type StoredMember,
+  settingNamesOf,
+  unknownEpoch,
+} from '@quorate/server';
+import {
+  type Directory,
+  decideStart,
+  decideToContinue,
+  dependsOnNeighbors,
+  type Neighbors,
+  noNeighbors,
+  type StartDecision,
+} from './directory-rules.ts';
+import { readDiscoveryFile } from './discovery-file.ts';
+import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
+import { PeerSearch, searchTimeoutMs } from './peer-search.ts';
+import { readSeatFile } from './seat-file.ts';
+
+/** The parts of a running member that its checks need. */
+export interface CheckedMember {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly consensus: Pick<Consensus, 'rawNode' | 'reads'>;
+  readonly live: LiveState;
+}
+
+/** The directory of a fleet's replica is a copy of a running member's. Its data must be set aside. */
+export class CopiedDirectoryError extends StartError {
+  readonly clusterId: ClusterId;
+
+  constructor(clusterId: ClusterId) {
+    super('the data directory is a copy of that of a running member');
+    this.clusterId = clusterId;
+  }
+}
+
+/** How often a sole voter polls addresses that time out, since nothing else holds it back. */
+const attemptsMax = 3;
+
+/** Rejects with StartError if a directory without a log must not start with `config`. */
+export async function checkDirectoryWithoutData(config: MemberConfig, runtime: Runtime): Promise<void> {
+  const record = await readDiscoveryFile(runtime.disk);
+  const isSeatless = record?.clusterId !== undefined || record?.promised !== undefined;
+  enforce({ kind: isSeatless ? 'seatless' : 'empty' }, config, noNeighbors, runtime);
+}
+
+/** Rejects with StartError if a member's directory must not serve. */
+export async function checkMemberDirectory(
+  stored: StoredMember,
+  config: MemberConfig,
+  runtime: Runtime,
+): Promise<void> {
+  const { identity, appliedIndex } = stored;
+  const own = latestLineage(stored);
+  const fault = (await readSeatFile(runtime.disk, identity))?.fault;
+  const directory = {
+    kind: 'member',
+    ...own,
+    fault,
+    stored: { members: stored.members.map(memberOf), appliedIndex },
+  } as const;
+  // A directory that is rejected anyway must not announce an identity that another process may own.
+  const early = errorOf(decideStart(directory, config, noNeighbors, settingNamesOf(runtime)));
+  if (early !== undefined) throw early;
+  // Announcing before polling ensures that of two conflicting startups, one sees the other.
+  const startupId = randomId(runtime.random);
+  runtime.peers.discovery?.announce({ ...own, startupId });
+  const neighbors = dependsOnNeighbors(directory, config) ? await findNeighbors(own, config, runtime) : noNeighbors;
+  const starting = neighbors.starting.filter((member) => member.startupId !== startupId);
+  if (enforce(directory, config, { ...neighbors, starting }, runtime) === 'retire')
+    throw new CopiedDirectoryError(identity.clusterId);
+}
+
+/** Stops a running member that must not serve next to the `running` members. */
+export function checkRunningMember(
+  own: Lineage,
+  running: Neighbors['running'],
+  { config, runtime, consensus, live }: CheckedMember,
+): void {
+  const position = { appliedIndex: live.appliedIndex, lastIndex: consensus.rawNode.lastIndex };
+  const decision = decideToContinue({ ...own, ...position }, config, running, settingNamesOf(runtime));
+  if (decision.at !== 'verify') {
+    const error = errorOf(decision);
+    if (error !== undefined) runtime.onFatal(error);
+    return;
+  }
+  caughtUp(consensus.reads).then(
+    () => {
+      if (live.current?.members.has(own.memberId) === true) runtime.onFatal(errorOf(decision.ifForked));
+    },
+    (error: unknown) => {
+      // Without a quorum, this member's cluster serves nothing.
+      if (!(error instanceof KvError)) runtime.onFatal(error);
+    },
+  );
+}
+
+function errorOf(decision: StartDecision): StartError | undefined {
+  if (decision.at === 'quarantine') return new StaleDataError(decision.reason, decision.kind, decision.successor);
+  return decision.at === 'reject' ? new StartError(decision.reason) : undefined;
+}
+
+function enforce(
+  directory: Directory,
+  config: MemberConfig,
+  neighbors: Neighbors,
+  runtime: Runtime,
+): 'start' | 'retire' {
+  const decision = decideStart(directory, config, neighbors, settingNamesOf(runtime));
+  if (decision.at === 'reject' || decision.at === 'quarantine') throw errorOf(decision);
+  const { startNotices = runtime.logger } = runtime;
+  if (decision.warning !== undefined) {
+    startNotices.warn('the data directory does not match the settings', { reason: decision.warning });
+  }
+  return decision.at;
+}
+
+/** Replays the membership changes in the log, which a crash may have kept from the store. */
+export function latestLineage(
+  stored: StoredMember,
+): Lineage & { readonly members: PeerMember[]; readonly epoch: number } {
+  const { identity, appliedIndex, logStart, entries } = stored;
+  const members = new Map(stored.members.map((member) => [member.id, PeerMember.create(member)]));
+  const removedIds = [...stored.removedIds];
+  for (const entry of entries) {
+    const isChange = entry.index > appliedIndex && entry.type === EntryType.ENTRY_CONF_CHANGE;
+    const change = isChange ? membershipChangeOf(entry) : undefined;
+    if (change === undefined) continue;
+    if (change.kind === 'add') {
+      const { id, peerUrls } = change.member;
+      const isDuplicate = [...members.values()].some((other) => other.peerUrls.some((url) => peerUrls.includes(url)));
+      if (!isDuplicate && !members.has(id)) members.set(id, PeerMember.create(change.member));
+      continue;
+    }
+    const member = members.get(change.id);
+    if (member === undefined) continue;
+    if (change.kind === 'promote') member.isLearner = false;
+    else if (change.kind === 'update') member.peerUrls = [...change.peerUrls];
+    else {
+      members.delete(change.id);
+      removedIds.push(change.id);
+    }
+  }
+  const isComplete = appliedIndex >= logStart && members.has(identity.memberId);
+  return {
+    ...identity,
+    members: [...members.values()],
+    removedIds,
+    epoch: isComplete ? epochOf(removedIds) : unknownEpoch,
+  };
+}
+
+async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtime): Promise<Neighbors> {
+  const { clock, findPeers, startSignal, peers } = runtime;
+  if (peers.discovery === undefined) return noNeighbors;
+  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers });
+  const others = config.initialCluster.filter(({ name }) => name !== config.name);
+  // A standalone member's listed URL is only a placeholder.
+  const listed = isStandalone(own) ? [] : own.members.filter(({ id }) => id === own.memberId);
+  for (let attempt = 1; ; attempt++) {
+    const startMs = clock.nowMs();
+    const result = await search.look([...others, ...listed]);
+    startSignal?.throwIfAborted();
+    const isComplete = clock.nowMs() - startMs < searchTimeoutMs;
+    if (isComplete || !isSoleVoter(own) || attempt === attemptsMax) return result;
+  }
+}

@@ -1,0 +1,304 @@
+/**
+ * The one place that decides whether a data directory may serve, at startup and while its member
+ * runs, so that it never serves a second cluster. docs/internals/reused-directories.md lists the
+ * outcomes.
+ */
+import { formatId } from '@quorate/base';
+import type { Member } from '@quorate/proto';
+import {
+  type FaultKind,
+  PeerRejection,
+  rejectedMemberError,
+  type SettingNames,
+  type Successor,
+  unknownEpoch,
+} from '@quorate/server';
+import { identityMismatch } from './identity-check.ts';
+import {
+  canServe,
+  describeMember,
+  isForeign,
+  isSoleVoter,
+  isStandalone,
+  knownMembersOf,
+  type Lineage,
+  type Standing,
+  standingOf,
+} from './lineage.ts';
+import type { FoundMember, FoundReplica, SearchResult } from './peer-search.ts';
+import type { SeatRecord } from './seat-file.ts';
+import { isCreatedWith, isFleet, isReconfigured, isUnexpectedlyAlone, type StartSettings } from './start-settings.ts';
+
+/** What a data directory holds. */
+export type Directory =
+  | { readonly kind: 'empty' }
+  /** It has no data, but belongs to a cluster or has promised to bootstrap one. */
+  | { readonly kind: 'seatless' }
+  | MemberDirectory;
+
+/** The directory of a member. Its `members` include the changes in the log. */
+export interface MemberDirectory extends Lineage {
+  readonly kind: 'member';
+  /** The member list in the store, and the index at which it is. */
+  readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
+  /** What an earlier process has found wrong with the data. */
+  readonly fault?: SeatRecord['fault'];
+}
+
+/** A running member. Its `members` are those at its applied index. */
+export interface RunningMember extends Lineage {
+  readonly appliedIndex: number;
+  readonly lastIndex: number;
+}
+
+/** The data must not serve. A replica of a fleet heals, and any other member stops. */
+export interface Quarantine {
+  readonly at: 'quarantine';
+  readonly kind: FaultKind;
+  readonly reason: string;
+  readonly successor?: Successor;
+}
+
+/** The other processes at the addresses that the settings and the directory name. */
+export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
+
+export type StartDecision =
+  | { readonly at: 'start'; readonly warning?: string }
+  /** The directory is a copy. Its data is set aside, and it continues without a seat. */
+  | { readonly at: 'retire'; readonly warning: string }
+  | { readonly at: 'reject'; readonly reason: string }
+  | Quarantine;
+
+export type RunningDecision =
+  | StartDecision
+  /** `ifForked` applies if the member is still listed after a linearizable read. */
+  | { readonly at: 'verify'; readonly ifForked: Quarantine };
+
+export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
+
+const start: StartDecision = { at: 'start' };
+
+/** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
+export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
+  if (settings.embedded === 'standalone') return false;
+  if (isFleet(settings) || mayMissRemoval(own, settings)) return true;
+  return hasMoved(own, settings) || isReconfigured(own, settings) || isUnexpectedlyAlone(own, settings);
+}
+
+export function decideStart(
+  directory: Directory,
+  settings: StartSettings,
+  neighbors: Neighbors,
+  names: SettingNames,
+): StartDecision {
+  if (directory.kind === 'empty') return start;
+  if (directory.kind === 'seatless') {
+    if (settings.discovery !== undefined || settings.initialClusterState === 'existing') return start;
+    return reject(
+      `the data directory belongs to a cluster, and would start a second one with these ${names.settings}. Start it with ` +
+        `${names.join} like the other replicas, or use another ${names.dataDir}`,
+    );
+  }
+  return (
+    checkOwner(directory, settings) ??
+    checkRecordedFault(directory, settings) ??
+    checkRemoval(directory, settings, neighbors, names) ??
+    checkSettings(directory, settings, names) ??
+    checkSuccessors(directory, settings, neighbors.running, names) ??
+    checkCopies(directory, settings, neighbors, names) ??
+    checkOtherClusters(directory, settings, neighbors, names) ??
+    warnOfIgnoredSettings(directory, settings, names)
+  );
+}
+
+/** Decides whether a running member may continue, after it has polled the addresses of its peers. */
+export function decideToContinue(
+  own: RunningMember,
+  settings: StartSettings,
+  running: Neighbors['running'],
+  names: SettingNames,
+): RunningDecision {
+  // This member would have refused to start if the other cluster had been reachable at the time.
+  const rival = running.find((member) => isForeign(own, member) && canServe(member));
+  if (rival !== undefined && isUnexpectedlyAlone(own, settings))
+    return reject(secondClusterText(describeMember(rival), names));
+  // Skip peers that are ahead only by entries that this member has in its log but has not applied.
+  const comparable = running.filter(
+    ({ appliedIndex }) => appliedIndex <= own.appliedIndex || appliedIndex > own.lastIndex,
+  );
+  const decision = checkSuccessors(own, settings, comparable, names);
+  const remover = findWitness(own, running, ['remover']);
+  if (decision !== undefined || remover === undefined) return decision ?? start;
+  return { at: 'verify', ifForked: supersededBy(remover, own, settings, names) };
+}
+
+/** A forced recovery makes this data the cluster's, whatever has happened since. */
+function checkRecordedFault({ fault }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
+  return fault === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', ...fault };
+}
+
+/** Looks for proof that the cluster has gone on without the history in this directory. */
+function checkSuccessors(
+  own: Lineage,
+  settings: StartSettings,
+  running: Neighbors['running'],
+  names: SettingNames,
+): StartDecision | undefined {
+  // The vote of another removed member may be needed until a quorum knows of the removal.
+  const witness = findWitness(own, running, isSoleVoter(own) ? ['successor', 'descendant', 'remover'] : ['successor']);
+  return witness === undefined || settings.forceNewCluster ? undefined : supersededBy(witness, own, settings, names);
+}
+
+function findWitness(
+  own: Lineage,
+  running: Neighbors['running'],
+  wanted: readonly Standing[],
+): FoundReplica | undefined {
+  if ((own.epoch ?? unknownEpoch) === unknownEpoch) return undefined;
+  return running.find((member) => member.isListed && wanted.includes(standingOf(own, member)));
+}
+
+function supersededBy(witness: FoundReplica, own: Lineage, settings: StartSettings, names: SettingNames): Quarantine {
+  const cause =
+    standingOf(own, witness) === 'successor'
+      ? 'a forced recovery has superseded the cluster in the data directory'
+      : 'the data directory is an older copy, or its member was removed, and its cluster has gone on without it';
+  const advice = isFleet(settings)
+    ? ''
+    : `. Keep this directory, and start the member on an empty ${names.dataDir} with ${names.rejoinAfterDataLoss}`;
+  const successor = { epoch: witness.epoch ?? unknownEpoch, members: knownMembersOf(witness.members) };
+  return {
+    at: 'quarantine',
+    kind: 'superseded',
+    reason: `${cause}: the current cluster runs at ${witness.url}${advice}`,
+    successor,
+  };
+}
+
+/** The replicas of a fleet are interchangeable, so any of them may use any directory. */
+function checkOwner({ stored, memberId }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
+  const mismatch = isFleet(settings) ? undefined : identityMismatch(settings, stored.members, memberId);
+  return mismatch === undefined ? undefined : reject(mismatch);
+}
+
+/** Covers a removed member whose known peers are all gone too, and so cannot notify it. */
+function checkRemoval(
+  own: MemberDirectory,
+  settings: StartSettings,
+  { running }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const later = running.filter(
+    ({ clusterId, appliedIndex, members }) =>
+      clusterId === own.clusterId && appliedIndex >= own.stored.appliedIndex && members.length > 0,
+  );
+  const isRemoved = later.some(({ members }) => !members.some(({ id }) => id === own.memberId));
+  if (!isRemoved || !mayMissRemoval(own, settings)) return undefined;
+  return reject(rejectedMemberError(own.memberId, PeerRejection.removed, names).message);
+}
+
+/** A replica of a fleet survives its removal, which it learns of from the leader. */
+function mayMissRemoval({ stored, memberId }: MemberDirectory, settings: StartSettings): boolean {
+  return settings.discovery !== undefined && !isFleet(settings) && stored.members.some(({ id }) => id === memberId);
+}
+
+function checkSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision | undefined {
+  if (settings.embedded === 'standalone') {
+    // An interrupted first startup leaves no member list.
+    const isNew = own.members.length === 0 && isCreatedWith(own, settings);
+    if (isSoleVoter(own) || isNew) return start;
+    return reject(
+      `the data directory belongs to a member of cluster ${formatId(own.clusterId)}, which cannot run alone. Open it with ` +
+        `the cluster option that the application uses. If the other members are lost, see "Recover a fleet from one voter" ` +
+        'in docs/fleet.md',
+    );
+  }
+  // Members with the state `existing` wait to be added, and bootstrap nothing.
+  const peersBootstrap = settings.initialCluster.length > 1 && settings.initialClusterState !== 'existing';
+  if (settings.embedded === undefined || !isStandalone(own) || !peersBootstrap) return undefined;
+  return reject(
+    `the data directory holds a standalone store, so the other members in ${names.initialCluster} would bootstrap a ` +
+      `second cluster. ${growthAdvice}`,
+  );
+}
+
+/** Two processes with one member's identity could vote twice, and forget acknowledged writes. */
+function checkCopies(
+  own: Lineage,
+  settings: StartSettings,
+  { running, starting }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const isTwin = (other: FoundMember): boolean => other.memberId === own.memberId && !isForeign(own, other);
+  const twin = running.find(isTwin) ?? starting.find(isTwin);
+  if (twin === undefined || !hasMoved(own, settings)) return undefined;
+  const text = `the data directory is a copy of that of member ${formatId(own.memberId)}, which runs at ${twin.url}`;
+  // The copy of a sole voter may have been written to since.
+  if (isFleet(settings) && !isSoleVoter(own) && canServe(twin)) return { at: 'retire', warning: text };
+  return reject(`${text}. Start only one of them, and give the other an empty ${names.dataDir}`);
+}
+
+function checkOtherClusters(
+  own: Lineage,
+  settings: StartSettings,
+  { running, starting, others }: Neighbors,
+  names: SettingNames,
+): StartDecision | undefined {
+  const members = [...running, ...starting];
+  const foreign = members.filter((member) => isForeign(own, member));
+  if (isUnexpectedlyAlone(own, settings)) {
+    // A restored store has not run yet, and may start before the remains of its cluster are gone.
+    const hasRunAlone = isStandalone(own) && own.members[0]!.incarnation !== 0n;
+    const member = foreign.find((one) => hasRunAlone || canServe(one) || isReconfigured(own, settings));
+    const client = others.find(({ clusterId }) => hasRunAlone && clusterId !== 0n && clusterId !== own.clusterId);
+    const rival = member === undefined ? client?.own?.peerUrls.join() : describeMember(member);
+    return rival === undefined ? undefined : reject(secondClusterText(rival, names));
+  }
+  // A member serves nothing until its cluster has a quorum, so it can report what it finds later.
+  if (isFleet(settings)) return undefined;
+  // The settings may be outdated, so one member of this cluster outweighs any number of others.
+  const other = foreign.find(({ clusterId }) => clusterId !== own.clusterId);
+  if (other === undefined || !isReconfigured(own, settings) || foreign.length < members.length) return undefined;
+  return reject(
+    `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
+      `but ${other.url} belongs to cluster ${formatId(other.clusterId)}; give this member its own ${names.dataDir}, or the ` +
+      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
+  );
+}
+
+/** A sole voter serves alone until others are added, whatever the settings expect. */
+function warnOfIgnoredSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision {
+  const expected = Math.max(settings.initialCluster.length, settings.discovery?.expected ?? 0);
+  if (isFleet(settings) || own.members.length > 1 || !isSoleVoter(own) || expected === 1) return start;
+  const growsManually = settings.embedded === undefined || settings.initialClusterState === 'existing';
+  const advice = growsManually ? `Add the others with ${names.memberAdd}` : growthAdvice;
+  return {
+    at: 'start',
+    warning: `the data directory holds a cluster of one member, but the ${names.settings} name ${expected}. ${advice}`,
+  };
+}
+
+const growthAdvice =
+  'To grow it and keep its data, stop the other replicas and empty their directories, in case they have bootstrapped a ' +
+  'cluster without it. Then open all replicas with cluster.join and cluster.voters, this one first';
+
+/** Explains why a sole voter does not serve. `rival` describes a replica of the other cluster. */
+function secondClusterText(rival: string, names: SettingNames): string {
+  return (
+    `the data directory holds a standalone store or a cluster of one member, but the ${names.settings} lead to another ` +
+    `cluster, at ${rival}. To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
+    'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
+    'replicas with cluster.join and cluster.voters'
+  );
+}
+
+/** Whether the member starts at another address than the one that the cluster knows it by. */
+function hasMoved({ memberId, members }: Lineage, { name, initialCluster, forceNewCluster }: StartSettings): boolean {
+  const listed = members.find(({ id }) => id === memberId)?.peerUrls;
+  const urls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
+  return !forceNewCluster && listed !== undefined && !listed.some((url) => urls.includes(url));
+}
+
+function reject(reason: string): StartDecision {
+  return { at: 'reject', reason };
+}

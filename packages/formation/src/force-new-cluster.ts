@@ -1,0 +1,75 @@
+/**
+ * Implements `--force-new-cluster`: turns a member whose peers are permanently lost into a
+ * single-member cluster. The entire log is treated as committed, because its tail may contain
+ * acknowledged entries that no peer can confirm. Ordinary configuration changes are appended to
+ * make this member a voter and remove all others, whose IDs can never be reused. The last two
+ * start a new epoch, by which the members that return can tell that they were superseded.
+ */
+import { formatId, type Logger, type MemberId } from '@quorate/base';
+import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, MemberRecord } from '@quorate/proto';
+import { epochMarker, type OpenLog } from '@quorate/server';
+
+export interface ForceNewClusterOptions extends OpenLog {
+  readonly memberId: MemberId;
+  /** The epoch to start. */
+  readonly epoch: number;
+  readonly logger: Logger;
+}
+
+/** Durably appends the configuration changes and returns the resulting log. */
+export async function forceNewCluster(
+  options: ForceNewClusterOptions,
+): Promise<{ readonly entries: Entry[]; readonly hardState: HardState }> {
+  const { memberId, wal, logger, entries, hardState, appliedIndex } = options;
+  const lastIndex = entries.at(-1)?.index ?? appliedIndex;
+  const changes = changesToBeAlone(options);
+  const others = changes.map(({ nodeId }) => nodeId).filter((id) => id !== memberId);
+  logger.warn('forcing a new single-member cluster', {
+    member: formatId(memberId),
+    removes: others.map(formatId).join(' '),
+    last: lastIndex,
+  });
+  const nodeId = epochMarker(options.epoch);
+  const newEpoch = [ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, ConfChangeType.CONF_CHANGE_REMOVE_NODE].map((type) =>
+    ConfChange.create({ type, nodeId }),
+  );
+  const appended = [...changes, ...newEpoch].map(
+    (change, i): Entry => ({
+      term: hardState.term,
+      index: lastIndex + 1 + i,
+      type: EntryType.ENTRY_CONF_CHANGE,
+      data: ConfChange.encode(change),
+    }),
+  );
+  const newState = { ...hardState, commit: lastIndex + appended.length };
+  wal.append(newState, appended);
+  await wal.sync();
+  return { entries: [...entries, ...appended], hardState: newState };
+}
+
+/**
+ * Returns changes that remove every other member that may be configured at the end of the log. An
+ * extra removal is harmless, because apply rejects changes to unknown members.
+ */
+function changesToBeAlone({ memberId, confState, appliedIndex, entries }: ForceNewClusterOptions): ConfChange[] {
+  const voters = new Set(confState.voters);
+  const others = new Set([...confState.voters, ...confState.learners]);
+  for (const entry of entries) {
+    if (entry.index <= appliedIndex || entry.type !== EntryType.ENTRY_CONF_CHANGE) continue;
+    const { type, nodeId } = ConfChange.decode(entry.data);
+    if (type === ConfChangeType.CONF_CHANGE_ADD_NODE) voters.add(nodeId);
+    if (type === ConfChangeType.CONF_CHANGE_REMOVE_NODE) others.delete(nodeId);
+    else others.add(nodeId);
+  }
+  others.delete(memberId);
+  const promoted = MemberRecord.encode(MemberRecord.create({ id: memberId, isPromote: true }));
+  const promotion = ConfChange.create({
+    type: ConfChangeType.CONF_CHANGE_ADD_NODE,
+    nodeId: memberId,
+    context: promoted,
+  });
+  const removals = [...others].map((nodeId) =>
+    ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId }),
+  );
+  return voters.has(memberId) ? removals : [promotion, ...removals];
+}

@@ -1,0 +1,185 @@
+/**
+ * Tells whether two members belong to the same cluster, and to the same history of it. The cluster
+ * ID alone does not: a forced recovery keeps it, and all stores that started as a standalone member
+ * have the same one. docs/internals/fleet.md explains the rules.
+ */
+import { formatId, noMember } from '@quorate/base';
+import { PeerMember } from '@quorate/proto';
+import {
+  computeMemberId,
+  firstEpoch,
+  isEarlierEpoch,
+  memberDefaults,
+  type PeerIdentity,
+  type PeerInfo,
+  unknownEpoch,
+} from '@quorate/server';
+
+/** A member, and the member list as it knows it. */
+export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds'> {
+  readonly members: readonly Pick<PeerMember, 'id' | 'peerUrls' | 'isLearner' | 'incarnation'>[];
+}
+
+/** What a replica of a fleet knows about its cluster. */
+export interface KnownCluster {
+  readonly clusterId: bigint;
+  readonly epoch: number;
+  /** The last known members, which tell the cluster from another one with the same ID. */
+  readonly members: readonly PeerMember[];
+}
+
+/** What another member is to this one. */
+export type Standing =
+  /** It has the same history, as far as is known. */
+  | 'peer'
+  /** It belongs to another cluster, or to a fork of which neither side is known to be newer. */
+  | 'foreign'
+  /** It was removed, or its cluster was superseded by this one. */
+  | 'outdated'
+  /** It belongs to a later forced recovery. */
+  | 'successor'
+  /** It has applied the removal of this member. */
+  | 'remover'
+  /** It has a voter that this sole voter would have had to promote. */
+  | 'descendant';
+
+/**
+ * The peer URL of a member without a cluster. It is kvd's default, which gives both the same ID.
+ */
+export const standalonePeerUrl = 'http://localhost:2380';
+
+const standaloneMemberId = computeMemberId([standalonePeerUrl], memberDefaults.initialClusterToken);
+
+export const foreignMemberMessage = 'found a member of another cluster at a peer address';
+
+/** Whether `other` is a member of another cluster than `own`. */
+export function isForeign(own: Lineage, other: Lineage): boolean {
+  if (other.clusterId !== own.clusterId) return true;
+  const [ours, theirs] = [incarnationsOf(own), incarnationsOf(other)];
+  if ([...ours].some(([id, incarnation]) => (theirs.get(id) ?? incarnation) !== incarnation)) return true;
+  if (isUnknownTo(own, other) || isUnknownTo(other, own)) return true;
+  return (hasRemoved(own, other.memberId) || hasRemoved(other, own.memberId)) && !areRelated(own, other);
+}
+
+export function standingOf(own: Lineage, other: Lineage): Standing {
+  if (isForeign(own, other)) return 'foreign';
+  if (!areRelated(own, other)) return 'peer';
+  const { epoch: ours = unknownEpoch } = own;
+  const { epoch: theirs = unknownEpoch } = other;
+  if (isEarlierEpoch(theirs, ours)) return 'outdated';
+  if (isEarlierEpoch(ours, theirs)) return 'successor';
+  const isBehind = other.members.some(({ id }) => hasRemoved(own, id));
+  if (hasRemoved(other, own.memberId)) return isBehind ? 'foreign' : 'remover';
+  if (hasRemoved(own, other.memberId)) return 'outdated';
+  // A member that reports no epoch may belong to the cluster that this one was forced out of.
+  const isComparable = !isBehind && (theirs !== unknownEpoch || ours === firstEpoch);
+  const hasOtherVoter = other.members.some(({ id, isLearner }) => !isLearner && id !== own.memberId);
+  return isComparable && isSoleVoter(own) && hasOtherVoter ? 'descendant' : 'peer';
+}
+
+/**
+ * Selects the members that a replica without usable data may follow, given that its cluster has
+ * reached `epoch`. A member at an address that is not listed may be a forced copy, so it can neither
+ * raise the epoch nor disqualify another member.
+ */
+export function currentMembers<Found extends Lineage & { readonly isListed: boolean; readonly leader: bigint }>(
+  found: readonly Found[],
+  epoch: number,
+): Found[] {
+  const listed = found.filter(({ isListed }) => isListed);
+  return found.filter((member) => {
+    const { epoch: theirs = unknownEpoch } = member;
+    if (isEarlierEpoch(theirs, epoch) || listed.some((one) => standingOf(one, member) === 'outdated')) return false;
+    if (member.isListed) return true;
+    // A copy that 0.11.0 or earlier has forced has no higher epoch, but it lacks the other members.
+    const serving = listed.filter(
+      (one) => one.leader !== noMember && (one.epoch ?? unknownEpoch) >= theirs && !isForeign(one, member),
+    );
+    // A member that is still catching up does not list itself, and does not know its epoch.
+    const listsAll = [member, ...serving].every(({ memberId }) => member.members.some(({ id }) => id === memberId));
+    return listsAll && theirs <= Math.max(epoch, firstEpoch);
+  });
+}
+
+/** Returns the members that are bound to an incarnation, which identifies them in all clusters. */
+export function knownMembersOf(members: readonly PeerMember[]): PeerMember[] {
+  return members
+    .filter(({ incarnation }) => incarnation !== 0n)
+    .map(({ id, incarnation, name, peerUrls, isLearner }) =>
+      PeerMember.create({ id, incarnation, name, peerUrls, isLearner }),
+    );
+}
+
+/** Whether two records of a cluster say the same. */
+export function isSameCluster(one: KnownCluster, other: KnownCluster): boolean {
+  const textOf = ({ clusterId, epoch, members }: KnownCluster): string =>
+    [clusterId, epoch, ...members.flatMap(({ id, name, peerUrls, isLearner }) => [id, name, peerUrls, isLearner])].join(
+      ' ',
+    );
+  return textOf(one) === textOf(other);
+}
+
+/** Whether `cluster` continues the `known` one, even if all of its members were replaced. */
+export function descendsFrom(
+  known: Omit<KnownCluster, 'clusterId'>,
+  cluster: Pick<Lineage, 'members'> & { readonly epoch: number },
+  wasRemoved: (id: bigint) => boolean,
+): boolean {
+  const remaining = known.members.filter(({ id, incarnation }) =>
+    cluster.members.some((member) => member.id === id && member.incarnation === incarnation),
+  );
+  const removed = known.members.filter(({ id }) => wasRemoved(id));
+  if (known.epoch > cluster.epoch) return false;
+  if (remaining.length + removed.length === known.members.length) return true;
+  if (known.epoch === cluster.epoch) return false;
+  // The survivor of a forced recovery may never have heard of the newest members.
+  return remaining.length > 0 || (known.epoch !== unknownEpoch && removed.some(({ id }) => id !== standaloneMemberId));
+}
+
+/** Whether the member is the only voter, and so needs no other member to serve. */
+export function isSoleVoter({ memberId, members }: Lineage): boolean {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  return voters.length === 1 && voters[0]!.id === memberId;
+}
+
+/** Whether the member has only ever run without a cluster. */
+export function isStandalone(own: Lineage): boolean {
+  return isSoleVoter(own) && own.members.length === 1 && own.members[0]!.peerUrls.join() === standalonePeerUrl;
+}
+
+/** Whether the member's cluster serves calls, or will as soon as that member has started. */
+export function canServe(member: Lineage & { readonly leader: bigint }): boolean {
+  return member.leader !== noMember || isSoleVoter(member);
+}
+
+export function describeMember({ url, clusterId }: Lineage & { readonly url: string }): string {
+  return `${url} (cluster ${formatId(clusterId)})`;
+}
+
+/** A standalone member has never had a peer, so its own cluster could not have removed it. */
+function isUnknownTo(one: Lineage, { members }: Lineage): boolean {
+  return isStandalone(one) && members.length > 0 && !members.some(({ id }) => id === one.memberId);
+}
+
+function hasRemoved({ removedIds }: Lineage, id: bigint): boolean {
+  return removedIds?.includes(id) === true;
+}
+
+/** Whether both have had the same member. The ID of a standalone member alone shows nothing. */
+function areRelated(one: Lineage, other: Lineage): boolean {
+  const idsOf = ({ memberId, members, removedIds = [] }: Lineage): bigint[] => [
+    memberId,
+    ...members.map(({ id }) => id),
+    ...removedIds,
+  ];
+  const [ids, incarnations] = [new Set(idsOf(one)), incarnationsOf(one)];
+  return (
+    idsOf(other).some((id) => id !== standaloneMemberId && ids.has(id)) ||
+    [...incarnationsOf(other)].some(([id, incarnation]) => incarnations.get(id) === incarnation)
+  );
+}
+
+function incarnationsOf({ memberId, incarnation, members }: Lineage): Map<bigint, bigint> {
+  const all = [...members, { id: memberId, incarnation }].filter((member) => member.incarnation !== 0n);
+  return new Map(all.map((member) => [member.id, member.incarnation]));
+}

@@ -1,0 +1,131 @@
+/**
+ * Polls the configured addresses on behalf of a running member. That finds the members whose listed
+ * URLs are outdated, even if all of them have moved, and notices a second cluster.
+ */
+
+import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
+import { BootstrapPeer } from '@quorate/proto';
+import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
+import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
+import { checkRunningMember } from './directory-check.ts';
+import { ownUrlsOf } from './discover.ts';
+import { describeMember, foreignMemberMessage, type Lineage, type Standing, standingOf } from './lineage.ts';
+import { type FoundReplica, PeerSearch } from './peer-search.ts';
+import { isUnexpectedlyAlone } from './start-settings.ts';
+
+export interface PeerLocatorOptions extends AbsenceTrackerOptions {
+  readonly admission: { readonly epoch: number };
+}
+
+/** Delay between searches while a member is missing. */
+const searchBackoff: Backoff = { initialMs: 500, maxMs: 5_000 };
+/** Interval of other searches. They also tell restarted replicas without a seat where to go. */
+const intervalMs = 10_000;
+/** Interval while a second cluster could appear, which limits how long both serve. */
+const aloneIntervalMs = 1_000;
+
+const supersededAdvice =
+  'a replica of a fleet stops serving that cluster once it finds this one in its cluster.join. Stop any other such member, ' +
+  'and keep its data directory. If this is a copy, remove the addresses of the original from its settings';
+
+export class PeerLocator {
+  readonly #options: PeerLocatorOptions;
+  readonly #identity: PeerIdentity;
+  readonly #absences: AbsenceTracker;
+  readonly #problems: Problems;
+  #searchedAtMs = 0;
+  #searchCount = 0;
+  #search: Promise<readonly FoundReplica[]> | undefined;
+
+  constructor(options: PeerLocatorOptions, identity: PeerIdentity, absences: AbsenceTracker) {
+    const { clock, logger, problems = new Problems({ clock, logger }) } = options.runtime;
+    this.#options = options;
+    this.#identity = identity;
+    this.#absences = absences;
+    this.#problems = problems;
+  }
+
+  /** Starts searching periodically. The member must be running. */
+  start(): void {
+    const { consensus, runtime } = this.#options;
+    this.#searchedAtMs = runtime.clock.nowMs();
+    consensus.onTick(() => this.#tick());
+  }
+
+  /** The epoch of this member's cluster, or 0 if it does not know it yet. */
+  get epoch(): number {
+    return this.#options.admission.epoch;
+  }
+
+  /** Polls the addresses once, and resolves with the members of this cluster that responded. */
+  search(): Promise<readonly FoundReplica[]> {
+    this.#search ??= this.#poll().finally(() => {
+      this.#search = undefined;
+      this.#searchedAtMs = this.#options.runtime.clock.nowMs();
+    });
+    return this.#search;
+  }
+
+  #tick(): void {
+    const { config, runtime, live, memberId } = this.#options;
+    if (this.#search !== undefined || !live.isServing) return;
+    const discovers = runtime.findPeers !== undefined;
+    // A member that is not listed yet has no other way to learn that it was removed.
+    const isMissing = !live.state.members.has(memberId) || (discovers && this.#absences.isAnyAbsent);
+    if (!isMissing) this.#searchCount = 0;
+    const isAlone = isUnexpectedlyAlone(this.#lineage(), config);
+    if (!isMissing && !discovers && !isAlone) return;
+    const routineMs = isAlone ? aloneIntervalMs : intervalMs;
+    const delayMs = isMissing ? backoffDelayMs(searchBackoff, this.#searchCount) : routineMs;
+    if (runtime.clock.nowMs() - this.#searchedAtMs < delayMs) return;
+    this.#searchCount++;
+    this.search().catch(runtime.onFatal);
+  }
+
+  async #poll(): Promise<readonly FoundReplica[]> {
+    const { config, runtime, live, memberId } = this.#options;
+    const { peers, findPeers } = runtime;
+    if (peers.discovery === undefined) return [];
+    const own = BootstrapPeer.create({ peerUrls: ownUrlsOf(config), incarnation: this.#identity.incarnation });
+    const others = config.initialCluster.filter(({ name }) => name !== config.name);
+    const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers }).look(others);
+    if (!live.isServing || live.stopping) return [];
+    const lineage = this.#lineage();
+    checkRunningMember(lineage, running, this.#options);
+    if (live.stopping) return [];
+    const standings = running.map((member) => standingOf(lineage, member));
+    const those = (...wanted: Standing[]): FoundReplica[] => running.filter((_, i) => wanted.includes(standings[i]!));
+    this.#reportForeign(those('foreign', 'successor'));
+    this.#reportSuperseded(those('outdated').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(epoch, this.epoch)));
+    const found = those('peer', 'remover').filter((member) => member.memberId !== memberId);
+    for (const member of found) peers.found?.(member.memberId, member.url);
+    return found;
+  }
+
+  #lineage(): Lineage {
+    const { members } = this.#options.live.state;
+    return { ...this.#identity, members: members.records(), removedIds: members.removedIds(), epoch: this.epoch };
+  }
+
+  #reportSuperseded([member]: readonly FoundReplica[]): void {
+    this.#problems.report(
+      'superseded cluster',
+      member && {
+        level: 'error',
+        message: 'found a member of the cluster that a forced recovery of this one has superseded',
+        facts: { member: describeMember(member), advice: supersededAdvice },
+      },
+    );
+  }
+
+  #reportForeign(foreign: readonly FoundReplica[]): void {
+    this.#problems.report(
+      'foreign cluster',
+      foreign[0] && {
+        level: 'error',
+        message: foreignMemberMessage,
+        facts: { member: describeMember(foreign[0]), advice: twoClustersAdvice },
+      },
+    );
+  }
+}

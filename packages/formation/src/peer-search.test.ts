@@ -1,0 +1,19 @@
+import { BootstrapPeer, BootstrapState } from '@quorate/proto';
+import type { DiscoveryResponse } from '@quorate/server';
+import { expect, test } from 'vitest';
+import { PeerSearch } from './peer-search.ts';
+
+const own = BootstrapPeer.create({ name: 'm1', peerUrls: ['http://m1:2380'], incarnation: 1n });
+
+test("does not report a member's own addresses as unreachable when it is slow to respond", async () => {
+  let isBusy = false;
+  const itself: DiscoveryResponse = { at: 'forming', state: BootstrapState.create({ own }) };
+  const probe = (url: string): Promise<DiscoveryResponse> =>
+    isBusy || url === 'http://m2:2380' ? Promise.reject(new Error('late')) : Promise.resolve(itself);
+  const findPeers = () => Promise.resolve(['http://m1:2380', 'http://10.0.0.1:2380', 'http://m2:2380']);
+  const search = new PeerSearch({ own, peers: { probe }, findPeers });
+  const missing = ['cannot reach http://m2:2380: late'];
+  expect((await search.look([])).blockers).toEqual(missing);
+  isBusy = true;
+  expect((await search.look([])).blockers).toEqual(missing);
+});

@@ -1,0 +1,40 @@
+/** Compares the settings that a member starts with to the cluster that its directory holds. */
+
+import { isBootstrappedBy } from '@quorate/server';
+import type { FormationConfig } from './formation-config.ts';
+import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
+
+export type StartSettings = Pick<
+  FormationConfig,
+  | 'name'
+  | 'initialCluster'
+  | 'initialClusterState'
+  | 'initialClusterToken'
+  | 'discovery'
+  | 'embedded'
+  | 'forceNewCluster'
+>;
+
+/**
+ * Whether a member can serve alone, although its settings ask for peers. These may bootstrap a
+ * cluster without it, and then it must not serve. kvd only warns, as etcd does.
+ */
+export function isUnexpectedlyAlone(own: Lineage, settings: StartSettings): boolean {
+  if (!isSoleVoter(own)) return false;
+  if (isFleet(settings)) return isStandalone(own) || settings.discovery!.fleet!.voters > 1;
+  if (settings.embedded === undefined) return false;
+  return isReconfigured(own, settings) || (isStandalone(own) && settings.discovery !== undefined);
+}
+
+/** Whether the settings list other members, but not those that the cluster was created with. */
+export function isReconfigured(own: Lineage, settings: StartSettings): boolean {
+  return settings.initialCluster.length > 1 && !isCreatedWith(own, settings);
+}
+
+export function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialClusterToken }: StartSettings): boolean {
+  return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
+}
+
+export function isFleet({ discovery }: StartSettings): boolean {
+  return discovery?.fleet !== undefined;
+}

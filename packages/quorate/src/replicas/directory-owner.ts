@@ -1,0 +1,165 @@
+/** Runs the replica of a shared data directory, and serves it to the other processes. */
+
+import type { Clock, Timer } from '@quorate/base';
+import type { Channel } from '@quorate/client/internal';
+import { type LeaveMode, MovableChannel, type Replica, type ReplicaStatus } from '@quorate/fleet';
+import { Status } from '@quorate/proto';
+import { type Reply, type ServerCall, type ServerStream, type ServiceMethod, StatusError } from '@quorate/rpc';
+import type { DirectorySocket } from '@quorate/runtime';
+import { Forwarder, rawMethod } from '@quorate/server';
+import { emptyMessage, encodeOwnerState, type Operation, type Settings, sharedPaths } from './shared-protocol.ts';
+
+export interface DirectoryOwnerOptions {
+  readonly clock: Clock;
+  readonly settings: Settings;
+  /** Aborted by a fatal error, after which the directory stays locked until the process exits. */
+  readonly broken: AbortSignal;
+  /** Whether a process of this host has already called `leave()`. */
+  readonly isLeaving: boolean;
+  /** Serves `methods` on the directory's socket. */
+  readonly listen: (methods: readonly ServiceMethod[]) => Promise<DirectorySocket>;
+  /** Starts the replica. A leaving one takes no seat. */
+  readonly startReplica: (isLeaving: boolean) => Promise<Replica>;
+}
+
+/** How often the replica's status is checked for changes while other processes are attached. */
+const statusIntervalMs = 100;
+/** How long closing waits for the calls of other processes, which also delays their takeover. */
+const drainLimitMs = 500;
+
+/** Its creator must hold the directory's lock until it has closed. */
+export class DirectoryOwner implements Replica {
+  readonly #options: DirectoryOwnerOptions;
+  readonly #channel: MovableChannel;
+  readonly #forwarder: Forwarder;
+  /** The streams of the attached processes, each with the last state that it was sent. */
+  readonly #attached = new Map<ServerStream<Buffer>, Buffer>();
+  #timer: Timer | undefined;
+  #socket: DirectorySocket | undefined;
+  #replica: Replica | undefined;
+  #isClosing = false;
+  #isLeaving: boolean;
+
+  /** Resolves when the replica has started. On failure, it stops listening. */
+  static async start(options: DirectoryOwnerOptions): Promise<DirectoryOwner> {
+    const owner = new DirectoryOwner(options);
+    try {
+      await owner.#start();
+      return owner;
+    } catch (error) {
+      await owner.close();
+      throw error;
+    }
+  }
+
+  private constructor(options: DirectoryOwnerOptions) {
+    this.#isLeaving = options.isLeaving;
+    this.#options = options;
+    this.#channel = new MovableChannel(options.clock);
+    this.#forwarder = new Forwarder(this.#channel);
+  }
+
+  get channel(): Channel {
+    return this.#replica!.channel;
+  }
+
+  get status(): ReplicaStatus {
+    return this.#replica!.status;
+  }
+
+  compacted(): Promise<void> {
+    return this.#perform('compacted');
+  }
+
+  leave(mode: LeaveMode = 'leave'): Promise<void> {
+    return this.#perform(mode);
+  }
+
+  /** Disconnects the other processes, and closes the replica. */
+  async close(): Promise<void> {
+    const { broken } = this.#options;
+    if (broken.aborted) return;
+    broken.removeEventListener('abort', this.#disconnect);
+    await this.#stopServing(drainLimitMs);
+    await this.#replica?.close();
+  }
+
+  async #start(): Promise<void> {
+    const operation = (name: Operation): ServiceMethod =>
+      rawMethod(sharedPaths[name], { kind: 'unary', handler: (_request, _call, reply) => void this.#run(name, reply) });
+    // Listening first lets other processes wait on the socket instead of polling the lock.
+    this.#socket = await this.#options.listen([
+      ...this.#forwarder.methods,
+      rawMethod(sharedPaths.attach, { kind: 'serverStream', handler: (_, call, stream) => this.#attach(call, stream) }),
+      operation('compacted'),
+      operation('leave'),
+      operation('leaveIfSpare'),
+      operation('awaitSafeExit'),
+    ]);
+    this.#options.broken.addEventListener('abort', this.#disconnect);
+    this.#replica = await this.#options.startReplica(this.#isLeaving);
+    if (this.#isLeaving) this.#replica.leave?.().catch(() => {});
+    this.#channel.moveTo(this.#replica.channel);
+    this.#publish();
+  }
+
+  /** Calls a method of the replica. Rejects while that is starting. */
+  async #perform(operation: Operation): Promise<void> {
+    if (operation !== 'compacted') {
+      // Any of the attached processes may become the next owner.
+      this.#isLeaving = true;
+      this.#publish();
+    }
+    const replica = this.#replica;
+    if (replica === undefined) throw new Error('the member is starting');
+    if (operation === 'compacted') return replica.compacted();
+    if (replica.leave === undefined) throw new TypeError('leave() requires cluster.voters');
+    return replica.leave(operation);
+  }
+
+  readonly #disconnect = (): void => void this.#stopServing(0);
+
+  async #stopServing(limitMs: number): Promise<void> {
+    this.#isClosing = true;
+    const closed = this.#socket?.close(limitMs);
+    this.#timer?.cancel();
+    for (const stream of [...this.#attached.keys()]) stream.end();
+    this.#forwarder.endStreams();
+    await closed;
+  }
+
+  #attach(call: ServerCall, stream: ServerStream<Buffer>): void {
+    if (this.#isClosing) {
+      stream.end();
+      return;
+    }
+    this.#attached.set(stream, emptyMessage);
+    call.onCancel(() => this.#attached.delete(stream));
+    this.#publish();
+  }
+
+  #publish(): void {
+    const { clock, settings } = this.#options;
+    this.#timer?.cancel();
+    if (this.#isClosing || this.#attached.size === 0) return;
+    const state = encodeOwnerState({ settings, status: this.#replica?.status, isLeaving: this.#isLeaving });
+    for (const [stream, last] of this.#attached) {
+      // A frozen process gets only the newest state, once it reads again.
+      if (state.equals(last) || stream.queuedBytes > 0) continue;
+      this.#attached.set(stream, state);
+      stream.sendEncoded(state);
+    }
+    this.#timer = clock.after(statusIntervalMs, () => this.#publish());
+  }
+
+  async #run(operation: Operation, reply: Reply<Buffer>): Promise<void> {
+    const replica = this.#replica;
+    try {
+      await this.#perform(operation);
+      reply.encoded(emptyMessage);
+    } catch (error) {
+      const status = replica === undefined || this.#isClosing ? Status.UNAVAILABLE : Status.FAILED_PRECONDITION;
+      reply.fail(new StatusError(status, error instanceof Error ? error.message : String(error)));
+    }
+  }
+}

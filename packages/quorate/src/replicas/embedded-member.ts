@@ -1,0 +1,259 @@
+/** Starts and stops a member in this process, together with its ports. */
+import { type Clock, CorruptionError, type Meter, Problems, silentMeter, unlessAborted } from '@quorate/base';
+import type { MemberHost, MemberHostContext, Replica, ReplicaStatus } from '@quorate/fleet';
+import { type FormationConfig, startMember } from '@quorate/formation';
+import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
+import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
+import type { MemberServer } from '@quorate/runtime/serving';
+import {
+  type Member,
+  MemberChannel,
+  memberServices,
+  type Runtime,
+  recoveryGuide,
+  type StartError,
+  withAdvice,
+} from '@quorate/server';
+import { findPeersOf } from '../cluster-options.ts';
+import type { MemberLogs } from '../logger.ts';
+import { memberConfigOf, type OpenOptions, settingNames } from '../options.ts';
+import { hasPorts, makeServer } from '../ports.ts';
+import type { MemberSetup, Platform, Storage } from './platform.ts';
+
+/** What `open` provides to the replica that it starts. */
+export interface ReplicaContext {
+  readonly platform: Platform;
+  readonly storage: Storage;
+  readonly logs: MemberLogs;
+  /** Aborts the startup. */
+  readonly stop: AbortSignal;
+  /** Aborted by the first call of `onFatal`. */
+  readonly broken: AbortSignal;
+  readonly onFatal: (error: unknown) => void;
+  /** Called when the cluster rejects the member, for example because it was removed. */
+  readonly onRejected: (error: StartError) => void;
+  /** The replica of a fleet that runs the member. */
+  readonly fleet?: MemberHostContext;
+  /** Collects the member's own series. Default: the `meter` option. */
+  readonly meter?: Meter;
+  /** Whether a process of this host has already called `leave()`. */
+  readonly isLeaving?: boolean;
+  /** Called with what the startup is waiting for, or undefined. An error is what a timeout must report. */
+  readonly onWait: (obstacle: string | Error | undefined) => void;
+}
+
+interface Parts {
+  readonly runtime: Runtime;
+  readonly member: Member;
+  /** The network server, or undefined if the member has no listeners. */
+  readonly server: MemberServer | undefined;
+  readonly broken: AbortSignal;
+  readonly isStandalone: boolean;
+  /** Stops monitoring the event loop, if the member shares it with the application. */
+  readonly unwatchLoop: (() => void) | undefined;
+}
+
+/** Interval between warnings about a slow startup. */
+const waitingRepeatMs = 60_000;
+
+/** The runtime and the open ports for one member, which may not have started yet. */
+export class EmbeddedHost implements MemberHost {
+  readonly config: FormationConfig;
+  readonly runtime: Runtime;
+  /** The runtime of the ports and the channel, which the platform has not adapted. */
+  readonly #portRuntime: Runtime;
+  readonly #options: OpenOptions;
+  readonly #context: ReplicaContext;
+  readonly #server: MemberServer | undefined;
+
+  /** On failure, it releases all that it acquired. */
+  static async open(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedHost> {
+    const { platform, storage, logs, stop, onRejected, onFatal, fleet } = context;
+    const config = memberConfigOf(options);
+    const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
+    const host = await storage.createRuntime(options, {
+      logs,
+      meter: context.meter ?? meter,
+      onFatal,
+      onRejected,
+      peerMethods: fleet?.peerMethods,
+    });
+    const findPeers = findPeersOf(options.cluster, platform.lookup);
+    const base = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
+    const runtime = { ...base, problems: new Problems(base) };
+    let server: MemberServer | undefined;
+    try {
+      stop.throwIfAborted();
+      server = await makeServer(options, config, {
+        runtime,
+        directories: storage.paths,
+        meter,
+        replica: fleet?.health,
+      });
+      await server?.listen();
+    } catch (error) {
+      await closePorts(server, runtime);
+      throw error;
+    }
+    return new EmbeddedHost(options, context, { config, runtime }, server);
+  }
+
+  private constructor(
+    options: OpenOptions,
+    context: ReplicaContext,
+    setup: MemberSetup,
+    server: MemberServer | undefined,
+  ) {
+    const { config, runtime } = context.platform.adaptMember?.(setup) ?? setup;
+    this.config = config;
+    this.runtime = runtime;
+    this.#portRuntime = setup.runtime;
+    this.#options = options;
+    this.#context = context;
+    this.#server = server;
+  }
+
+  async serve(member: Member): Promise<EmbeddedMember> {
+    const { platform, logs, stop, broken } = this.#context;
+    const server = this.#server;
+    const isStandalone = this.#options.cluster === undefined;
+    let started: EmbeddedMember | undefined;
+    try {
+      platform.onMemberStarted?.(member);
+      const unwatchLoop =
+        isStandalone || this.#options.thread === true ? undefined : platform.watchLoop?.(logs.notices);
+      started = new EmbeddedMember({ runtime: this.#portRuntime, member, server, broken, isStandalone, unwatchLoop });
+      const known = published(member, this.#context);
+      await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
+      return started;
+    } catch (error) {
+      await (started ?? this).close();
+      throw error;
+    }
+  }
+
+  close(): Promise<void> {
+    return closePorts(this.#server, this.#portRuntime);
+  }
+}
+
+export class EmbeddedMember implements Replica {
+  readonly member: Member;
+  readonly channel: MemberChannel;
+  readonly #parts: Parts;
+  readonly #calls: GuardedMethods;
+
+  /**
+   * Starts a member that is not part of a fleet, and resolves when it can serve calls. On failure,
+   * it releases all that it acquired.
+   */
+  static async start(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedMember> {
+    const onFatal = (error: unknown): void => context.onFatal(withRecoveryGuide(error));
+    try {
+      const host = await EmbeddedHost.open(options, { ...context, onFatal });
+      const member = await startMember(host.config, host.runtime).catch(async (error: unknown) => {
+        await host.close();
+        throw error;
+      });
+      return await host.serve(member);
+    } catch (error) {
+      throw withRecoveryGuide(error);
+    }
+  }
+
+  constructor(parts: Parts) {
+    const { member, runtime, broken } = parts;
+    const { clock, logger, meter } = runtime;
+    this.member = member;
+    this.#parts = parts;
+    this.#calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
+    // A standalone member cannot lose the response to a write.
+    const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
+    // A read that completes immediately would overtake the watch events on their way to the application.
+    const onStreamMessage = (): void => member.deferLocalReads();
+    const channelOptions = { clock, logger, usesRequestIds, budget: member.budget, onStreamMessage };
+    this.channel = new MemberChannel(this.#calls.methods, channelOptions);
+    if (broken.aborted) this.#fail();
+    else broken.addEventListener('abort', this.#fail);
+  }
+
+  get clock(): Clock {
+    return this.#parts.runtime.clock;
+  }
+
+  /** The RPC methods for in-process calls. */
+  get methods(): readonly ServiceMethod[] {
+    return this.#calls.methods;
+  }
+
+  /** The settings for serving {@link methods} on another server. */
+  get callSettings(): CallSettings {
+    const { clock, logger } = this.#parts.runtime;
+    const { budget, config } = this.member;
+    return { clock, logger, budget, receiveBytesMax: config.maxRequestBytes + requestOverheadBytes };
+  }
+
+  get status(): ReplicaStatus {
+    const { identity, leadership } = this.member;
+    const { clientPorts = [], metricsPorts = [] } = this.#parts.server ?? {};
+    const { memberId, clusterId } = identity;
+    return { memberId, clusterId, leader: leadership.leader, clientPorts, metricsPorts };
+  }
+
+  compacted(): Promise<void> {
+    return this.member.compacted();
+  }
+
+  /** Transfers leadership and flushes the store. Does nothing if the process must exit. */
+  async close(): Promise<void> {
+    const { member, server, broken } = this.#parts;
+    if (broken.aborted) return;
+    this.#parts.unwatchLoop?.();
+    if (member.hasFailed) await server?.stop(undefined, 0);
+    else await (server === undefined ? member.stop() : server.stop(member));
+    if (member.hasFailed && !broken.aborted) await member.release();
+    broken.removeEventListener('abort', this.#fail);
+    this.channel.stop();
+    this.#calls.stop();
+  }
+
+  readonly #fail = (): void => {
+    this.#parts.unwatchLoop?.();
+    this.channel.stop();
+    this.#calls.stop();
+    // Disconnect, so that the other members elect a new leader instead of waiting for this one.
+    void this.#parts.runtime.peers.stop();
+    void this.#parts.server?.stop(undefined, 0);
+  };
+}
+
+async function closePorts(server: MemberServer | undefined, { peers }: Runtime): Promise<void> {
+  await server?.stop(undefined);
+  await peers.stop();
+}
+
+/** The files of a running member cannot be checked, so its error names no single procedure. */
+function withRecoveryGuide(error: unknown): unknown {
+  if (!(error instanceof CorruptionError) || error.subject === 'data-dir' || 'advice' in error.context) return error;
+  return withAdvice(error, recoveryGuide);
+}
+
+/** Resolves when the member is published and can serve calls. Warns while that takes long. */
+async function published(member: Member, { platform, logs }: ReplicaContext): Promise<void> {
+  const waiting = new Problems({ clock: platform.clock, logger: logs.notices });
+  const facts = { member: member.config.name };
+  try {
+    await member.published((missing) => {
+      const what = missing === 'data' ? 'for this member to catch up' : 'for a quorum';
+      waiting.report('open', {
+        level: 'warn',
+        message: `open() is still waiting ${what}`,
+        facts,
+        repeatMs: waitingRepeatMs,
+      });
+    });
+    await member.promoted();
+  } finally {
+    logs.opened();
+  }
+}

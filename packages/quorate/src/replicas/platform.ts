@@ -1,0 +1,95 @@
+/**
+ * Everything that `open` needs from its host. Node.js provides it in production, and the simulator
+ * on virtual time, so that both run the same option handling and startup code.
+ */
+import type { Clock, Logger, Meter, Random } from '@quorate/base';
+import type { OpenPeerChannel } from '@quorate/fleet';
+import type { FormationConfig } from '@quorate/formation';
+import type { ServiceMethod } from '@quorate/rpc';
+import type { DataDirReference, DirectorySocket, HostLookup } from '@quorate/runtime';
+import type { Member, Runtime, StartError } from '@quorate/server';
+import type { MemberLogs } from '../logger.ts';
+import type { DurableOptions, OpenOptions } from '../options.ts';
+import type { Settings } from './shared-protocol.ts';
+import type { DirectoryLock, SharedDirectory } from './shared-replica.ts';
+import type { MemberThread, ThreadListener } from './thread/thread-replica.ts';
+
+export interface Platform {
+  readonly clock: Clock;
+  readonly random: Random;
+  hostname(): string;
+  /** Resolves the names in `cluster.join`. Default: the system's resolver. */
+  readonly lookup?: HostLookup;
+  /** Warns if the data directory is in a place where its data will be lost. */
+  checkLocation?(dataDir: string, logger: Logger): void;
+  /** Locks the data directory, creating it if necessary. Rejects with StorageError. */
+  openStorage(options: OpenOptions): Promise<ExclusiveStorage>;
+  /** Opens a directory that several processes share. `start` starts the replica of its owner. */
+  shareStorage(
+    options: DurableOptions,
+    logs: MemberLogs,
+    start: (storage: Storage) => DirectoryLock['start'],
+  ): Promise<SharedDirectory>;
+  /** Returns the function that connects a replica of a fleet to the peer port of another. */
+  peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
+  /** Changes what a member starts with, for simulations and tests. */
+  adaptMember?(setup: MemberSetup): MemberSetup;
+  /** Called once a member runs, before it is published. */
+  onMemberStarted?(member: Member): void;
+  /** Warns if the memory limit is too low for a thread. */
+  checkThreadMemory?(logger: Logger): void;
+  /** Returns the function that starts threads for replicas. Throws StartError if there can be none. */
+  prepareThread?(): StartThread;
+  /** Returns the memory limit of a member, or undefined if it has none. */
+  memoryLimitBytes?(options: OpenOptions): number | undefined;
+  /** Warns if the event loop keeps delaying Raft. Returns a function that stops monitoring it. */
+  watchLoop?(logger: Logger): () => void;
+}
+
+export interface MemberSetup {
+  readonly config: FormationConfig;
+  readonly runtime: Runtime;
+}
+
+/** Starts a thread that runs `hostReplica` on `storage`, which the caller keeps locked. */
+export type StartThread = (storage: Storage, startup: ThreadStartup, listener: ThreadListener) => MemberThread;
+
+/** What the thread of a replica starts with. Structured cloning preserves it. */
+export interface ThreadStartup {
+  readonly options: OpenOptions;
+  /** With `shared`, what the other processes compare their options with, including those that cannot be cloned. */
+  readonly settings: Settings | undefined;
+  readonly hasLogger: boolean;
+  readonly isLeaving: boolean;
+  /** Undefined if the member has no memory limit. */
+  readonly memoryLimitBytes: number | undefined;
+}
+
+/** A locked data directory, or the memory of an in-memory member. It outlives its members. */
+export interface Storage {
+  /** The directories whose file system is monitored. */
+  readonly paths: readonly string[];
+  /** Creates the runtime of a member, and binds its peer URLs. Rejects with StartError. */
+  createRuntime(options: OpenOptions, environment: MemberEnvironment): Promise<Runtime>;
+  /** Serves `methods` on the directory's socket. Only a shared directory has one. */
+  listen?(methods: readonly ServiceMethod[], logs: MemberLogs): Promise<DirectorySocket>;
+  /** Identifies a directory on disk to another thread. */
+  readonly directory?: () => DataDirReference;
+}
+
+export interface ExclusiveStorage extends Storage {
+  release(): Promise<void>;
+  /** Releases the directory after a failed startup, and removes it if it is new and empty. */
+  abandon(): Promise<void>;
+  /** Called once `open` has succeeded. */
+  onOpened?(): void;
+}
+
+export interface MemberEnvironment {
+  readonly logs: MemberLogs;
+  readonly meter: Meter;
+  readonly onRejected: (error: StartError) => void;
+  readonly onFatal: (error: unknown) => void;
+  /** Further methods for the peer port. */
+  readonly peerMethods?: readonly ServiceMethod[] | undefined;
+}

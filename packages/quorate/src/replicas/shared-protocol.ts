@@ -1,0 +1,43 @@
+/**
+ * The private RPCs on the socket of a shared data directory. Messages are JSON, and readers ignore
+ * unknown fields. An incompatible change needs new paths, to which other versions respond with
+ * UNIMPLEMENTED.
+ */
+
+import type { LeaveMode, ReplicaStatus } from '@quorate/fleet';
+import { attachPath, leavePaths } from '@quorate/proto';
+
+/** The options that a process opened the directory with, by name. */
+export type Settings = Readonly<Record<string, string>>;
+
+/** A message of the `attach` stream, which the owner sends immediately and after each change. */
+export interface OwnerState {
+  readonly settings: Settings;
+  /** Undefined while the owner is starting its replica. */
+  readonly status: ReplicaStatus | undefined;
+  /** Whether any process has called `leave()`. */
+  readonly isLeaving?: boolean;
+}
+
+/** The methods of a replica that other processes can call. All are idempotent. */
+export type Operation = 'compacted' | LeaveMode;
+
+export const sharedPaths: Readonly<Record<'attach' | Operation, string>> = {
+  attach: attachPath,
+  compacted: '/quoratepb.SharedDirectory/Compacted',
+  ...leavePaths,
+};
+
+export const emptyMessage: Buffer = Buffer.alloc(0);
+
+export function encodeOwnerState(state: OwnerState): Buffer {
+  return Buffer.from(JSON.stringify(state, (_name, value) => (typeof value === 'bigint' ? String(value) : value)));
+}
+
+export function decodeOwnerState(bytes: Buffer): OwnerState {
+  const { status, ...state } = JSON.parse(bytes.toString()) as OwnerState;
+  if (status === undefined) return { ...state, status };
+  const { memberId, clusterId, leader } = status;
+  const ids = { memberId: BigInt(memberId), clusterId: BigInt(clusterId), leader: BigInt(leader) };
+  return { ...state, status: { ...status, ...ids } };
+}

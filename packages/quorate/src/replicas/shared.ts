@@ -1,0 +1,62 @@
+/** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
+import { geteuid } from 'node:process';
+import type { Replica } from '@quorate/fleet';
+import { type DurableOptions, knownOptions, memberConfigOf, type OpenOptions, optionPaths } from '../options.ts';
+import { DirectoryOwner } from './directory-owner.ts';
+import type { ReplicaContext } from './embedded-member.ts';
+import type { Settings } from './shared-protocol.ts';
+import { SharedReplica } from './shared-replica.ts';
+import { startReplica } from './start-replica.ts';
+
+/** A process that differs in these could not run the member, or would lock the others out. */
+const requiredSettings = ['name', 'cluster', 'the user id'];
+/** An owner of an older version also reports its unknown options. */
+const comparedSettings = [...requiredSettings, ...optionPaths];
+const secretSettings = ['cluster.token'];
+
+/** Becomes the owner of the directory, or attaches to the process that is. */
+export async function startShared(
+  options: DurableOptions,
+  context: Omit<ReplicaContext, 'storage'>,
+  start: (context: ReplicaContext) => Promise<Replica>,
+): Promise<SharedReplica> {
+  const { platform, logs, stop, broken, onFatal } = context;
+  const { logger, notices } = logs;
+  const settings = settingsOf(options);
+  const directory = await platform.shareStorage(
+    options,
+    logs,
+    (storage) => (stop, isLeaving) => start({ ...context, storage, stop, isLeaving }),
+  );
+  const reporting = { logger, notices, broken, onFatal };
+  const comparison = { settings, comparedSettings, requiredSettings, secretSettings };
+  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
+}
+
+/** Starts the replica of a directory that this process has locked, and serves it to the others. */
+export function startOwner(options: OpenOptions, settings: Settings, context: ReplicaContext): Promise<Replica> {
+  const { platform, storage, logs, broken, isLeaving = false } = context;
+  return DirectoryOwner.start({
+    clock: platform.clock,
+    settings,
+    broken,
+    isLeaving,
+    listen: (methods) => storage.listen!(methods, logs),
+    startReplica: (isLeavingNow) => startReplica(options, { ...context, isLeaving: isLeavingNow }),
+  });
+}
+
+/** Lists the known options that configure the member rather than one handle. */
+export function settingsOf(given: DurableOptions): Settings {
+  const options = knownOptions(given);
+  const { dataDir, shared, inMemory, signal, timeoutMs, logger, meter, onFatal, cluster, tuning, ...member } = options;
+  const nested = (prefix: string, values: object = {}): [string, unknown][] =>
+    Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);
+  const entries = [
+    ...Object.entries({ ...member, name: memberConfigOf(options).name, 'the user id': geteuid?.() }),
+    ...nested('cluster', cluster),
+    ...nested('tuning', tuning),
+  ].filter(([, value]) => value !== undefined);
+  const settings = Object.fromEntries(entries.map(([name, value]) => [name, JSON.stringify(value)]));
+  return cluster === undefined ? settings : { ...settings, cluster: 'set' };
+}
