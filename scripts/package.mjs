@@ -91,7 +91,9 @@ async function writeModules() {
       format: 'es',
       comments: false,
       entryFileNames: '[name].js',
-      chunkFileNames: '[name].js',
+      // A chunk is named after its last module by default, which depends on the order of imports.
+      chunkFileNames: ({ moduleIds }) =>
+        moduleIds.includes(sourceOf('quorate', 'node-platform.ts')) ? 'node-platform.js' : '[name].js',
     },
     logLevel: 'warn',
   });
