@@ -1,8 +1,8 @@
 /** What the files of a member with a corrupt store still say about its history and its cluster. */
 import { consistentIndexKey, parseConsistentIndex, readConsistentIndex } from '@quorate/apply';
 import { buckets, readRowInFile } from '@quorate/backend';
-import { CorruptionError, type Disk } from '@quorate/base';
-import { ConfChange, ConfChangeType, ConfState, type Entry, EntryType } from '@quorate/proto';
+import { CorruptionError, type Disk, type MemberId } from '@quorate/base';
+import { ConfChange, ConfChangeType, ConfState, EntryType } from '@quorate/proto';
 import type { WalRecovery } from '@quorate/wal';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
@@ -42,11 +42,14 @@ export function isOnlyMember({
   return members.size === 1 && members.has(metadata.memberId);
 }
 
-/** Returns whether the member is alone, and its log does not show that it always was. */
-export function mayHaveFormerPeersOnly(log: Pick<WalRecovery, 'metadata' | 'snapshot' | 'entries'>): boolean {
-  const isAboutPeer = ({ type, data }: Entry): boolean =>
-    type === EntryType.ENTRY_CONF_CHANGE && ConfChange.decode(data).nodeId !== log.metadata.memberId;
-  return isOnlyMember(log) && (log.snapshot !== undefined || log.entries.some(isAboutPeer));
+/** Returns the members whose removal the log has as committed. Their IDs are never used again. */
+export function removedMembers({ entries, hardState }: Pick<WalRecovery, 'entries' | 'hardState'>): Set<MemberId> {
+  const changes = entries
+    .filter(({ type, index }) => type === EntryType.ENTRY_CONF_CHANGE && index <= hardState.commit)
+    .map(({ data }) => ConfChange.decode(data));
+  return new Set(
+    changes.filter(({ type }) => type === ConfChangeType.CONF_CHANGE_REMOVE_NODE).map(({ nodeId }) => nodeId),
+  );
 }
 
 export function ignoreCorruption(error: unknown): undefined {

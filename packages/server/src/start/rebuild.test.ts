@@ -265,8 +265,17 @@ test('takes the snapshot of a lagging peer only if it is part of the local log',
   expect([await diverged.stored(storeName), diverged.marks]).toEqual(['own at 20', []]);
 });
 
-test('replays a complete log if no peer has a snapshot', async () => {
-  const w = await world([], { urls: ['http://m2'], cut: false });
+test.each([20, undefined])(
+  'does not replay the log in place of a peer that is down (store at %s)',
+  async (storedIndex) => {
+    const w = await world([], { urls: ['http://m2'], cut: false, storedIndex });
+    await expect(w.rebuild()).rejects.toThrow('start the other members first');
+    expect(await w.stored(storeName)).toBe('own at 20');
+  },
+);
+
+test('replays a complete log if the settings name no peer', async () => {
+  const w = await world([], { cut: false });
   await writeCorruptionMarker(w.disk, 'damaged');
   await w.rebuild();
   expect([await w.stored(storeName), await w.stored(corruptStoreName)]).toEqual([undefined, 'own at 20']);
@@ -287,35 +296,40 @@ test('replays a log that cannot be verified if the settings name no peer', async
   expect([await w.stored(storeName), await w.stored(corruptStoreName)]).toEqual([undefined, 'own at 20']);
 });
 
-test('continues a log that has lost its end only from a peer that has reached the store', async () => {
+test('continues a log that has lost its end only from the leader, or a peer that has reached the store', async () => {
   for (const peers of [[], [{ id: 2n, index: 34 }]]) {
     const w = await world(peers, { cut: false, storedIndex: 35 });
     await expect(w.rebuild()).rejects.toThrow(StartError);
     expect(await w.stored(storeName)).toBe('own at 20');
   }
-  const w = await world([{ id: 2n, index: 35 }], { storedIndex: 35, voters: [1n] });
-  await w.rebuild();
-  expect([await w.stored(storeName), w.marks]).toEqual(['m2 at 35', [35]]);
+  for (const peer of [
+    { id: 2n, index: 35 },
+    { id: 2n, index: 34, leads: true },
+  ]) {
+    const w = await world([peer], { storedIndex: 35, voters: [1n] });
+    await w.rebuild();
+    expect([await w.stored(storeName), w.marks]).toEqual([`m2 at ${peer.index}`, [peer.index]]);
+  }
 });
 
-const added = (nodeId: bigint): Partial<ConfChange> => ({ type: ConfChangeType.CONF_CHANGE_ADD_NODE, nodeId });
+test('copies nothing from the former peers of a sole member', async () => {
+  const w = await world([{ id: 2n, index: 50 }], { voters: [1n] });
+  await expect(w.rebuild()).rejects.toThrow('the cluster has no other member');
+  expect(await w.stored(storeName)).toBe('own at 20');
+});
 
-test.each([20, undefined])(
-  'copies nothing from the former peers of a sole member (store at %s)',
+test.each([20, 35, undefined])(
+  'copies nothing from a member that the log has removed (store at %s)',
   async (storedIndex) => {
-    const former = [{ id: 2n, index: 50 }];
-    const compacted = await world(former, { voters: [1n], storedIndex });
-    await expect(compacted.rebuild()).rejects.toThrow('the cluster has no other member');
-    expect(await compacted.stored(storeName)).toBe('own at 20');
-    const changes = [added(1n), added(2n), { type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 2n }];
-    const complete = await world(former, { cut: false, changes, storedIndex });
-    await complete.rebuild().catch(() => undefined);
-    expect(complete.asked).toEqual([]);
+    const changes = [{ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 2n }];
+    const w = await world([{ id: 2n, index: 50, leads: true }], { changes, storedIndex });
+    await expect(w.rebuild()).rejects.toThrow(StartError);
+    expect(w.asked).toEqual([]);
   },
 );
 
-test('copies from a peer whose addition the log has lost', async () => {
-  const w = await world([{ id: 2n, index: 50 }], { cut: false, changes: [added(1n)], storedIndex: undefined });
+test('copies from a peer whose addition the log may have lost', async () => {
+  const w = await world([{ id: 2n, index: 50 }], { voters: [1n], storedIndex: undefined });
   await w.rebuild();
   expect(await w.stored(storeName)).toBe('m2 at 50');
 });

@@ -16,7 +16,7 @@
  * The snapshot must be part of the local log, or beyond its commit index. Later log entries are kept
  * and applied as usual. Entries that conflict with the snapshot were never committed.
  */
-import { type ClusterId, CorruptionError, FatalError, formatId, nextTurn } from '@quorate/base';
+import { type ClusterId, CorruptionError, FatalError, formatId, type MemberId, nextTurn } from '@quorate/base';
 import { ConfState, type SnapshotMetadata } from '@quorate/proto';
 import type { Wal, WalRecovery } from '@quorate/wal';
 import { removeCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
@@ -27,7 +27,7 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
-import { mayHaveFormerPeersOnly } from './evidence.ts';
+import { isOnlyMember, removedMembers } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -53,7 +53,7 @@ export interface RebuildOptions {
 }
 
 /**
- * Replaces the store with a peer's snapshot, or has the log replayed if no peer provides one. Rejects
+ * Replaces the store with a peer's snapshot, or has the log replayed if there is no peer to ask. Rejects
  * with StartError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
@@ -61,28 +61,24 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
   const { snapshot, hardState, entries } = recovery;
-  const hasLostEnd = (storedIndex ?? 0) > (entries.at(-1)?.index ?? snapshot?.index ?? 0);
-  const isLogVerified = storedIndex !== undefined && !hasLostEnd;
+  const lastIndex = entries.at(-1)?.index ?? snapshot?.index ?? 0;
+  const isLogVerified = storedIndex !== undefined && storedIndex <= lastIndex;
   const named = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   // After --force-new-cluster, the settings may still name the former members, which have another history.
-  const urls = mayHaveFormerPeersOnly(recovery) && !hasLostEnd ? [] : named;
-  // An unverified log is the last resort: without a peer to ask, or without a store, as at any startup.
-  const isTrusted = isLogVerified || named.length === 0 || !(await backends.exists(storeName));
-  const isLogComplete = snapshot === undefined && !hasLostEnd && isTrusted;
-  if (urls.length === 0 && !isLogComplete) throw noPeersError();
-  // A lagging peer is enough if the log has all later entries.
-  const floor =
-    isLogVerified && snapshot ? snapshot.index : Math.max(snapshot?.index ?? 0, hardState.commit, storedIndex ?? 0);
-  if (!isLogVerified) logger.warn(unverifiedMessage, { hasLostEnd, advice: recoveryGuide });
-  const pause = (): Promise<void> => nextTurn(clock);
-  const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
-  const received = await new Search(parts, urls, snapshotter, floor).receive(isLogComplete ? 0 : searchTimeoutMs);
-  if (typeof received === 'string') {
-    if (!isLogComplete) throw new StartError(`--rebuild-store: ${received}`);
+  const urls = isLogVerified && isOnlyMember(recovery) ? [] : named;
+  if (urls.length === 0) assertReplayable(parts, lastIndex);
+  if (!isLogVerified) logger.warn(unverifiedMessage, { storedIndex, lastIndex, advice: recoveryGuide });
+  if (urls.length === 0) {
     const movedTo = await prepareReplay(runtime);
     logger.warn('moved the corrupt store aside; it will be rebuilt from the log', { movedTo });
     return;
   }
+  // A lagging peer is enough if the log has all later entries.
+  const floor = isLogVerified && snapshot ? snapshot.index : Math.max(snapshot?.index ?? 0, hardState.commit);
+  const pause = (): Promise<void> => nextTurn(clock);
+  const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
+  const followerFloor = isLogVerified ? floor : Math.max(floor, storedIndex ?? 0);
+  const received = await new Search(parts, urls, snapshotter, { floor, followerFloor }).receive();
   const { index, term, confState } = received.metadata;
   await writeCorruptionMarker(disk, markerText);
   const damaged = await moveAside(runtime);
@@ -115,11 +111,23 @@ async function moveAside(runtime: Runtime): Promise<string | undefined> {
   return name;
 }
 
-function noPeersError(): StartError {
-  return new StartError(
-    '--rebuild-store: the WAL is not known to be complete, and the cluster has no other member, or --initial-cluster names no other member ' +
-      `to copy a snapshot from; ${recoveryGuide}`,
+function assertReplayable({ recovery, storedIndex = 0 }: RebuildOptions, lastIndex: number): void {
+  if (recovery.snapshot === undefined && storedIndex <= lastIndex) return;
+  const problem =
+    recovery.snapshot === undefined
+      ? `it ends at index ${lastIndex}, before the store's index ${storedIndex} (if the store is another member's, move it aside)`
+      : 'it is compacted';
+  throw new StartError(
+    `--rebuild-store: the WAL cannot be replayed, because ${problem}, and the cluster has no other member, or ` +
+      `--initial-cluster names no other member to copy a snapshot from; ${recoveryGuide}`,
   );
+}
+
+/** The lowest acceptable index of a snapshot. */
+interface Floors {
+  readonly floor: number;
+  /** Unlike a leader, a follower may lack committed entries that only the corrupt store knows of. */
+  readonly followerFloor: number;
 }
 
 interface Candidate {
@@ -138,26 +146,27 @@ class Search {
   readonly #parts: RebuildOptions;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
-  /** Minimum acceptable snapshot index. */
-  readonly #floor: number;
+  readonly #floors: Floors;
+  /** A former member may have gone on with another history. */
+  readonly #removed: ReadonlySet<MemberId>;
 
-  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter, floor: number) {
+  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter, floors: Floors) {
     this.#parts = parts;
     this.#urls = new Set(urls);
     this.#snapshotter = snapshotter;
-    this.#floor = floor;
+    this.#floors = floors;
+    this.#removed = removedMembers(parts.recovery);
   }
 
-  /** Resolves with the received snapshot, or with why there is none. Tries each peer at least once. */
-  async receive(timeoutMs: number): Promise<Received | string> {
+  async receive(): Promise<Received> {
     const { clock } = this.#parts.runtime;
-    const deadlineMs = clock.nowMs() + timeoutMs;
+    const deadlineMs = clock.nowMs() + searchTimeoutMs;
     for (;;) {
       for (const candidate of await this.#candidates()) {
         const received = await this.#receiveFrom(candidate);
         if (received !== undefined) return received;
       }
-      if (clock.nowMs() >= deadlineMs) return this.#failureReason();
+      if (clock.nowMs() >= deadlineMs) throw this.#noSnapshotError();
       await new Promise<void>((resolve) => void clock.after(searchPauseMs, resolve));
     }
   }
@@ -165,13 +174,14 @@ class Search {
   /** Returns the peers that are sufficiently caught up: the leader first, then by applied index. */
   async #candidates(): Promise<Candidate[]> {
     const { clusterId, memberId } = this.#parts.recovery.metadata;
+    const { floor, followerFloor } = this.#floors;
     const responses = await Promise.all([...this.#urls].map((url) => this.#probe(url)));
-    const known = responses.filter((response) => response !== undefined);
+    const known = responses.filter((one) => one !== undefined).filter(({ info }) => !this.#removed.has(info.memberId));
     for (const { info } of known) this.#learn(info, clusterId);
     const rank = ({ info }: Candidate): number => (info.leader === info.memberId ? Infinity : info.appliedIndex);
     return known
       .filter(({ info }) => info.clusterId === clusterId && info.memberId !== memberId)
-      .filter(({ info }) => info.appliedIndex >= this.#floor)
+      .filter(({ info }) => info.appliedIndex >= (info.leader === info.memberId ? floor : followerFloor))
       .sort((a, b) => rank(b) - rank(a));
   }
 
@@ -221,15 +231,16 @@ class Search {
   /** Whether installing the snapshot keeps every committed entry. */
   #fitsLog({ index, term }: SnapshotMetadata): boolean {
     const { hardState, snapshot, entries } = this.#parts.recovery;
-    if (index < this.#floor) return false;
+    if (index < this.#floors.floor) return false;
     const own = index === snapshot?.index ? snapshot : entries.find((entry) => entry.index === index);
     return index > hardState.commit || own?.term === term;
   }
 
-  #failureReason(): string {
-    return (
-      `no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floor} or later; start the other ` +
-      'members first, or add running members to --initial-cluster. The store was not changed'
+  #noSnapshotError(): StartError {
+    return new StartError(
+      `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floors.followerFloor} or ` +
+        'later; start the other members first, or add running members to --initial-cluster. The store was not changed. If no ' +
+        `member has an intact store, ${recoveryGuide}`,
     );
   }
 }
