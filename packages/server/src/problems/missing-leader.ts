@@ -40,6 +40,8 @@ export function missingLeader({ forMs, others, hasVote }: Leaderless): Problem |
 }
 
 function adviceFor(missing: readonly Voter[]): string {
+  // A new learner knows no voters until a leader has sent it the member list.
+  if (missing.length === 0) return "check that the cluster has a leader, and that it can reach this member's peer URL";
   return missing.every(({ outage }) => outage?.includes(unresolved))
     ? 'fix DNS resolution on this host, or the host names in the peer URLs'
     : 'start the missing members, or restore network connectivity to them';

@@ -39,6 +39,12 @@ test('advises fixing DNS when peer names cannot be resolved', () => {
   expect(adviceFor(away, { name: 'm3', outage: 'connection refused' })).toContain('start the missing members');
 });
 
+test('points a learner that knows no voters to the leader', () => {
+  expect(missingLeader({ forMs: 10_000, hasVote: false, others: [] })?.facts?.['advice']).toBe(
+    "check that the cluster has a leader, and that it can reach this member's peer URL",
+  );
+});
+
 test.each<[string, Readonly<Record<string, number>>, object | undefined]>([
   ['within a second', { m1: 900, m3: -900 }, undefined],
   ['unknown offset', {}, undefined],
