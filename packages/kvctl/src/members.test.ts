@@ -112,3 +112,30 @@ test.each(['simple', 'table'])('fleet status escapes control characters in the %
     .run(`fleet status -w ${format}`);
   expect(stdout).toMatch(/a\\x0ab.* \\x1b\[2J/);
 });
+
+test('fleet status without a quorum fails, and lists the members that a voter knows', async () => {
+  const members = [
+    Member.create({ id: 7n, name: 'a', peerURLs: ['http://a:2380'] }),
+    Member.create({ id: 8n, name: 'b', peerURLs: ['http://b:2380'] }),
+  ];
+  const { code, stdout, stderr } = await new FakeCluster()
+    .reject(clusterService.methods.fleetStatus, Status.UNAVAILABLE, 'etcdserver: no leader')
+    .respond(clusterService.methods.memberList, { header, members })
+    .run('fleet status');
+  expect([code, stdout]).toEqual([1, '']);
+  expect(stderr).toMatch(
+    /^Hint: the fleet has no quorum.*\na, voter, responded, 7, http:\/\/a:2380\nb, voter, unknown, 8,/,
+  );
+  expect(stderr).toMatch(/\nError: context deadline exceeded\n$/);
+});
+
+test.each([
+  [Status.UNAVAILABLE, /^Hint: no voter responded/],
+  [Status.PERMISSION_DENIED, /^Error: /],
+])('fleet status claims no lost quorum if all requests fail with status %i', async (code, expected) => {
+  const { stderr } = await new FakeCluster()
+    .reject(clusterService.methods.fleetStatus, code, 'failed')
+    .reject(clusterService.methods.memberList, code, 'failed')
+    .run('fleet status');
+  expect(stderr).toMatch(expected);
+});

@@ -2,13 +2,17 @@
  * `fleet status`: shows the replicas of an application that embeds quorate with `cluster.voters`.
  */
 import { formatId } from '@quorate/base';
-import { FleetStatusResponse, type ReplicaInfo } from '@quorate/proto';
+import { RpcError } from '@quorate/client';
+import { FleetStatusResponse, type ReplicaInfo, Status } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import type { Rows } from '../print/columns.ts';
 import { lines } from '../print/simple.ts';
-import { withSession } from '../session.ts';
+import { type Session, withSession } from '../session.ts';
 import { type ByteString, printable } from '../text/bytes.ts';
+
+/** Timeout of the requests that explain a failure. A member responds to them from its local state. */
+const localTimeoutMs = 1_000;
 
 const statusCommand: Command = command({
   name: 'status',
@@ -16,7 +20,8 @@ const statusCommand: Command = command({
   more: 'After a summary line, the columns are: name, role, state, member ID, peer addresses.\nWith cluster.zone, the zone follows.\n',
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'fleet status command accepts no arguments');
-    await withSession({ terminal, line }, async ({ client, format, call }) => {
+    await withSession({ terminal, line }, async (session) => {
+      const { client, format, call } = session;
       const show =
         format.name === 'table'
           ? format.list(FleetStatusResponse, rowsOf)
@@ -24,7 +29,10 @@ const statusCommand: Command = command({
               FleetStatusResponse,
               (status) => summaryOf(status) + zoneSummaryOf(status) + lines(rowsOf(status)),
             );
-      const status = await client.cluster.fleetStatus(call);
+      const status = await client.cluster.fleetStatus(call).catch(async (error: unknown) => {
+        if (isUnavailable(error)) terminal.err(await missingQuorumHint(session));
+        throw error;
+      });
       if (status.seats > 0) return show(status);
       throw new ExitError(Exit.error, 'this member does not run with cluster.voters; use "kvctl member list"');
     });
@@ -36,6 +44,32 @@ export const fleetCommand: Command = group({
   summary: 'Inspects the replicas of an embedded cluster with cluster.voters',
   commands: [statusCommand],
 });
+
+function isUnavailable(error: unknown): boolean {
+  return (
+    error instanceof RpcError && (error.status === Status.UNAVAILABLE || error.status === Status.DEADLINE_EXCEEDED)
+  );
+}
+
+/** Describes what a member knows without a quorum. */
+async function missingQuorumHint({ open }: Session): Promise<ByteString> {
+  const advice = 'Start the missing voters. If they are lost, see "Recover a fleet from one voter" in docs/fleet.md.\n';
+  // The first client is backing off from the endpoints that had no leader.
+  const list = await open()
+    .cluster.memberList({ linearizable: false }, { timeoutMs: localTimeoutMs })
+    .catch(() => {});
+  if (list === undefined) return 'Hint: no voter responded. Run this command on a voter, which can list the others.\n';
+  const rows = list.members.map(({ id, name, isLearner, peerURLs }) => [
+    printable(name),
+    isLearner ? 'learner' : 'voter',
+    id === list.header.memberId ? 'responded' : 'unknown',
+    formatId(id),
+    printable(peerURLs.join(',')),
+  ]);
+  const finding =
+    'Hint: the fleet has no quorum, or the voter that responded cannot reach it. Its last known members are:\n';
+  return finding + lines({ header: [], rows }) + advice;
+}
 
 function summaryOf({ seats, voters, spares, handover, canLoseVoter }: FleetStatusResponse): ByteString {
   const counts = `${voters} of ${seats} voters running, ${spares} ${spares === 1 ? 'spare' : 'spares'}`;
