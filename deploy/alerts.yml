@@ -112,6 +112,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} watches or leases: a client may be leaking them"
           runbook: docs/troubleshooting.md#a-client-overloads-a-member
+      # With fewer than three seats, a fleet can never lose a voter.
+      - alert: FleetCannotLoseVoter
+        expr: max by (job) (quorate_fleet_can_lose_voter and quorate_fleet_seats >= 3) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the fleet {{ $labels.job }} cannot lose a voter: do not stop a replica"
+          runbook: docs/troubleshooting.md#the-fleet-cannot-lose-a-voter
       # Only replicas with cluster.zone export these. Both are 0 without a leader.
       - alert: FleetCannotLoseZone
         expr: count by (job) (quorate_fleet_can_lose_zone == 0 and quorate_fleet_zones > 0)

@@ -107,6 +107,7 @@ const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdMemoryNearlyFull: { nodejs_heap_size_used_bytes: '900x60' },
   KvdOverloaded: { 'quorate_event_loop_delay_seconds_bucket{le="0.064"}': '0+90x60' },
   KvdManyWatchesOrLeases: { quorate_leases: '5001x60' },
+  FleetCannotLoseVoter: { quorate_fleet_can_lose_voter: '0x60', quorate_fleet_seats: '3x60' },
   FleetCannotLoseZone: { quorate_fleet_can_lose_zone: '0x60' },
   QueueBacklogGrowing: { 'quorate_queue_oldest_waiting_seconds{queue="mails"}': '0+30x60' },
   ScheduleFailing: { 'quorate_schedule_failed_runs{schedule="report"}': '1x60' },
@@ -147,6 +148,8 @@ test('each failure scenario fires exactly its own alert', needs('promtool'), () 
     const file = join(directory, 'tests.yml');
     const tests = [firing({}, []), ...Object.entries(failures).map(([alert, series]) => firing(series, [alert]))];
     tests.push(firing({ 'quorate_schedule_waiting_seconds{schedule="report"}': '0+60x60' }, ['ScheduleFailing']));
+    tests.push(firing({ quorate_fleet_can_lose_voter: '1x44 0x15', quorate_fleet_seats: '3x60' }, []));
+    tests.push(firing({ quorate_fleet_can_lose_voter: '0x60', quorate_fleet_seats: '1x60' }, []));
     writeFileSync(file, stringify({ rule_files: [alertsFile], evaluation_interval: '1m', tests }));
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
     expect({ status, output: stdout + stderr }).toMatchObject({ status: 0 });
