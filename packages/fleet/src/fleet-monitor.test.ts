@@ -23,3 +23,14 @@ test.for([
   };
   expect([0, 599_000, 1_000, 1_000].map(warningsAfter)).toEqual([0, 0, warnings, warnings]);
 });
+
+test('exports its own target number of voters while there is no leader', () => {
+  const observedGauge = vi.fn();
+  const options = { clock: new ManualClock(), settings: { voters: 3, graceMs: 60_000 }, notices: silentLogger };
+  const monitor = new FleetMonitor({ ...options, meter: { ...silentMeter, observedGauge } }, () => true);
+  const [, seats] = observedGauge.mock.calls.find(([{ name }]) => name === 'quorate_fleet_seats')!;
+  monitor.update(PeerSeatResponse.create({ status: FleetStatusResponse.create({ seats: 5 }) }));
+  expect(seats()).toBe(5);
+  monitor.update(undefined);
+  expect(seats()).toBe(3);
+});

@@ -35,7 +35,7 @@ export class FleetMonitor {
       () => !!this.#response,
     );
     gauge('quorate_fleet_replicas', 'Replicas, with or without a seat.', () => this.#response?.replicaCount);
-    gauge('quorate_fleet_seats', 'Target number of voters.', () => status()?.seats);
+    gauge('quorate_fleet_seats', 'Target number of voters.', () => status()?.seats ?? settings.voters);
     gauge('quorate_fleet_voters', 'Voters that are running.', () => status()?.voters);
     gauge('quorate_fleet_spares', 'Replicas that would take a vacant seat.', () => status()?.spares);
     gauge('quorate_fleet_handover', 'Whether a seat is being handed over.', () => status()?.handover);
