@@ -10,7 +10,7 @@ test.for([
   { spares: 0, handover: false, hasAllReports: true, givesUp: true },
 ])('a voter that does not wait for a spare gives up only if it has no successor: %j', async (state) => {
   const { spares, handover, hasAllReports, givesUp } = state;
-  const departure = new Departure(new ManualClock());
+  const departure = new Departure(new ManualClock(), () => true);
   const finished: string[] = [];
   departure.begin();
   for (const mode of ['leave', 'leaveIfSpare'] as const) void departure.finished(mode).then(() => finished.push(mode));
@@ -27,26 +27,28 @@ type Voter = 'up' | 'down' | 'leaving';
 /** A leaving voter whose caller waits until it may exit. */
 function waitingVoter() {
   const clock = new ManualClock();
-  const departure = new Departure(clock);
+  const peers = { hasQuorum: true };
+  const departure = new Departure(clock, () => peers.hasQuorum);
   departure.begin();
   const finished = departure.finished('awaitSafeExit').then(() => true);
   return {
     clock,
     departure,
+    peers,
     mayExit: () => Promise.race([finished, new Promise((resolve) => setImmediate(resolve, false))]),
-    sees(others: readonly Voter[], { spares = 0, hasAllReports = true } = {}): void {
+    sees(others: readonly Voter[], { spares = 0, hasAllReports = true, mayExit = false } = {}): void {
       const replicas = ['leaving', ...others].map((state) =>
         ReplicaInfo.create({ role: 'voter', isDown: state === 'down', isLeaving: state === 'leaving' }),
       );
       const status = FleetStatusResponse.create({ spares, replicas });
-      departure.update(PeerSeatResponse.create({ status, hasAllReports }), true);
+      departure.update(PeerSeatResponse.create({ status, hasAllReports, mayExit }), true);
     },
   };
 }
 
 test.each<[Voter[], boolean]>([
   [[], true],
-  [['up'], false],
+  [['up'], true],
   [['up', 'up'], true],
   [['up', 'down'], false],
   [['up', 'leaving'], false],
@@ -78,17 +80,34 @@ test('a voter may exit once its seat has moved', async () => {
 
 test('in a shutdown of the whole fleet, a voter stays only until the others can have seen it', async () => {
   const { clock, sees, mayExit } = waitingVoter();
-  sees(['leaving', 'down'], { hasAllReports: false });
+  sees(['leaving', 'down']);
   expect(await mayExit()).toBe(false);
   clock.advance(250);
   expect(await mayExit()).toBe(true);
 });
 
-test('a voter stays through an election, but not once the quorum is gone', async () => {
-  const { departure, sees, mayExit } = waitingVoter();
-  sees(['up', 'down']);
-  departure.lostLeader(true);
-  expect(await mayExit()).toBe(false);
-  departure.lostLeader(false);
+test('a voter may exit if the leader lets it go before another leaving one', async () => {
+  const { sees, mayExit } = waitingVoter();
+  sees(['up', 'leaving'], { mayExit: true });
   expect(await mayExit()).toBe(true);
+});
+
+test('a voter stays through an election, but not once the quorum is gone', async () => {
+  const { clock, peers, sees, mayExit } = waitingVoter();
+  sees(['up', 'down']);
+  clock.advance(10_000);
+  expect(await mayExit()).toBe(false);
+  peers.hasQuorum = false;
+  clock.advance(2_000);
+  expect(await mayExit()).toBe(true);
+});
+
+test('without a quorum, a voter stays for its successor, unless it is being torn down', async () => {
+  const { clock, departure, peers, sees, mayExit } = waitingVoter();
+  const teardown = departure.finished('leaveIfSpare');
+  sees(['leaving', 'leaving'], { spares: 3 });
+  peers.hasQuorum = false;
+  clock.advance(10_000);
+  await teardown;
+  expect(await mayExit()).toBe(false);
 });

@@ -1,27 +1,34 @@
-/** Tracks a replica's request to give up its seat, and settles the calls of `leave()`. */
+/**
+ * Tracks a replica's request to give up its seat, and settles the calls of `leave()`.
+ * docs/internals/seats.md states the invariant.
+ */
 import { type Clock, Deferred, type Timer } from '@quorate/base';
 import type { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
+import { keepsQuorum } from './fleet-status.ts';
 import type { LeaveMode } from './replica.ts';
 
-/** How long a voter stays after it has seen a shutdown of the fleet, so that the others see it too. */
+/** How long a voter stays after it has found that waiting is futile, so that the other leaving voters find that too. */
 const lingerMs = 250;
+/** How long a leader must have been silent before a missing quorum counts as lost. */
+const quorumTimeoutMs = 2_000;
 
 export class Departure {
   readonly #clock: Clock;
+  readonly #isConnectedToQuorum: () => boolean;
   readonly #left = new Deferred<void>();
-  /** Resolves when the replica has a seat that no other replica could take. */
-  #stranded = new Deferred<void>();
+  /** The calls that wait for the other modes. */
+  readonly #pending = new Map<Exclude<LeaveMode, 'leave'>, Deferred<void>>();
   #hasBegun = false;
-  /** Whether a spare existed or a handover was in progress, according to the leader's last response. */
-  #hasSuccessor = true;
-  /** Whether the replica may exit with its seat, as far as it knows. */
+  /** Whether a spare existed or a handover was in progress, when a leader last knew. */
+  #hasSuccessor = false;
+  /** Whether the leader's last response lets the replica exit with its seat. */
   #mayExit = false;
-  /** Resolves when `#mayExit` becomes true. Undefined unless a caller is waiting for that. */
-  #released: Deferred<void> | undefined;
   #linger: Timer | undefined;
+  #quorumTimer: Timer | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, isConnectedToQuorum: () => boolean) {
     this.#clock = clock;
+    this.#isConnectedToQuorum = isConnectedToQuorum;
     // A replica can be closed without anyone waiting for it to leave.
     this.#left.promise.catch(() => {});
   }
@@ -30,9 +37,14 @@ export class Departure {
     return this.#hasBegun;
   }
 
-  /** Whether the replica is staying for the sake of the quorum, and so needs frequent responses. */
+  /** Whether a call could resolve with the seat kept, and so needs frequent responses. */
   get isWaiting(): boolean {
-    return this.#released !== undefined;
+    return this.#pending.size > 0;
+  }
+
+  /** Whether the replica keeps running until its exit is safe. */
+  get awaitsExit(): boolean {
+    return this.#pending.has('awaitSafeExit');
   }
 
   begin(): void {
@@ -42,63 +54,79 @@ export class Departure {
   /** Resolves when the condition of `mode` holds. */
   finished(mode: LeaveMode): Promise<void> {
     if (mode === 'leave') return this.#left.promise;
-    if (mode === 'leaveIfSpare') return Promise.race([this.#left.promise, this.#stranded.promise]);
-    if (this.#mayExit) return Promise.resolve();
-    this.#released ??= new Deferred();
-    return Promise.race([this.#left.promise, this.#released.promise]);
+    if (mode === 'awaitSafeExit' && this.#mayExit) return Promise.resolve();
+    const calls = this.#pending.get(mode) ?? new Deferred();
+    this.#pending.set(mode, calls);
+    this.#watchQuorum();
+    return Promise.race([this.#left.promise, calls.promise]);
   }
 
   hasNoSeat(): void {
     if (!this.#hasBegun) return;
     this.#left.resolve();
+    this.#settle('leaveIfSpare');
     this.#release();
   }
 
   /** Takes a confirmed response. `isLeavingVoter` describes the report that it responds to. */
-  update({ status, hasAllReports }: PeerSeatResponse, isLeavingVoter: boolean): void {
+  update({ status, hasAllReports, mayExit }: PeerSeatResponse, isLeavingVoter: boolean): void {
+    this.#watchQuorum();
     const hasSuccessor = status === undefined || status.spares > 0 || status.handover;
-    if (isLeavingVoter && hasSuccessor) this.#mayExit = false;
-    else if (isLeavingVoter) this.#checkExit(status!, hasAllReports);
-    if (!hasSuccessor && !hasAllReports) return;
-    this.#hasSuccessor = hasSuccessor;
-    if (isLeavingVoter) this.#giveUpIfStranded();
-  }
-
-  /**
-   * Stops waiting for a leader if that is pointless: the other voters may have been stopped too, and
-   * an election would not produce a spare.
-   */
-  lostLeader(isConnectedToQuorum: boolean): void {
-    if (isConnectedToQuorum) this.#mayExit = false;
-    else if (this.#hasBegun) this.#release();
-    this.#giveUpIfStranded();
-  }
-
-  abort(error: Error): void {
-    this.#linger?.cancel();
-    this.#left.reject(error);
-  }
-
-  #checkExit({ replicas }: FleetStatusResponse, hasAllReports: boolean): void {
-    const voters = replicas.filter(({ role }) => role === 'voter');
-    const running = voters.filter(({ isDown }) => !isDown);
-    const staying = running.filter(({ isLeaving }) => !isLeaving);
-    if (voters.length === 1 || (hasAllReports && staying.length > voters.length / 2)) this.#release();
-    else if (staying.length > 0) this.#mayExit = false;
+    if (hasSuccessor || hasAllReports) this.#hasSuccessor = hasSuccessor;
+    if (!isLeavingVoter) return;
+    if (hasSuccessor || !hasAllReports) {
+      this.#hold();
+      return;
+    }
+    this.#settle('leaveIfSpare');
+    if (mayExit || keepsQuorum(status)) this.#release();
+    else if (isWorthWaiting(status)) this.#hold();
     else this.#linger ??= this.#clock.after(lingerMs, () => this.#release());
   }
 
-  #release(): void {
-    this.#mayExit = true;
-    this.#released?.resolve();
-    this.#released = undefined;
+  abort(error: Error): void {
+    this.#hold();
+    this.#quorumTimer?.cancel();
+    this.#left.reject(error);
+  }
+
+  #watchQuorum(): void {
+    this.#quorumTimer?.cancel();
+    if (!this.isWaiting) return;
+    this.#quorumTimer = this.#clock.after(quorumTimeoutMs, () => {
+      if (!this.#isConnectedToQuorum()) this.#lostQuorum();
+      this.#watchQuorum();
+    });
+  }
+
+  /** No seat can move now. But if the voters are only cut off, a successor can still take this one. */
+  #lostQuorum(): void {
+    this.#settle('leaveIfSpare');
+    if (this.#hasSuccessor) this.#hold();
+    else this.#release();
+  }
+
+  #hold(): void {
+    this.#mayExit = false;
     this.#linger?.cancel();
     this.#linger = undefined;
   }
 
-  #giveUpIfStranded(): void {
-    if (this.#hasSuccessor) return;
-    this.#stranded.resolve();
-    this.#stranded = new Deferred();
+  #release(): void {
+    this.#hold();
+    this.#mayExit = true;
+    this.#settle('awaitSafeExit');
   }
+
+  #settle(mode: Exclude<LeaveMode, 'leave'>): void {
+    this.#pending.get(mode)?.resolve();
+    this.#pending.delete(mode);
+    if (!this.isWaiting) this.#quorumTimer?.cancel();
+  }
+}
+
+/** Whether the return of the other voters would make the exit safe, and one of them is staying for that. */
+function isWorthWaiting({ replicas }: FleetStatusResponse): boolean {
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  return voters.length >= 3 && voters.some(({ isDown, isLeaving }) => !isDown && !isLeaving);
 }

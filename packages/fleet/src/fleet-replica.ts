@@ -180,7 +180,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#opening = new Opening(options, this.#closed.signal);
     this.#seat = new SeatRecorder(options.logger);
     this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
-    this.#departure = new Departure(clock);
+    this.#departure = new Departure(clock, () => memberIn(this.#state.phase)?.isConnectedToQuorum === true);
     this.#startedMs = clock.nowMs();
     if (options.isLeaving === true) this.#departure.begin();
     this.#route();
@@ -501,7 +501,6 @@ export class FleetReplica implements Replica, ReportedCluster {
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) {
-        this.#departure.lostLeader(memberIn(this.#state.phase)?.isConnectedToQuorum === true);
         // The members that this one knows may all have been replaced, or have moved.
         this.#finder.addSearchResults((await memberIn(this.#state.phase)?.search()) ?? []);
       }
@@ -529,6 +528,7 @@ export class FleetReplica implements Replica, ReportedCluster {
       ...identityIn(phase),
       voters,
       leaving: this.#departure.hasBegun,
+      awaitsExit: this.#departure.awaitsExit,
       uptimeMs: Math.floor(this.#options.clock.nowMs() - this.#startedMs),
       knownMembers: [...members],
       epoch,

@@ -22,6 +22,15 @@ export function isInHandover(members: readonly Pick<Seat, 'isLearner'>[], seats:
   return members.length > seats || members.some(({ isLearner }) => isLearner);
 }
 
+/** Whether the voters that keep running are a quorum. Of the leaving ones, only those in `waiting` do. */
+export function keepsQuorum({ replicas }: FleetStatusResponse, waiting: readonly MemberId[] = []): boolean {
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  const staying = voters.filter(
+    ({ memberID, isDown, isLeaving }) => !isDown && (!isLeaving || waiting.includes(memberID)),
+  );
+  return staying.length > voters.length / 2;
+}
+
 /** Lists the members. `isSilent` tells which connected ones have stopped reporting. */
 export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolean): FleetStatusResponse {
   const seats = targetOf(view);

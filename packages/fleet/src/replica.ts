@@ -18,7 +18,7 @@ export interface ReplicaStatus {
 /**
  * Each mode asks the leader to take the replica's seat, and resolves once it has none. The others
  * also resolve earlier, with the seat kept:
- * - `leaveIfSpare`, as soon as no other replica could take the seat.
+ * - `leaveIfSpare`, as soon as the seat cannot move, for lack of a spare or a quorum.
  * - `awaitSafeExit`, once the quorum does not depend on this replica. It follows `leaveIfSpare`.
  */
 export type LeaveMode = 'leave' | 'leaveIfSpare' | 'awaitSafeExit';

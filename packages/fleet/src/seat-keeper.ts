@@ -13,9 +13,16 @@ import {
   type JoinServerOptions,
   type PeerLocator,
 } from '@quorate/formation';
-import { KvError, type MemberRecord, PeerMember, type PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
+import {
+  type FleetStatusResponse,
+  KvError,
+  type MemberRecord,
+  PeerMember,
+  type PeerSeatRequest,
+  PeerSeatResponse,
+} from '@quorate/proto';
 import { caughtUp, type PeerIdentity, requestTimeoutMs, sortedPeerUrls } from '@quorate/server';
-import { fleetStatusOf, seatlessInfoOf } from './fleet-status.ts';
+import { fleetStatusOf, keepsQuorum, seatlessInfoOf } from './fleet-status.ts';
 import { type Health, MemberHealth } from './member-health.ts';
 import { ReplacementBackoff } from './replacement-backoff.ts';
 import {
@@ -108,6 +115,7 @@ export class SeatKeeper implements SeatedMember {
     this.#record(request);
     // Of two voters that begin to leave together, only the second must wait for the other.
     const statusAtArrival = request.leaving ? this.#statusFor(request) : undefined;
+    const mayExit = this.#grantExit(request, statusAtArrival?.status);
     if (live.state.members.wasRemoved(memberId)) {
       // The replica discards its vote next, so the removal must survive a crash of this member, and
       // the read below must tell the other voters that it is committed.
@@ -121,7 +129,7 @@ export class SeatKeeper implements SeatedMember {
     if (wasMember && !live.state.members.has(memberId)) return this.report(request);
     const serving = this.#members().filter((member) => this.#isServing(member));
     const status = statusAtArrival ?? this.#statusFor(request);
-    return { ...this.view(), ...status, confirmed: true, serving: serving.map(({ id }) => id) };
+    return { ...this.view(), ...status, mayExit, confirmed: true, serving: serving.map(({ id }) => id) };
   }
 
   #isOwn({ knownMembers, epoch }: PeerSeatRequest): boolean {
@@ -141,6 +149,22 @@ export class SeatKeeper implements SeatedMember {
     const replicaCount = status.replicas.length + seatless.length;
     if (listsReplicas) status.replicas.push(...seatless.map(seatlessInfoOf));
     return { status, replicaCount, hasAllReports: view.isNewLeader !== true };
+  }
+
+  /** Lets a waiting voter go if a quorum stays behind. Later requests no longer count on it. */
+  #grantExit({ replica, memberId, awaitsExit }: PeerSeatRequest, status: FleetStatusResponse | undefined): boolean {
+    const own = replica && this.#reports.get(replica.incarnation);
+    if (!awaitsExit || own === undefined || status === undefined) return false;
+    const waiting = [...this.#reports.values()].filter((report) => report.awaitsExit).map((report) => report.memberId);
+    if (
+      !keepsQuorum(
+        status,
+        waiting.filter((id) => id !== memberId),
+      )
+    )
+      return false;
+    own.awaitsExit = false;
+    return true;
   }
 
   #record(request: PeerSeatRequest): void {

@@ -32,10 +32,17 @@ interface Parts {
 export interface LeaveOptions extends Pick<CallOptions, 'signal' | 'timeoutMs'> {
   /**
    * With `false`, `leave` also resolves if no other replica could take the seat. The replica then
-   * keeps its seat and its data. While its exit would cost the quorum, it first waits for the other
-   * voters, but no longer than `timeoutMs`. Use that on every shutdown. Default: true.
+   * keeps its seat and its data. If its exit would cost the quorum, it first waits for the missing
+   * voters, but no longer than `timeoutMs`. Use that on every shutdown. Default: true, unless
+   * `waitForQuorum` is false.
    */
   readonly waitForSpare?: boolean | undefined;
+  /**
+   * With `false`, `leave` waits for neither a spare nor a missing voter, even if the exit costs the
+   * quorum. A running spare still gets the seat. Use that only to tear down a whole fleet one
+   * replica at a time. An explicit `waitForSpare: true` takes precedence. Default: true.
+   */
+  readonly waitForQuorum?: boolean | undefined;
 }
 
 const leaveTimeoutMs = 30_000;
@@ -135,20 +142,24 @@ export class Quorate extends Services {
    * becomes possible.
    */
   async leave(options: LeaveOptions = {}): Promise<void> {
-    const parsed = parseOptions('leave', options, { ...shutdownLimitNames, waitForSpare: 'flag' });
+    const parsed = parseOptions('leave', options, {
+      ...shutdownLimitNames,
+      waitForSpare: 'flag',
+      waitForQuorum: 'flag',
+    });
     const { platform, replica, broken } = this.#parts;
     broken.throwIfAborted();
     if (this.#closing !== undefined) throw closedError();
     if (!this.#parts.canLeave)
       throw new TypeError('leave() needs cluster.voters; without it, use db.cluster.memberRemove()');
-    const { signal, timeoutMs = leaveTimeoutMs, waitForSpare = true } = parsed;
+    const { signal, timeoutMs = leaveTimeoutMs, waitForQuorum = true, waitForSpare = waitForQuorum } = parsed;
     const explanation = 'no other replica has taken the seat; that needs a replica without one, and a quorum';
     const timeoutError = (): Error => deadlineError({ endpoint: 'embedded', sent: true, explanation });
     const limits = { clock: platform.clock, signals: signal === undefined ? [] : [signal], timeoutMs, timeoutError };
     try {
       await withSignal(limits, async (stop) => {
         await unlessAborted(replica.leave!(waitForSpare ? 'leave' : 'leaveIfSpare'), stop);
-        if (waitForSpare) return;
+        if (waitForSpare || !waitForQuorum) return;
         // The missing voter may never return, so this wait always has a timeout, which is not an error.
         const limit = {
           ...limits,

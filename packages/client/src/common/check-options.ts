@@ -61,6 +61,7 @@ export const laterOptionNames: ReadonlySet<string> = new Set([
   'memoryBudgetBytes',
   'onCompleted',
   'thread',
+  'waitForQuorum',
   'waitForTimedOutHandlers',
   'zone',
 ]);

@@ -9,8 +9,6 @@ import { expectStatus, settled } from './settled.ts';
 
 const replicasMax = 6;
 const pullMsMax = 6_000;
-/** Time after which a leader has the reports of all replicas. */
-const newLeaderMs = 4_000;
 /** Shutdown code whose grace period covers several handovers. */
 const patientLeave = { leaves: true, graceMs: 120_000 };
 
@@ -46,8 +44,6 @@ async function roll(fleet: Fleet, keepsDisks: boolean): Promise<void> {
   };
   const left = shuffled(random, fleet.replicas);
   while (left.length > 0) {
-    // Under a new leader, two voters that leave together wait for each other until both time out.
-    if (overlaps && !keepsDisks) await cluster.scheduler.sleep(newLeaderMs);
     await Promise.all(left.splice(0, overlaps ? 2 : 1).map(replace));
   }
 }

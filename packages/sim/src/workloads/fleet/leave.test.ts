@@ -1,6 +1,69 @@
 import { expect, test } from 'vitest';
 import { contextOf } from '../testing/sabotage.ts';
+import { threadPercents } from '../topology/hosted-app.ts';
 import { Fleet } from './fleet.ts';
+
+const shutdown = { leaves: true, drainMs: 1, graceMs: 30_000 };
+
+interface Setup {
+  readonly seed?: number;
+  readonly replicas?: number;
+  readonly processCount?: number;
+  readonly threadPercent?: number;
+}
+
+/** Runs `script` on a fleet with three seats as soon as it is ready, so under a new leader. */
+async function withFleet(setup: Setup, script: (fleet: Fleet) => Promise<void>): Promise<void> {
+  const { seed = 1, replicas = 3, processCount = 1, threadPercent = 0 } = setup;
+  const context = contextOf({ seed, size: 3, config: {} }, 0);
+  const fleet = new Fleet(context);
+  threadPercents.set(context.cluster, threadPercent);
+  await context.cluster.simulate(async () => {
+    context.injector.heal();
+    await fleet.ready(Array.from({ length: replicas }, () => fleet.create({ processCount })));
+    await script(fleet);
+  });
+}
+
+test('of two voters that leave together under a new leader, one exits and the other waits for its return', () =>
+  withFleet({}, async (fleet) => {
+    const leaving = fleet.replicas.slice(0, 2);
+    const exits = leaving.map((replica) => fleet.stop(replica, shutdown));
+    await fleet.context.scheduler.sleep(10_000);
+    const exited = leaving.filter((replica) => !fleet.replicas.includes(replica));
+    expect(exited).toHaveLength(1);
+
+    fleet.create(exited[0]!.spec);
+    await Promise.all(exits);
+    expect(fleet.context.scheduler.nowMs).toBeLessThan(20_000);
+    await fleet.expectService('after both have left');
+  }));
+
+test.each([1, 3])('a fleet with a spare shuts down quickly if the SIGTERMs are 400 ms apart (seed %i)', (seed) =>
+  withFleet({ seed, replicas: 4 }, async (fleet) => {
+    const { scheduler } = fleet.context;
+    await scheduler.sleep(5_000);
+    const startMs = scheduler.nowMs;
+    const order = [...fleet.voters, ...fleet.spares];
+    await Promise.all(order.map((replica, i) => scheduler.sleep(400 * i).then(() => fleet.stop(replica, shutdown))));
+    expect(scheduler.nowMs - startMs).toBeLessThan(10_000);
+  }),
+);
+
+test.each<Setup>([{}, { replicas: 4 }, { processCount: 2 }, { threadPercent: 100 }])(
+  'waitForQuorum: false tears down a fleet one replica at a time: %j',
+  (setup) =>
+    withFleet(setup, async (fleet) => {
+      for (const replica of fleet.replicas) {
+        const { db } = replica.apps.find(({ holdsLock }) => !holdsLock) ?? replica.apps[0]!;
+        const startMs = fleet.context.scheduler.nowMs;
+        fleet.checks.leaving(replica);
+        await db!.leave({ waitForQuorum: false });
+        expect(fleet.context.scheduler.nowMs - startMs).toBeLessThan(8_000);
+        await fleet.stop(replica, { leaves: false });
+      }
+    }),
+);
 
 test('a leave() that waits for a spare holds no memory that other calls wait for', async () => {
   const tinyBudget = { lightBytes: 10, requestBytes: 3_000, responseBytes: 4_000, largeResponseBytes: 4_000 };
