@@ -143,7 +143,8 @@ export function countVote(raft: RaftState, message: Message): void {
   } else if (result === VoteResult.won) {
     if (raft.role === Role.preCandidate) {
       startCampaign(raft, Campaign.election);
-    } else {
+    } else if (raft.tracker.hasVoted(raft.id)) {
+      // Until its own vote is durable, a leader could crash, forget the term and lead it again.
       raft.becomeLeader();
       broadcastAppend(raft);
     }

@@ -125,6 +125,10 @@ export class ProgressTracker implements AckIndexer {
     if (!this.#votes.has(id)) this.#votes.set(id, granted);
   }
 
+  hasVoted(id: MemberId): boolean {
+    return this.#votes.has(id);
+  }
+
   /** Returns the election result and the numbers of granted and rejected votes. */
   tallyVotes(): { readonly granted: number; readonly rejected: number; readonly result: VoteResult } {
     let granted = 0;
