@@ -43,8 +43,10 @@ import {
   type HeaderPrefix,
   InternalRaftRequest,
   KvError,
+  type LogHistory,
   UnknownFieldError,
 } from '@quorate/proto';
+import { AppliedHistory } from './applied-history.ts';
 import type { AlarmTable, LeaseTable, Outcome, ReplicatedStore, Unfinished } from './applier.ts';
 import { buildApplyChain } from './apply-chain.ts';
 import type { AuthListener } from './auth-applier.ts';
@@ -126,6 +128,7 @@ export class ApplyLoop {
   readonly #memberId: MemberId;
   readonly #backend: Backend;
   readonly #index: ConsistentIndex;
+  readonly #history: AppliedHistory;
   readonly #chain: MeteredApplier;
   readonly #members: MembershipStore;
   readonly #store: ReplicatedStore;
@@ -145,6 +148,7 @@ export class ApplyLoop {
     this.#memberId = memberId;
     this.#backend = backend;
     this.#index = new ConsistentIndex(backend);
+    this.#history = new AppliedHistory(backend, this.#index);
     const entryIndex = (): number => this.#index.index + 1;
     const { auth, sessions, authListener: listener } = options;
     const state = { store, alarms, members, leases, auth, sessions, listener, entryIndex };
@@ -165,6 +169,12 @@ export class ApplyLoop {
   /** Term of the last entry applied. */
   get appliedTerm(): number {
     return this.#index.term;
+  }
+
+  /** The history of the log up to the last entry applied. */
+  get appliedHistory(): LogHistory {
+    const { index } = this.#index;
+    return { runs: [...this.#history.runs], lastIndex: index, commitIndex: index };
   }
 
   /** Whether an entry is partially applied and the next call to {@link apply} resumes it. */
@@ -214,7 +224,7 @@ export class ApplyLoop {
     this.#crash.hit('applyBetweenEntries');
   }
 
-  /** Applies a normal entry. An empty one is the no-op that starts a leader's term. */
+  /** Applies a normal entry. An empty one is a no-op. */
   #applyNormal(entry: Entry): void {
     if (entry.data.length === 0) {
       this.#finishEntry(entry);
@@ -331,6 +341,7 @@ export class ApplyLoop {
 
   #finishEntry(entry: Entry): void {
     this.#crash.hit('applyAfterDataBeforeIndex');
+    if (entry.term !== this.#index.term) this.#history.startRun(entry);
     this.#index.moveTo(entry);
     this.#crash.hit('applyAfterEntry');
   }

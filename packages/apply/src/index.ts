@@ -20,6 +20,17 @@ export {
 } from './consistent-index.ts';
 export { type EntryEffects, effectsOf, localReaderOf } from './entry-effects.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
+export {
+  type Containment,
+  conflictsWith,
+  encodeRunStart,
+  historyContains,
+  positionAt,
+  randomRunId,
+  runsKnownFrom,
+  unknownRunId,
+  withRun,
+} from './log-history.ts';
 export { type ChangeOrigin, changeOriginOf, type MembershipChange, membershipChangeOf } from './membership-change.ts';
 export {
   clusterVersionKey,

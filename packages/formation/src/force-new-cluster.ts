@@ -5,7 +5,8 @@
  * make this member a voter and remove all others, whose IDs can never be reused. The last two
  * start a new epoch, by which the members that return can tell that they were superseded.
  */
-import { formatId, type Logger, type MemberId } from '@quorate/base';
+import { encodeRunStart, randomRunId } from '@quorate/apply';
+import { formatId, type Logger, type MemberId, type Random } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, MemberRecord } from '@quorate/proto';
 import { epochMarker, type OpenLog } from '@quorate/server';
 
@@ -14,6 +15,7 @@ export interface ForceNewClusterOptions extends OpenLog {
   /** The epoch to start. */
   readonly epoch: number;
   readonly logger: Logger;
+  readonly random: Random;
 }
 
 /** Durably appends the configuration changes and returns the resulting log. */
@@ -33,15 +35,16 @@ export async function forceNewCluster(
   const newEpoch = [ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, ConfChangeType.CONF_CHANGE_REMOVE_NODE].map((type) =>
     ConfChange.create({ type, nodeId }),
   );
-  const appended = [...changes, ...newEpoch].map(
-    (change, i): Entry => ({
-      term: hardState.term,
-      index: lastIndex + 1 + i,
+  // The entries are a run of their own, because the last leader may have appended others in their place.
+  const term = hardState.term + 1;
+  const appended = [
+    { type: EntryType.ENTRY_NORMAL, data: encodeRunStart(randomRunId(options.random)) },
+    ...[...changes, ...newEpoch].map((change) => ({
       type: EntryType.ENTRY_CONF_CHANGE,
       data: ConfChange.encode(change),
-    }),
-  );
-  const newState = { ...hardState, commit: lastIndex + appended.length };
+    })),
+  ].map((entry, i): Entry => ({ term, index: lastIndex + 1 + i, ...entry }));
+  const newState = { term, vote: memberId, commit: lastIndex + appended.length };
   wal.append(newState, appended);
   await wal.sync();
   return { entries: [...entries, ...appended], hardState: newState };

@@ -96,7 +96,13 @@ function guardOf(runtime: Runtime): DirectoryGuard {
       const { identity } = stored;
       const seat = await readSeatFile(disk, identity);
       const epoch = nextEpoch(Math.max(latestLineage(stored).epoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
-      const forced = await forceNewCluster({ ...log, memberId: identity.memberId, epoch, logger });
+      const forced = await forceNewCluster({
+        ...log,
+        memberId: identity.memberId,
+        epoch,
+        logger,
+        random: runtime.random,
+      });
       if (seat !== undefined) await writeSeatFile(disk, { ...identity, epoch, members: [] });
       return forced;
     },

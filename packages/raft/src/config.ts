@@ -3,8 +3,9 @@
  * setting is a programming error.
  */
 import { invariant, type Logger, type MemberId, type Random, silentLogger } from '@quorate/base';
+import type { Message } from '@quorate/proto';
 import type { Storage } from './storage.ts';
-import { type ConfChangeCodec, isLocalThread } from './types.ts';
+import { type ConfChangeCodec, emptyBytes, isLocalThread } from './types.ts';
 
 export interface RaftConfig {
   /** Id of the local member. Must not be 0. */
@@ -68,6 +69,10 @@ export interface RaftConfig {
    * `RawNode.retryCommit` when a limit is lifted. Default: no limit.
    */
   readonly commitLimit?: (quorumIndex: number) => number;
+  /** Returns the data of a new leader's first entry, just before it is appended. Default: empty. */
+  readonly firstEntryData?: () => Buffer;
+  /** Can veto a vote or pre-vote that Raft would grant. Default: no veto. */
+  readonly mayVoteFor?: (request: Message) => boolean;
   /** Logger for Raft events. Default: no logging. */
   readonly logger?: Logger;
 }
@@ -96,6 +101,8 @@ export function resolveConfig(config: RaftConfig): ResolvedConfig {
     maxInflightBytes: config.maxInflightBytes ?? Number.POSITIVE_INFINITY,
     checkQuorum: config.checkQuorum ?? true,
     commitLimit: config.commitLimit ?? ((quorumIndex) => quorumIndex),
+    firstEntryData: config.firstEntryData ?? (() => emptyBytes),
+    mayVoteFor: config.mayVoteFor ?? (() => true),
     preVote: config.preVote ?? true,
     logger: config.logger ?? silentLogger,
   };

@@ -78,7 +78,7 @@ export function handleVoteRequest(raft: RaftState, message: Message): void {
   const { index, logTerm, from } = message;
   const canVote =
     raft.vote === from || (raft.vote === noMember && raft.leader === noMember) || (preVote && message.term > raft.term);
-  if (!canVote || !raft.log.isUpToDate({ index, term: logTerm })) {
+  if (!canVote || !raft.log.isUpToDate({ index, term: logTerm }) || !raft.config.mayVoteFor(message)) {
     rejectVote(raft, message);
     return;
   }

@@ -22,7 +22,6 @@ import { stepLeader } from './step-leader.ts';
 import { ProgressTracker } from './tracker.ts';
 import {
   EntryType,
-  emptyBytes,
   entriesSizeBytes,
   MessageType,
   messageTypeName,
@@ -166,7 +165,7 @@ export class Raft implements RaftState {
     // them are applied.
     this.pendingConfIndex = this.log.lastIndex();
     // Committing an entry of this term also commits those of earlier terms (thesis 3.6.2).
-    const appended = this.appendEntries([newEntry(EntryType.ENTRY_NORMAL, emptyBytes)]);
+    const appended = this.appendEntries([newEntry(EntryType.ENTRY_NORMAL, this.config.firstEntryData())]);
     invariant(appended, 'the first entry of a term was dropped');
     this.termStart = this.log.lastIndex();
     this.logger.info('became leader', { term: this.term });
@@ -389,8 +388,8 @@ export class Raft implements RaftState {
 
   /**
    * Counts a proposal against the uncommitted size limit. Any size is accepted when nothing is
-   * outstanding. Empty entries are always accepted, because the first entry of a term and the one
-   * that leaves a joint configuration must not be dropped.
+   * outstanding. Empty entries are always accepted, because the one that leaves a joint
+   * configuration must not be dropped.
    */
   #admitBytes(bytes: number): boolean {
     const outstanding = this.uncommittedBytes;

@@ -674,6 +674,16 @@ describe('reads', () => {
 });
 
 describe('terms', () => {
+  test('a candidate leads only once its own vote is durable, even if the others are a quorum', () => {
+    const storage = storageWith(three);
+    const node = nodeWith({ storage, preVote: false, firstEntryData: () => Buffer.from('run') });
+    node.campaign();
+    for (const from of [2n, 3n]) node.step(message(MessageType.MSG_VOTE_RESP, 1n, { from, term: 2 }));
+    expect(node.role).toBe(Role.candidate);
+    settle(node, storage);
+    expect([node.role, node.entries(11, 12)[0]?.data.toString()]).toEqual([Role.leader, 'run']);
+  });
+
   test('resets follower progress when the term changes', () => {
     const { node, storage } = leader();
     expect(node.progress(2n)).toMatchObject({ match: 11 });

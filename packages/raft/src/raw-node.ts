@@ -415,6 +415,13 @@ export class RawNode {
     return this.core.log.lastIndex();
   }
 
+  /** Index and term of the entry before the first one in the log. */
+  get logStart(): Pick<Entry, 'index' | 'term'> {
+    const { log } = this.core;
+    const index = log.firstIndex() - 1;
+    return { index, term: log.term(index)! };
+  }
+
   /** Whether a snapshot has replaced the log but is not installed yet. */
   get hasPendingSnapshot(): boolean {
     return this.core.log.hasPendingSnapshot();

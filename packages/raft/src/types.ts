@@ -49,6 +49,8 @@ export const MessageType: typeof WireMessageType = {
   MSG_READ_LEASE: 24,
   MSG_READ_LEASE_RESP: 25,
   MSG_READ_LEASE_RELEASE: 26,
+  MSG_HISTORY_REQ: 27,
+  MSG_DIVERGED: 28,
 };
 
 /** Returns the protobuf name of a message type, for logging. */
@@ -149,6 +151,8 @@ export function newMessage(type: number, to: MemberId): Message {
     rejectHint: 0,
     context: emptyBytes,
     responses: [],
+    runId: 0,
+    history: undefined,
   };
 }
 

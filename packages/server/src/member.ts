@@ -11,6 +11,8 @@ import {
   AlarmType,
   type InternalRaftRequest,
   KvError,
+  type LogHistory,
+  type LogPosition,
   MemberAttributesSet,
   type Member as MemberInfo,
   type PeerJoinResponse,
@@ -367,6 +369,16 @@ export class Member implements MemberServices {
   /** A copy of the Raft core's state, for diagnostics and the simulator's checks. */
   get raftStatus(): RaftStatus {
     return this.#layers.consensus.rawNode.status();
+  }
+
+  /** The history of the log, for `historyContains`. Also available after the member has stopped. */
+  get logHistory(): LogHistory {
+    return this.#layers.consensus.historyGuard.history;
+  }
+
+  /** The position of the last entry in the log. Also available after the member has stopped. */
+  get lastLogPosition(): LogPosition {
+    return this.#layers.consensus.historyGuard.lastPosition;
   }
 
   get isLearner(): boolean {

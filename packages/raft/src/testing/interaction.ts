@@ -235,6 +235,8 @@ export class Interaction {
       snapshot: from.history.at(-1),
       reject: false,
       rejectHint: 0,
+      runId: 0,
+      history: undefined,
       context: emptyBytes,
       responses: [],
     };

@@ -44,10 +44,24 @@ export class RolledBackError extends CorruptionError {
   }
 }
 
+/** The log has committed entries that the leader's lacks. The files may be their only copy. */
+export class DivergedError extends CorruptionError {
+  static readonly advice = 'keep its data directory, and see "A member has diverged" in docs/troubleshooting.md';
+
+  constructor(facts: LogFields) {
+    super(
+      'wal',
+      "this member's log has diverged from the leader's, as if other members were restored from an older copy",
+      { ...facts, advice: DivergedError.advice },
+    );
+  }
+}
+
 /** Returns the fault that `error` reports, or undefined if it is about something else. */
 export function dataFaultOf(error: unknown): DataFault | undefined {
   if (error instanceof StaleDataError) return { kind: error.kind, error, successor: error.successor };
   if (error instanceof RolledBackError) return { kind: 'rolledBack', error };
+  if (error instanceof DivergedError) return { kind: 'superseded', error };
   const isCorrupt = error instanceof CorruptionError && (error.subject === 'backend' || error.subject === 'wal');
   return isCorrupt ? { kind: 'corrupt', error } : undefined;
 }

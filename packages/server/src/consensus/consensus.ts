@@ -6,12 +6,14 @@ import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message, MessageType } from '@quorate/proto';
 import { MemoryStorage, type RaftConfig, RawNode, Role } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
+import { settingNamesOf } from '../common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { confChangeCodec } from './conf-change.ts';
 import { EarlyElection } from './early-election.ts';
 import { ElectionLog } from './election-log.ts';
+import { HistoryGuard } from './history-guard.ts';
 import { Leadership } from './leadership.ts';
 import { LeadershipTransfer } from './leadership-transfer.ts';
 import { LocalReads } from './local-reads.ts';
@@ -53,6 +55,7 @@ export class Consensus {
   readonly headers: HeaderSource;
   readonly rawNode: RawNode;
   readonly node: RaftNode;
+  readonly historyGuard: HistoryGuard;
   readonly leadership: Leadership;
   readonly leadershipTransfer: LeadershipTransfer;
   readonly elections: EarlyElection;
@@ -83,7 +86,14 @@ export class Consensus {
     const electionLog = new ElectionLog(logger);
     const storage = openStorage(recovered);
     const commitLimit = (quorumIndex: number): number => this.#grantor.commitLimit(quorumIndex);
-    const rawNode = openRaft(config, recovered, { storage, random, logger: electionLog, commitLimit });
+    const rawNode = openRaft(config, recovered, {
+      storage,
+      random,
+      logger: electionLog,
+      commitLimit,
+      firstEntryData: () => this.historyGuard.startRun(),
+      mayVoteFor: (request) => this.historyGuard.mayVoteFor(request),
+    });
     const common = { memberId, clock, logger, meter, crash, peers, electionMs: config.electionMs, rawNode, onFatal };
     this.#config = config;
     this.#runtime = runtime;
@@ -94,6 +104,7 @@ export class Consensus {
     this.rawNode = rawNode;
     this.headers = new HeaderSource(identity.clusterId, memberId);
     this.leadership = new Leadership(common);
+    this.historyGuard = new HistoryGuard({ ...common, random, state, names: settingNamesOf(runtime) });
 
     this.#retention = new LogRetention({
       clock,
@@ -117,6 +128,7 @@ export class Consensus {
       checkStorage: runtime.checkStorage,
       state,
       historyReaders,
+      historyGuard: this.historyGuard,
       leadership: this.leadership,
       tickMs: config.heartbeatMs,
       timeoutMs: requestTimeoutMs(config),
@@ -309,7 +321,7 @@ function openStorage(recovered: RecoveredLog): MemoryStorage {
 function openRaft(
   config: MemberConfig,
   recovered: RecoveredLog,
-  parts: Pick<RaftConfig, 'storage' | 'random' | 'logger' | 'commitLimit'>,
+  parts: Pick<RaftConfig, 'storage' | 'random' | 'logger' | 'commitLimit' | 'firstEntryData' | 'mayVoteFor'>,
 ): RawNode {
   return new RawNode({
     ...parts,

@@ -60,6 +60,7 @@ function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftN
     state: { appliedIndex: 5, hasWatchers: false, apply },
     retention: { firstNeeded: 0, neededFrom: () => {} },
     historyReaders: { report: 0, reported: () => {} },
+    historyGuard: { admits: () => true, annotate: () => {} },
     hooks: {
       installSnapshot: () => Promise.resolve(),
       sendSnapshot: () => {},

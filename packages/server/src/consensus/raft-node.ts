@@ -13,6 +13,7 @@
 import { type Clock, type CrashPoints, invariant, type MemberId, type Meter, type Timer } from '@quorate/base';
 import { type Entry, type Message, MessageType } from '@quorate/proto';
 import {
+  isLocalThread,
   localAppendThread,
   localApplyThread,
   type MemoryStorage,
@@ -26,6 +27,7 @@ import type { PeerTransport } from '../peers/peer-transport.ts';
 import { ChangeQueue } from './change-queue.ts';
 import { CommitUpdates } from './commit-updates.ts';
 import { GroupCommit } from './group-commit.ts';
+import type { HistoryGuard } from './history-guard.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
 import type { Leadership } from './leadership.ts';
 import type { LogRetention } from './log-retention.ts';
@@ -63,6 +65,7 @@ export interface RaftNodeOptions {
   /** Heartbeats carry the first log index that a lagging member needs. */
   readonly retention: Pick<LogRetention, 'firstNeeded' | 'neededFrom'>;
   readonly historyReaders: RevisionReports;
+  readonly historyGuard: Pick<HistoryGuard, 'admits' | 'annotate'>;
   readonly hooks: RaftNodeHooks;
   /** Called on any error in the loop. The member must stop. */
   readonly onFatal: (error: unknown) => void;
@@ -313,10 +316,11 @@ export class RaftNode {
   }
 
   #stepInbox(): void {
-    const { rawNode, retention, historyReaders, hooks } = this.#options;
+    const { rawNode, retention, historyReaders, historyGuard, hooks } = this.#options;
     const messages = newestHeartbeats(this.#inbox);
     this.#inbox = [];
     for (const message of messages) {
+      if (!isLocalThread(message.from) && !historyGuard.admits(message)) continue;
       this.#commitUpdates.received(message);
       if (this.#queue.takeForwarded(message) || this.changes.takeForwarded(message)) continue;
       if (isReadLeaseMessage(message)) hooks.onReadLease(message);
@@ -330,7 +334,8 @@ export class RaftNode {
 
   #stepOffers(): void {
     if (this.#offers.length === 0) return;
-    for (const { message, resolve } of this.#offers) resolve(this.#options.rawNode.restore(message));
+    const { rawNode, historyGuard } = this.#options;
+    for (const { message, resolve } of this.#offers) resolve(historyGuard.admits(message) && rawNode.restore(message));
     this.#offers = [];
   }
 
@@ -394,9 +399,10 @@ export class RaftNode {
   }
 
   #send(messages: readonly Message[]): void {
-    const { retention, historyReaders, hooks } = this.#options;
+    const { retention, historyReaders, historyGuard, hooks } = this.#options;
     this.#heartbeats.sent(messages);
     for (const message of messages) {
+      historyGuard.annotate(message);
       if (message.type === MessageType.MSG_HEARTBEAT) message.index = retention.firstNeeded;
       else if (message.type === MessageType.MSG_HEARTBEAT_RESP) message.index = historyReaders.report;
     }

@@ -1,10 +1,12 @@
 /** The interface through which consensus sees the state machine. */
 import type { Key, MemberId } from '@quorate/base';
-import type { ConfState, Entry, Message } from '@quorate/proto';
+import type { ConfState, Entry, LogHistory, Message } from '@quorate/proto';
 
 export interface ReplicatedStateMachine {
   /** Highest index whose effect is visible to reads. */
   readonly appliedIndex: number;
+  /** The history of the applied entries. It stays available while no state is open. */
+  readonly appliedHistory: LogHistory;
   /** Whether any client is watching for applied changes. */
   readonly hasWatchers: boolean;
   /**

@@ -11,8 +11,6 @@ import {
   type PeerLeaseResponse,
   type PeerPromoteResponse,
 } from '@quorate/proto';
-import { RolledBackError } from '../common/data-faults.ts';
-import { settingNamesOf } from '../common/setting-names.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
@@ -34,9 +32,9 @@ import type { LiveState } from '../state/live-state.ts';
 
 export interface PeerEventsOptions {
   readonly config: MemberConfig;
-  readonly runtime: Pick<Runtime, 'onFatal' | 'settingNames'>;
+  readonly runtime: Pick<Runtime, 'onFatal'>;
   readonly memberId: MemberId;
-  readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership'>;
+  readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership' | 'historyGuard'>;
   readonly live: LiveState;
   readonly admission: PeerAdmission;
   readonly leaseKeeper: Pick<LeaseKeeper, 'query'>;
@@ -58,7 +56,7 @@ export class PeerEvents implements PeerHandler {
   receive(messages: readonly Message[]): void {
     const { consensus, admission } = this.#options;
     const from = messages[0]?.from;
-    if (from === undefined || admission.isRemoved(from) || this.#failsIfRolledBack(messages)) return;
+    if (from === undefined || admission.isRemoved(from)) return;
     if (admission.isMember(from)) consensus.node.receive(messages);
     else consensus.node.receive(messages.filter(({ type }) => type !== MessageType.MSG_PROP));
   }
@@ -79,8 +77,9 @@ export class PeerEvents implements PeerHandler {
   }
 
   /** Sends a heartbeat immediately, so that a restarted member learns the leader without delay. */
-  connected(): void {
-    const { node, rawNode } = this.#options.consensus;
+  connected(peer: MemberId): void {
+    const { node, rawNode, historyGuard } = this.#options.consensus;
+    historyGuard.connected(peer);
     node.call(() => rawNode.beat());
   }
 
@@ -148,21 +147,6 @@ export class PeerEvents implements PeerHandler {
 
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     this.#options.admission.rejectedBy(peer, rejection);
-  }
-
-  /** A heartbeat's commit index never exceeds what its receiver has acknowledged. */
-  #failsIfRolledBack(messages: readonly Message[]): boolean {
-    const { consensus, runtime } = this.#options;
-    for (const { type, term, commit } of messages) {
-      if (type !== MessageType.MSG_HEARTBEAT) continue;
-      const last = consensus.rawNode.lastIndex;
-      if (commit <= last || term < consensus.rawNode.term) continue;
-      const { dataDir, rejoinAfterDataLoss } = settingNamesOf(runtime);
-      const advice = `put back the current directory, or start this member on an empty ${dataDir} with ${rejoinAfterDataLoss}`;
-      runtime.onFatal(new RolledBackError({ acknowledged: commit, last, advice }));
-      return true;
-    }
-    return false;
   }
 }
 

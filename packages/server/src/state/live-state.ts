@@ -6,7 +6,7 @@ import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
 import { invariant, type Key, type MemberId } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
-import { type Entry, KvError, type Message, readKeyValueLease } from '@quorate/proto';
+import { type Entry, KvError, LogHistory, type Message, readKeyValueLease } from '@quorate/proto';
 import { nextConfState } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import { SliceQueue } from '../common/slice-queue.ts';
@@ -63,6 +63,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   #current: StateMachine | undefined;
   /** Term of the last entry applied since startup. */
   #appliedTerm = 0;
+  /** The applied history of the last state machine that was closed. */
+  #closedHistory = LogHistory.create();
   #stopping = false;
 
   constructor(options: LiveStateOptions) {
@@ -111,6 +113,10 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
 
   get appliedIndex(): number {
     return this.#current?.applyLoop.appliedIndex ?? 0;
+  }
+
+  get appliedHistory(): LogHistory {
+    return this.#current?.applyLoop.appliedHistory ?? this.#closedHistory;
   }
 
   get hasWatchers(): boolean {
@@ -259,6 +265,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
 
   async #close(): Promise<void> {
     const state = this.#current;
+    this.#closedHistory = this.appliedHistory;
     this.#current = undefined;
     this.#slowApplies.forget();
     this.watches.detach();
