@@ -21,6 +21,7 @@ import {
   decideStart,
   decideToContinue,
   dependsOnNeighbors,
+  mayShortenPoll,
   type Neighbors,
   noNeighbors,
   type StartDecision,
@@ -50,6 +51,8 @@ export class CopiedDirectoryError extends StartError {
 
 /** How often a sole voter polls addresses that time out, since nothing else holds it back. */
 const attemptsMax = 3;
+/** The share of the caller's timeout that a poll takes at most, if it may be shortened. */
+const pollShareMax = 0.25;
 
 /** Rejects with StartError if a directory without a log must not start with `config`. */
 export async function checkDirectoryWithoutData(config: MemberConfig, runtime: Runtime): Promise<void> {
@@ -165,9 +168,12 @@ export function latestLineage(
 }
 
 async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtime): Promise<Neighbors> {
-  const { clock, findPeers, startSignal, peers } = runtime;
+  const { clock, findPeers, startSignal, startTimeoutMs = Number.POSITIVE_INFINITY, peers } = runtime;
   if (peers.discovery === undefined) return noNeighbors;
-  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers });
+  const limitMs = mayShortenPoll(own, config) ? pollShareMax * startTimeoutMs : Number.POSITIVE_INFINITY;
+  const timeoutMs = Math.min(searchTimeoutMs, limitMs);
+  const attempts = isSoleVoter(own) ? Math.min(attemptsMax, Math.floor(limitMs / searchTimeoutMs)) : 1;
+  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers, timeoutMs });
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   // A standalone member's listed URL is only a placeholder.
   const listed = isStandalone(own) ? [] : own.members.filter(({ id }) => id === own.memberId);
@@ -176,6 +182,6 @@ async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtim
     const result = await search.look([...others, ...listed]);
     startSignal?.throwIfAborted();
     const isComplete = clock.nowMs() - startMs < searchTimeoutMs;
-    if (isComplete || !isSoleVoter(own) || attempt === attemptsMax) return result;
+    if (isComplete || attempt >= attempts) return result;
   }
 }

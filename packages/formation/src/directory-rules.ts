@@ -85,6 +85,11 @@ export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings
   return hasMoved(own, settings) || isReconfigured(own, settings) || isUnexpectedlyAlone(own, settings);
 }
 
+/** Whether the checks of the running member find everything that a poll at startup would. */
+export function mayShortenPoll(own: Lineage, settings: StartSettings): boolean {
+  return isFleet(settings) && isSoleVoter(own) && !isUnexpectedlyAlone(own, settings) && !hasMoved(own, settings);
+}
+
 export function decideStart(
   directory: Directory,
   settings: StartSettings,

@@ -9,7 +9,14 @@ import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } fr
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
 import { checkRunningMember } from './directory-check.ts';
 import { ownUrlsOf } from './discover.ts';
-import { describeMember, foreignMemberMessage, type Lineage, type Standing, standingOf } from './lineage.ts';
+import {
+  describeMember,
+  foreignMemberMessage,
+  isSoleVoter,
+  type Lineage,
+  type Standing,
+  standingOf,
+} from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
 import { isUnexpectedlyAlone } from './start-settings.ts';
 
@@ -33,6 +40,7 @@ export class PeerLocator {
   readonly #identity: PeerIdentity;
   readonly #absences: AbsenceTracker;
   readonly #problems: Problems;
+  #startedAtMs = 0;
   #searchedAtMs = 0;
   #searchCount = 0;
   #search: Promise<readonly FoundReplica[]> | undefined;
@@ -48,7 +56,8 @@ export class PeerLocator {
   /** Starts searching periodically. The member must be running. */
   start(): void {
     const { consensus, runtime } = this.#options;
-    this.#searchedAtMs = runtime.clock.nowMs();
+    this.#startedAtMs = runtime.clock.nowMs();
+    this.#searchedAtMs = this.#startedAtMs;
     consensus.onTick(() => this.#tick());
   }
 
@@ -75,7 +84,9 @@ export class PeerLocator {
     if (!isMissing) this.#searchCount = 0;
     const isAlone = isUnexpectedlyAlone(this.#lineage(), config);
     if (!isMissing && !discovers && !isAlone) return;
-    const routineMs = isAlone ? aloneIntervalMs : intervalMs;
+    // A sole voter may have opened before all addresses responded.
+    const isUnverified = this.#searchedAtMs - this.#startedAtMs < intervalMs && isSoleVoter(this.#lineage());
+    const routineMs = isAlone || isUnverified ? aloneIntervalMs : intervalMs;
     const delayMs = isMissing ? backoffDelayMs(searchBackoff, this.#searchCount) : routineMs;
     if (runtime.clock.nowMs() - this.#searchedAtMs < delayMs) return;
     this.#searchCount++;

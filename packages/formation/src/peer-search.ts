@@ -39,6 +39,8 @@ export interface PeerSearchOptions {
   readonly own: BootstrapPeer;
   readonly peers: Pick<DiscoveryPeers, 'probe'>;
   readonly findPeers: Runtime['findPeers'];
+  /** Default: {@link searchTimeoutMs}. */
+  readonly timeoutMs?: number;
 }
 
 interface Addressed {
@@ -99,10 +101,10 @@ export class PeerSearch {
 
   /** Returns the responses by URL, and adds the reason for each missing one to `failures`. */
   async #probeAll(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, DiscoveryResponse>> {
-    const { peers, own } = this.#options;
+    const { peers, own, timeoutMs = searchTimeoutMs } = this.#options;
     const responses = await Promise.all(
       urls.map((url) =>
-        peers.probe(url, own.peerUrls, searchTimeoutMs).then(
+        peers.probe(url, own.peerUrls, timeoutMs).then(
           (response) => [[url, response] as const],
           (error: unknown) => {
             failures.set(url, messageOf(error));

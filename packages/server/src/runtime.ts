@@ -87,6 +87,8 @@ export interface Runtime {
   readonly findPeers?: (() => Promise<readonly string[]>) | undefined;
   /** Cancels a startup that is waiting for other members. */
   readonly startSignal?: AbortSignal | undefined;
+  /** How long the caller waits for the startup. Default: no limit. */
+  readonly startTimeoutMs?: number | undefined;
   /**
    * Receives the warnings of startup and discovery that must be visible. Default: {@link logger}.
    */

@@ -80,7 +80,7 @@ export class EmbeddedHost implements MemberHost {
     });
     const findPeers = findPeersOf(options.cluster, platform.lookup);
     const base = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
-    const runtime = { ...base, problems: new Problems(base) };
+    const runtime = { ...base, startTimeoutMs: options.timeoutMs, problems: new Problems(base) };
     let server: MemberServer | undefined;
     try {
       stop.throwIfAborted();
