@@ -62,6 +62,7 @@ import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
 import { mayReplay, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
+import { ReplacementTracker } from './replacement-tracker.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import {
   holdsNoSeat,
@@ -141,6 +142,7 @@ export class FleetReplica implements Replica, ReportedCluster {
   readonly #departure: Departure;
   readonly #startedMs: number;
   readonly #seat: SeatRecorder;
+  readonly #replacements: ReplacementTracker;
   readonly #closed = new AbortController();
   #state: ReplicaState = initialState;
   /** Stops the current member, or its startup. */
@@ -179,6 +181,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#finder = new LeaderFinder(openChannel);
     this.#opening = new Opening(options, this.#closed.signal);
     this.#seat = new SeatRecorder(options.logger);
+    this.#replacements = new ReplacementTracker(clock, () => this.#remote.reconnect());
     this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
     this.#departure = new Departure(clock, () => memberIn(this.#state.phase)?.isConnectedToQuorum === true);
     this.#startedMs = clock.nowMs();
@@ -189,7 +192,8 @@ export class FleetReplica implements Replica, ReportedCluster {
   get status(): ReplicaStatus {
     const { cluster, leader } = this.#state;
     const client = { memberId: noMember, clusterId: cluster.clusterId, leader };
-    return this.#voter()?.status ?? { ...client, clientPorts: [], metricsPorts: [] };
+    const status = this.#voter()?.status ?? { ...client, clientPorts: [], metricsPorts: [] };
+    return { ...status, storeReplacedAtMs: this.#replacements.replacedAtMs };
   }
 
   get confirmedCluster(): KnownCluster | undefined {
@@ -242,6 +246,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     const before = this.#state.phase;
     this.#state = next(this.#state, event);
     const { phase } = this.#state;
+    this.#replacements.sawEpoch(knownCluster(this.#state).epoch);
     this.#route();
     if (this.#closed.signal.aborted) return;
     if (phase.at !== before.at) this.#enter(phase);
@@ -259,7 +264,10 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#healingTimer?.cancel();
     if (phase.at === 'halting' || phase.at === 'retiring') this.#stopMember.abort(new Error('the member must stop'));
     if (phase.at !== 'halting' && phase.at !== 'quarantined') return;
-    if (phase.fault.kind === 'superseded') this.#remote.update(this.#clusterId, []);
+    if (phase.fault.kind === 'superseded') {
+      this.#remote.update(this.#clusterId, []);
+      this.#replacements.replaced();
+    }
     this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(phase.fault)));
   }
 
@@ -362,7 +370,9 @@ export class FleetReplica implements Replica, ReportedCluster {
         discovery.waitForLeader(seat);
         return undefined;
       }
+      const { epoch } = this.#state.cluster;
       if ((await discovery.recordConfirmation()) === 'renewed') return 'renewed';
+      this.#remote.recorded(epoch);
       const { phase } = this.#state;
       if (phase.at === 'seatless' && !phase.isRecorded) this.#dispatchAndReport({ type: 'recorded' });
       const member = await discovery.takeSeat(found, seat);
@@ -442,6 +452,7 @@ export class FleetReplica implements Replica, ReportedCluster {
       peerMethods: peerMethodsOf({
         channel: this.#local,
         clusterId: () => this.#clusterId,
+        epoch: () => this.#replacements.epoch,
         report: (request) => this.#respondTo(request),
       }),
       health: {
@@ -559,6 +570,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
     this.#dispatch({ type: 'confirmed', sentIn, response, nowMs: this.#options.clock.nowMs() });
     const { phase } = this.#state;
+    if (phase.at === 'member') this.#remote.recorded(response.epoch);
     if (sentIn.at === 'quarantined') this.#options.onWait?.(undefined);
     if (request.replica === undefined || request.replica.incarnation !== identityIn(phase).replica?.incarnation) return;
     const seat = seatIn(sentIn, members);

@@ -3,13 +3,14 @@ import { formatId } from '@quorate/base';
 import type { Channel } from '@quorate/client/internal';
 import { type PeerSeatRequest, type PeerSeatResponse, Status, services } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServiceMethod, StatusError, serviceHandlers } from '@quorate/rpc';
-import { Forwarder } from '@quorate/server';
-import { clusterIdHeader } from './peer-target.ts';
+import { Forwarder, isEarlierEpoch, unknownEpoch } from '@quorate/server';
+import { clusterIdHeader, epochHeader } from './peer-target.ts';
 
 export interface ServedReplica {
   /** Serves the calls of other replicas, which are never passed on to a third. */
   readonly channel: Channel;
   clusterId(): bigint;
+  epoch(): number;
   /** Handles another replica's report. Returns undefined if this replica runs no member. */
   report(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined;
 }
@@ -32,9 +33,18 @@ export function peerMethodsOf(replica: ServedReplica): ServiceMethod[] {
   return [...seat, ...calls].map((method) => {
     const handler = method.handler as (request: never, call: ServerCall, out: Pick<Reply<unknown>, 'fail'>) => void;
     const checked: typeof handler = (request, call, out) => {
-      if (call.metadata.get(clusterIdHeader) === formatId(replica.clusterId())) handler(request, call, out);
-      else out.fail(new StatusError(Status.UNAVAILABLE, 'the peer port only serves the replicas of its cluster'));
+      const rejection = rejectionOf(call, replica);
+      if (rejection === undefined) handler(request, call, out);
+      else out.fail(new StatusError(Status.UNAVAILABLE, rejection));
     };
     return { ...method, handler: checked } as ServiceMethod;
   });
+}
+
+function rejectionOf({ metadata }: ServerCall, replica: ServedReplica): string | undefined {
+  if (metadata.get(clusterIdHeader) !== formatId(replica.clusterId()))
+    return 'the peer port only serves the replicas of its cluster';
+  // After a restart, such a caller could go back to the superseded cluster, and miss its own writes.
+  const isOutdated = isEarlierEpoch(Number(metadata.get(epochHeader) ?? unknownEpoch), replica.epoch());
+  return isOutdated ? 'the cluster was recovered, and the caller has not recorded that yet' : undefined;
 }

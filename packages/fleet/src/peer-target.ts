@@ -15,6 +15,9 @@ export type OpenPeerChannel = (target: PeerTarget) => Channel;
 /** Request metadata with the caller's cluster ID, since another cluster may reuse an address. */
 export const clusterIdHeader = 'quorate-cluster-id';
 
+/** Request metadata with the epoch that the caller has recorded. It is absent or 0 if that is unknown. */
+export const epochHeader = 'quorate-epoch';
+
 export function targetsOf(members: readonly PeerMember[]): PeerTarget[] {
   return members.flatMap(({ id, peerUrls }) => peerUrls.map((url) => ({ id, url })));
 }

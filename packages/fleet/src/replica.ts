@@ -13,6 +13,8 @@ export interface ReplicaStatus {
   readonly leader: bigint;
   readonly clientPorts: readonly number[];
   readonly metricsPorts: readonly number[];
+  /** When a fleet's replica last moved to a cluster that may lack what it had seen, or 0. */
+  readonly storeReplacedAtMs?: number;
 }
 
 /**

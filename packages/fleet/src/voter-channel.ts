@@ -7,7 +7,7 @@ import { RpcError } from '@quorate/client';
 import type { Attempt, BidiStream, Channel } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { failingChannel } from './movable-channel.ts';
-import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget } from './peer-target.ts';
+import { clusterIdHeader, epochHeader, isSameTarget, type OpenPeerChannel, type PeerTarget } from './peer-target.ts';
 
 /** Time to wait for one voter's connection before trying the next. */
 const connectTimeoutMs = 1_000;
@@ -33,6 +33,7 @@ export class VoterChannel implements Channel {
   readonly #connections = new Set<Connection>();
   #targets: readonly PeerTarget[] = [];
   #metadata: Attempt['metadata'] = {};
+  #recordedEpoch = 0;
   #current: Connection | undefined;
   #cursor: number;
 
@@ -43,8 +44,24 @@ export class VoterChannel implements Channel {
 
   /** Sets the voters to use. Calls to any other fail with UNAVAILABLE, so that they are retried. */
   update(clusterId: bigint, targets: readonly PeerTarget[]): void {
-    this.#metadata = { [clusterIdHeader]: formatId(clusterId) };
+    this.#metadata = { ...this.#metadata, [clusterIdHeader]: formatId(clusterId) };
     this.#targets = targets;
+    this.#disconnectExcept(targets);
+  }
+
+  /** Call once the replica's directory has recorded `epoch`. Voters of a later epoch reject its calls until then. */
+  recorded(epoch: number): void {
+    if (epoch <= this.#recordedEpoch) return;
+    this.#recordedEpoch = epoch;
+    this.#metadata = { ...this.#metadata, [epochHeader]: String(epoch) };
+  }
+
+  /** Fails the calls in flight with UNAVAILABLE, so that they are retried. */
+  reconnect(): void {
+    this.#disconnectExcept([]);
+  }
+
+  #disconnectExcept(targets: readonly PeerTarget[]): void {
     for (const connection of this.#connections) {
       if (targets.some((target) => isSameTarget(target, connection.target))) continue;
       this.#moveOn(connection);

@@ -9,6 +9,7 @@ import {
   epochOf,
   type LiveState,
   type MemberConfig,
+  pendingEpochEntry,
   type Runtime,
   StaleDataError,
   StartError,
@@ -74,6 +75,7 @@ export async function checkMemberDirectory(
     kind: 'member',
     ...own,
     fault,
+    isRecoveryPending: isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined,
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
   // A directory that is rejected anyway must not announce an identity that another process may own.
@@ -95,7 +97,12 @@ export function checkRunningMember(
   { config, runtime, consensus, live }: CheckedMember,
 ): void {
   const position = { appliedIndex: live.appliedIndex, lastIndex: consensus.rawNode.lastIndex };
-  const decision = decideToContinue({ ...own, ...position }, config, running, settingNamesOf(runtime));
+  const decision = decideToContinue(
+    { ...own, ...position, isRecoveryPending: live.isRecoveryPending },
+    config,
+    running,
+    settingNamesOf(runtime),
+  );
   if (decision.at !== 'verify') {
     const error = errorOf(decision);
     if (error !== undefined) runtime.onFatal(error);

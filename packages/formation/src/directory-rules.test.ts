@@ -69,6 +69,35 @@ describe('a standalone store that joins a fleet', () => {
   });
 });
 
+describe('a recovery or a restore', () => {
+  const recovered = { ...soleVoter, epoch: 5, removedIds: [2n, 3n] };
+  const pending = { ...recovered, isRecoveryPending: true };
+  const old = running({ ...voter, memberId: 2n, incarnation: 12n, leader: 3n, epoch: 1 });
+  const learners = old.members.map((one) => ({ ...one, isLearner: one.id === 2n }));
+
+  test.each<[string, Lineage, Partial<FoundReplica>, RegExp]>([
+    ['yields to an old quorum while it is pending', pending, {}, /Abandon a recovery/],
+    ['starts next to one once it has served', recovered, {}, /^start$/],
+    ['starts next to an old voter without a leader', pending, { leader: 0n }, /^start$/],
+    ['starts next to an old learner, which never forgets its leader', pending, { members: learners }, /^start$/],
+    ['starts next to a quorum that is not listed', pending, { isListed: false }, /^start$/],
+    ['yields to the fleet of its backup while it is pending', pending, { clusterId: 8n }, secondCluster],
+    ['starts next to that fleet once it has served', recovered, { clusterId: 8n }, /^start$/],
+  ])('%s', (_name, own, other, expected) => {
+    expect(decide(own, fleet(), { running: [{ ...old, ...other }] })).toMatch(expected);
+  });
+
+  test.each<[string, Partial<FoundReplica>, RegExp]>([
+    ['stops the voters of its backup', {}, /superseded by its restored backup/],
+    ['does not stop them from an address that is not listed', { isListed: false }, /^start$/],
+    ['does not stop those of another cluster', { removedIds: [9n] }, /^start$/],
+    ['does not stop them after their own, later recovery', { epoch: 2 }, /^start$/],
+  ])('%s', (_name, other, expected) => {
+    const restored = running({ epoch: 5, removedIds: [2n, 3n], ...other });
+    expect(decide({ ...voter, epoch: 3 }, fleet(), { running: [restored] })).toMatch(expected);
+  });
+});
+
 test('a restored member starts next to the remains of its old cluster, but not next to one that serves', () => {
   expect(decide(soleVoter, fleet(), { running: [running({ leader: 0n })] })).toBe('start');
   expect(decide(soleVoter, fleet(), { running: [running()] })).toMatch(secondCluster);

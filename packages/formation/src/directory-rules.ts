@@ -3,10 +3,11 @@
  * runs, so that it never serves a second cluster. docs/internals/reused-directories.md lists the
  * outcomes.
  */
-import { formatId } from '@quorate/base';
+import { formatId, noMember } from '@quorate/base';
 import type { Member } from '@quorate/proto';
 import {
   type FaultKind,
+  isEarlierEpoch,
   PeerRejection,
   rejectedMemberError,
   type SettingNames,
@@ -18,6 +19,7 @@ import {
   canServe,
   describeMember,
   isForeign,
+  isRestoreOf,
   isSoleVoter,
   isStandalone,
   knownMembersOf,
@@ -111,6 +113,7 @@ export function decideStart(
     checkSettings(directory, settings, names) ??
     checkSuccessors(directory, settings, neighbors.running, names) ??
     checkCopies(directory, settings, neighbors, names) ??
+    checkRecoveries(directory, settings, neighbors.running) ??
     checkOtherClusters(directory, settings, neighbors, names) ??
     warnOfIgnoredSettings(directory, settings, names)
   );
@@ -123,8 +126,10 @@ export function decideToContinue(
   running: Neighbors['running'],
   names: SettingNames,
 ): RunningDecision {
+  const rejection = checkRecoveries(own, settings, running);
+  if (rejection !== undefined) return rejection;
   // This member would have refused to start if the other cluster had been reachable at the time.
-  const rival = running.find((member) => isForeign(own, member) && canServe(member));
+  const rival = running.find((member) => isRival(own, member) && canServe(member));
   if (rival !== undefined && isUnexpectedlyAlone(own, settings))
     return reject(secondClusterText(describeMember(rival), names));
   // Skip peers that are ahead only by entries that this member has in its log but has not applied.
@@ -140,6 +145,45 @@ export function decideToContinue(
 /** A forced recovery makes this data the cluster's, whatever has happened since. */
 function checkRecordedFault({ fault }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
   return fault === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', ...fault };
+}
+
+/** A pending recovery yields to a quorum of its predecessor, and a fleet yields to its restored backup. */
+function checkRecoveries(
+  own: Lineage,
+  settings: StartSettings,
+  running: Neighbors['running'],
+): StartDecision | undefined {
+  if (!isFleet(settings)) return undefined;
+  const listed = running.filter(({ isListed }) => isListed);
+  const restored = listed.find((member) => isRestoreOf(member, own));
+  if (restored !== undefined) {
+    return reject(
+      `the cluster in the data directory was superseded by its restored backup, which runs at ${restored.url}. Nothing was ` +
+        'changed. Move this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md',
+    );
+  }
+  // A pending recovery has no other member, so any other leader is that of another history.
+  const serving = listed.find((one) => {
+    const isLater = isEarlierEpoch(own.epoch ?? unknownEpoch, one.epoch ?? unknownEpoch);
+    return !isForeign(own, one) && !isLater && hasQuorum(one) && one.leader !== own.memberId;
+  });
+  if (own.isRecoveryPending !== true || serving === undefined) return undefined;
+  return reject(
+    'the data directory holds a forced recovery or a restore that has accepted no write, but the cluster that it would ' +
+      `replace has a quorum and runs at ${serving.url}. Nothing was changed: see "Abandon a recovery, or insist on it" in docs/fleet.md`,
+  );
+}
+
+/** Only a voter forgets a leader that has gone silent. */
+function hasQuorum({ leader, memberId, members }: FoundReplica): boolean {
+  const isVoter = members.some(({ id, isLearner }) => id === memberId && !isLearner);
+  return leader === memberId || (isVoter && leader !== noMember);
+}
+
+/** Whether `other` belongs to another cluster, which `own` has not superseded by serving as its restore. */
+function isRival(own: Lineage, other: Lineage): boolean {
+  const hasServedAsFleet = own.isRecoveryPending !== true && !isStandalone(own);
+  return isForeign(own, other) && !(hasServedAsFleet && isRestoreOf(own, other));
 }
 
 /** Looks for proof that the cluster has gone on without the history in this directory. */
@@ -250,7 +294,7 @@ function checkOtherClusters(
   names: SettingNames,
 ): StartDecision | undefined {
   const members = [...running, ...starting];
-  const foreign = members.filter((member) => isForeign(own, member));
+  const foreign = members.filter((member) => isRival(own, member));
   if (isUnexpectedlyAlone(own, settings)) {
     // A restored store has not run yet, and may start before the remains of its cluster are gone.
     const hasRunAlone = isStandalone(own) && own.members[0]!.incarnation !== 0n;

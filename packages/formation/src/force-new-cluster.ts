@@ -3,12 +3,23 @@
  * single-member cluster. The entire log is treated as committed, because its tail may contain
  * acknowledged entries that no peer can confirm. Ordinary configuration changes are appended to
  * make this member a voter and remove all others, whose IDs can never be reused. The last two
- * start a new epoch, by which the members that return can tell that they were superseded.
+ * start a new epoch, by which the members that return can tell that they were superseded. In a
+ * fleet, the revision is then bumped (docs/internals/recovery.md).
  */
 import { encodeRunStart, randomRunId } from '@quorate/apply';
 import { formatId, type Logger, type MemberId, type Random } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, MemberRecord } from '@quorate/proto';
-import { epochMarker, type OpenLog } from '@quorate/server';
+import {
+  bumpMemberRevision,
+  epochEntry,
+  epochMarker,
+  epochOf,
+  type MemberConfig,
+  type MemberData,
+  type OpenLog,
+  pendingEpochEntry,
+  type Runtime,
+} from '@quorate/server';
 
 export interface ForceNewClusterOptions extends OpenLog {
   readonly memberId: MemberId;
@@ -17,6 +28,9 @@ export interface ForceNewClusterOptions extends OpenLog {
   readonly logger: Logger;
   readonly random: Random;
 }
+
+/** The bump that the manual recommends for a restore. */
+const revisionBump = 1_000_000_000;
 
 /** Durably appends the configuration changes and returns the resulting log. */
 export async function forceNewCluster(
@@ -50,11 +64,33 @@ export async function forceNewCluster(
   return { entries: [...entries, ...appended], hardState: newState };
 }
 
+/** Notes whether the data of a fleet has a pending recovery, and completes its revision bump. */
+export async function resumeRecovery(data: MemberData, config: MemberConfig, runtime: Runtime): Promise<MemberData> {
+  const { identity, wal, entries, hardState } = data;
+  const pending = pendingEpochEntry(entries);
+  // A learner that is catching up can have the epoch entry of another member.
+  if (pending === undefined || changesToBeAlone({ ...data, ...identity }).length > 0) return data;
+  if (pending === entries[0] && entries.length > 1) return { ...data, pendingRecoveryIndex: pending.index };
+  // The compaction keeps only the last entry.
+  const epoch = epochOf([ConfChange.decode(pending.data).nodeId]);
+  const last = epochEntry(epoch, entries.at(-1)!.index + 1, hardState.term);
+  const log = { entries: [...entries, last], hardState: { ...hardState, commit: last.index } };
+  wal.append(log.hardState, [last]);
+  await wal.sync();
+  const bumped = await bumpMemberRevision({ ...data, ...log }, revisionBump, config, runtime);
+  return { ...bumped, pendingRecoveryIndex: last.index };
+}
+
 /**
  * Returns changes that remove every other member that may be configured at the end of the log. An
  * extra removal is harmless, because apply rejects changes to unknown members.
  */
-function changesToBeAlone({ memberId, confState, appliedIndex, entries }: ForceNewClusterOptions): ConfChange[] {
+function changesToBeAlone({
+  memberId,
+  confState,
+  appliedIndex,
+  entries,
+}: OpenLog & { readonly memberId: MemberId }): ConfChange[] {
   const voters = new Set(confState.voters);
   const others = new Set([...confState.voters, ...confState.learners]);
   for (const entry of entries) {

@@ -18,6 +18,8 @@ import {
 /** A member, and the member list as it knows it. */
 export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds'> {
   readonly members: readonly Pick<PeerMember, 'id' | 'peerUrls' | 'isLearner' | 'incarnation'>[];
+  /** Whether it is a recovery or a restore that has not served yet. Only a member itself knows that. */
+  readonly isRecoveryPending?: boolean;
 }
 
 /** What a replica of a fleet knows about its cluster. */
@@ -134,6 +136,16 @@ export function descendsFrom(
   if (known.epoch === cluster.epoch) return false;
   // The survivor of a forced recovery may never have heard of the newest members.
   return remaining.length > 0 || (known.epoch !== unknownEpoch && removed.some(({ id }) => id !== standaloneMemberId));
+}
+
+/**
+ * Whether `other` was restored from a backup of the cluster of `own`. It then has a later epoch, and
+ * has removed a member that `own` knows, although it is a cluster of its own.
+ */
+export function isRestoreOf(other: Lineage, own: Lineage): boolean {
+  if (!isForeign(own, other) || !isEarlierEpoch(own.epoch ?? unknownEpoch, other.epoch ?? unknownEpoch)) return false;
+  const known = [...own.members.map(({ id }) => id), ...(own.removedIds ?? [])];
+  return known.some((id) => id !== standaloneMemberId && hasRemoved(other, id));
 }
 
 /** Whether the member is the only voter, and so needs no other member to serve. */

@@ -35,6 +35,11 @@ export function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialC
   return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
 }
 
+/** Whether the settings describe a cluster of several members that is not a fleet. */
+export function isFixedCluster(settings: StartSettings): boolean {
+  return !isFleet(settings) && (settings.initialCluster.length > 1 || settings.discovery !== undefined);
+}
+
 export function isFleet({ discovery }: StartSettings): boolean {
   return discovery?.fleet !== undefined;
 }

@@ -20,10 +20,11 @@ import { Automation } from './automation.ts';
 import { checkDirectoryWithoutData, checkMemberDirectory, latestLineage } from './directory-check.ts';
 import { discover } from './discover.ts';
 import { readDiscoveryFile, removeDiscoveryFile } from './discovery-file.ts';
-import { forceNewCluster } from './force-new-cluster.ts';
+import { forceNewCluster, resumeRecovery } from './force-new-cluster.ts';
 import type { FormationConfig } from './formation-config.ts';
 import { staticIdentity } from './join.ts';
 import { readSeatFile, removeSeatFile, writeSeatFile } from './seat-file.ts';
+import { isFixedCluster, isFleet } from './start-settings.ts';
 
 /**
  * Starts a member that is not part of a fleet. Resolves when it is running; use
@@ -59,8 +60,12 @@ export class Startup {
   async recover(): Promise<MemberData | undefined> {
     const { config, runtime } = this;
     const data = await recoverData(config, runtime, guardOf(runtime));
-    if (data !== undefined) await removeDiscoveryFile(runtime.disk);
-    return data;
+    if (data === undefined) return undefined;
+    await removeDiscoveryFile(runtime.disk);
+    // The file marks a fleet's directory, which this one no longer is.
+    if (isFixedCluster(config)) await removeSeatFile(runtime.disk);
+    const isFleetData = isFleet(config) || (await readSeatFile(runtime.disk, data.identity)) !== undefined;
+    return isFleetData ? resumeRecovery(data, config, runtime) : data;
   }
 
   /** Rejects with StartError if a directory without a log must not get a new member. */

@@ -42,6 +42,14 @@ export function readCompactionMarks(backend: Pick<Backend, 'get'>): Record<keyof
   return { scheduled: read(compactionMarks.scheduled), finished: read(compactionMarks.finished) };
 }
 
+/**
+ * Makes a store that is not in use open at `revision`, which must be above its own, with all earlier
+ * revisions compacted. Clients that know an earlier one must then read the state again.
+ */
+export function bumpRevision(backend: Pick<Backend, 'put'>, revision: number): void {
+  backend.put(buckets.meta, compactionMarks.scheduled, encodeMark(revision));
+}
+
 /** Dependencies of compaction. */
 export interface CompactorParts {
   readonly backend: Backend;

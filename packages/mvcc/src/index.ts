@@ -1,4 +1,4 @@
-export { compactionMarks, readCompactionMarks } from './compaction.ts';
+export { bumpRevision, compactionMarks, readCompactionMarks } from './compaction.ts';
 export { IndexRestore, SavedIndex } from './index-restore.ts';
 export type { PinnedRead } from './pinned-read.ts';
 export { decodeMark, encodeMark, isTombstoneKey, parseRowKey, type Revision, rowKey } from './revision.ts';

@@ -63,7 +63,7 @@ export class Quorate extends Services {
     const { platform, replica, broken } = parts;
     // An in-memory member may have a separate clock.
     const clock = replica instanceof EmbeddedMember ? replica.clock : platform.clock;
-    const calls = Calls.embedded(replica.channel, { clock, random: platform.random });
+    const calls = Calls.embedded(replica.channel, { clock, random: platform.random, replica });
     super(calls);
     this.#parts = parts;
     this.#calls = calls;

@@ -34,7 +34,16 @@ export { caughtUp, type ReadIndex } from './consensus/read-index.ts';
 export { Member, type MemberParts, type MembershipAutomation } from './member.ts';
 export { checkAutomaticChange } from './membership/cluster-rules.ts';
 export type { ClusterServer } from './membership/cluster-server.ts';
-export { epochMarker, epochOf, firstEpoch, isEarlierEpoch, nextEpoch, unknownEpoch } from './membership/epoch.ts';
+export {
+  epochEntry,
+  epochMarker,
+  epochOf,
+  firstEpoch,
+  isEarlierEpoch,
+  nextEpoch,
+  pendingEpochEntry,
+  unknownEpoch,
+} from './membership/epoch.ts';
 export type { FeatureGate } from './membership/feature-gate.ts';
 export {
   computeAddedMemberId,
@@ -96,6 +105,7 @@ export {
 } from './start/bootstrap.ts';
 export { corruptStoreName, prepareReplay } from './start/rebuild.ts';
 export { chooseProcedure, diagnose, withProcedure } from './start/recovery.ts';
+export { bumpMemberRevision } from './start/revision-bump.ts';
 export { removeIndexFile } from './state/index-file.ts';
 export type { LiveState } from './state/live-state.ts';
 export type { RevisionSample } from './state/past-revisions.ts';

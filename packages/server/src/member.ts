@@ -173,7 +173,7 @@ export class Member implements MemberServices {
     const { memory } = runtime;
     memory?.observe(meter);
     this.memory = memory;
-    const live = new LiveState({ config, runtime, identity, wal });
+    const live = new LiveState({ config, runtime, identity, wal, pendingRecoveryIndex: data.pendingRecoveryIndex });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
     const consensus = new Consensus({ config, runtime, recovered: data, state: live, historyReaders });

@@ -65,15 +65,22 @@ test('voters that return after a forced recovery stop, keep their data and join 
   await startAll(fleet, [0, 1, 2]);
   await fleet.stop(2);
   await runKvd(fleet.dataDir(2), '--force-new-cluster');
+  await expect(fleet.start(2)).rejects.toThrow('"Abandon a recovery, or insist on it"');
   await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  await (await fleet.start(2)).text.put('order', 'paid');
+  await fleet.stop(2);
   const [old, recovered] = [recordingLogger(), recordingLogger()];
-  const lost = await startAll(fleet, [0, 1], { logger: old.logger });
+  const lost = await startAll(fleet, [0, 1], { logger: old.logger, thread: true });
   await lost[0]!.text.put('order', 'open');
+  const watcher = lost[0]!.watch('idle');
+  const failure = watcher.next().catch((error: unknown) => error);
+  await watcher.created;
 
-  await (await fleet.start(2, { logger: recovered.logger })).text.put('order', 'paid');
+  await fleet.start(2, { logger: recovered.logger });
   await old.logged('a forced recovery has superseded the cluster');
   await recovered.logged('a replica is setting its data aside');
   for (const db of lost) await vi.waitFor(async () => expect(await db.text.get('order')).toBe('paid'), eventually);
+  expect(await failure).toMatchObject({ name: 'StoreReplacedError' });
   await fleet.settled(3);
   expect([0, 1].map((i) => existsSync(join(fleet.dataDir(i), 'db.superseded')))).toEqual([true, true]);
 });

@@ -5,7 +5,7 @@
  */
 
 import { realpath, stat } from 'node:fs/promises';
-import type { DiskFile } from '@quorate/base';
+import type { DiskFile, MemberId } from '@quorate/base';
 import type { Header } from '@quorate/proto';
 import { NodeDisk, reasonOf } from '@quorate/runtime';
 import { type Checksum, SnapshotDecoder } from '@quorate/server';
@@ -30,6 +30,8 @@ export interface BackupRead {
   readonly format: FileFormat;
   readonly index: number;
   readonly term: number;
+  /** The members of the cluster that was backed up. Empty for the format `stream`. */
+  readonly memberIds: readonly MemberId[];
   /** File size without the SHA-256 trailer. */
   readonly sizeBytes: number;
 }
@@ -62,14 +64,14 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
   // Hash concurrently, since writing the rows often waits for the disk.
   const verified = options.skipHashCheck ? undefined : verifyTrailer(file);
   verified?.catch(() => {});
-  const { index, term } = await readEtcdFile(file, sink, options.checksum).catch(async (error: unknown) => {
+  const { index, term, members } = await readEtcdFile(file, sink, options.checksum).catch(async (error: unknown) => {
     // A hash mismatch explains the failure better than the parse error that it caused.
     await verified;
     throw error;
   });
   await verified;
   if (index === 0) throw new BackupError(`${file.path} has no consistent index`);
-  return { format, index, term, sizeBytes };
+  return { format, index, term, memberIds: members.map(({ id }) => id), sizeBytes };
 }
 
 /** Rejects with BackupError if the SHA-256 at the end of the file does not match. */
@@ -118,5 +120,5 @@ async function readStream(
   decoder.finish();
   if (!options.skipHashCheck) await verifyTrailer(file);
   const { index, term } = header!;
-  return { format: 'stream', index, term, sizeBytes };
+  return { format: 'stream', index, term, memberIds: [], sizeBytes };
 }

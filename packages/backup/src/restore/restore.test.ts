@@ -4,7 +4,7 @@ import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { compactionMarks, decodeMark, encodeMark } from '@quorate/mvcc';
 import { ConfState, MemberRecord } from '@quorate/proto';
-import { computeClusterId, computeMemberId } from '@quorate/server';
+import { computeClusterId, computeMemberId, epochMarker, epochOf, pendingEpochEntry } from '@quorate/server';
 import { backupOf, fileOf, storedRow, streamBackupOf } from '@quorate/server/testing';
 import { crc32c, verifyWal } from '@quorate/wal';
 import { describe, expect, test } from 'vitest';
@@ -100,6 +100,14 @@ describe('restored directory', { timeout: 60_000 }, () => {
     // The cluster version is negotiated again, as after a bootstrap.
     expect(list.clusterVersion).toBeUndefined();
     expect(store.range(buckets.alarm, { from: '' })).toEqual([]);
+  });
+
+  test('of a single member removes the old members in a new epoch, which is pending', async () => {
+    const { store, disk } = await restore(await backupOf(await oldStore()), { members: members.slice(1) });
+    const removedIds = MembershipStore.open(store).removedIds();
+    expect(new Set(removedIds)).toEqual(new Set([77n, epochMarker(epochOf(removedIds))]));
+    const { entries } = await verifyWal({ disk, directory: 'wal', logger: silentLogger });
+    expect([pendingEpochEntry(entries)?.index, entries.length]).toEqual([4, 2]);
   });
 
   test('keeps the minimum kvd version of the old cluster', async () => {

@@ -11,6 +11,10 @@
  * | log | starts after the backup, with a snapshot record of its index, its term and the new configuration |
  * | index and term | kept, so that all members restored from one file start at the same position |
  *
+ * A single member also starts an epoch in which the old members are removed, so that it supersedes
+ * a fleet that it came from (docs/internals/recovery.md). Several members do not, because the epoch
+ * depends on the clock, and their stores must be identical.
+ *
  * The result looks like a member that compacted its log at the backup's index, and starts like one.
  * Everything is durable when {@link restoreBackup} resolves.
  */
@@ -27,21 +31,25 @@ import {
   randomId,
   silentMeter,
 } from '@quorate/base';
-import { compactionMarks, encodeMark } from '@quorate/mvcc';
-import { ConfState, InternalRaftRequest, MemberRecord } from '@quorate/proto';
+import { bumpRevision } from '@quorate/mvcc';
+import { ConfState, Entry, InternalRaftRequest, MemberRecord } from '@quorate/proto';
 import {
   BulkCommits,
   type Checksum,
   computeClusterId,
   computeMemberId,
+  epochEntry,
+  epochMarker,
+  nextEpoch,
   type SnapshotRow,
   storageVersion,
   storeName,
+  unknownEpoch,
   walDirectory,
 } from '@quorate/server';
 import { Wal } from '@quorate/wal';
 import { BackupError } from '../backup-error.ts';
-import { readBackup } from './backup-file.ts';
+import { type BackupRead, readBackup } from './backup-file.ts';
 import { RevisionTracker } from './backup-status.ts';
 import type { FileFormat } from './etcd-file.ts';
 import type { BootstrapMember } from './initial-cluster.ts';
@@ -103,9 +111,11 @@ const dropped: ReadonlySet<Bucket> = new Set([buckets.members, buckets.membersRe
 export async function restoreBackup(options: RestoreOptions): Promise<RestoredBackup> {
   const store = await options.backends.open(storeName);
   try {
-    const source = await fillStore(store, options);
-    const revision = bumpRevision(store, source.revision, options.bumpRevision);
-    return { ...(await bootstrapMember(store, options)), revision, source };
+    const { memberIds, ...source } = await fillStore(store, options);
+    const revision = source.revision + options.bumpRevision;
+    if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
+    if (options.bumpRevision !== 0) bumpRevision(store, revision);
+    return { ...(await bootstrapMember(store, options, [], memberIds)), revision, source };
   } finally {
     await store.close();
   }
@@ -113,26 +123,33 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoredBa
 
 /**
  * Turns `store` into the state of a member of a new cluster, and creates its WAL. `origin` is mixed
- * into the cluster ID.
+ * into the cluster ID. `formerIds` are the members of the cluster that a single member supersedes.
  */
 export async function bootstrapMember(
   store: Backend,
   options: NewMemberOptions,
   origin: readonly bigint[] = [],
+  formerIds: readonly MemberId[] = [],
 ): Promise<Omit<Restored, 'revision'>> {
   const ids = new Map(
     options.members.map(({ name, peerUrls }) => [name, computeMemberId(peerUrls, options.clusterToken)]),
   );
   const clusterId = computeClusterId([...ids.values(), ...origin]);
   const memberId = ids.get(options.name)!;
+  const superseded = ids.size === 1 ? formerIds.filter((id) => id !== memberId) : [];
+  const epoch = superseded.length === 0 ? undefined : nextEpoch(unknownEpoch, options.clock.wallMs());
+  if (epoch !== undefined) markRemoved(store, [...superseded, epochMarker(epoch)]);
   const index = addInitialMembers(store, options.members, ids);
   await store.commit().durable;
-  await beginLog(options, { clusterId, memberId }, index);
+  await beginLog(options, { clusterId, memberId }, index, epoch);
   return { clusterId, memberId, index: index.index, sizeInUseBytes: store.sizeInUseBytes() };
 }
 
 /** Copies the rows that are kept. */
-async function fillStore(store: Backend, options: RestoreOptions): Promise<RestoredBackup['source']> {
+async function fillStore(
+  store: Backend,
+  options: RestoreOptions,
+): Promise<RestoredBackup['source'] & Pick<BackupRead, 'memberIds'>> {
   const { file, checksum, skipHashCheck } = options;
   const seen = new RevisionTracker();
   const onRows = (rows: readonly SnapshotRow[]): void => {
@@ -149,17 +166,12 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<Resto
   if (index !== declared.index || term !== declared.term || index === 0) {
     throw new BackupError(`snapshot contradicts its own consistent index: expected ${declared.index}, found ${index}`);
   }
-  return { format: declared.format, revision: seen.value };
+  return { format: declared.format, revision: seen.value, memberIds: declared.memberIds };
 }
 
-/** Returns the revision at which the store will open. */
-function bumpRevision(store: Backend, from: number, count: number): number {
-  if (count === 0) return from;
-  const revision = from + count;
-  if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
-  // If no row is newer, the store opens at the revision of this mark and compacts up to it.
-  store.put(buckets.meta, compactionMarks.scheduled, encodeMark(revision));
-  return revision;
+function markRemoved(store: Backend, ids: readonly MemberId[]): void {
+  const list = MembershipStore.open(store);
+  for (const id of ids) list.apply({ kind: 'remove', id });
 }
 
 /** Records the initial members and their raft configuration. Returns the store's log position. */
@@ -193,11 +205,12 @@ function requireAuthSupport(store: Backend, list: MembershipStore): void {
   list.setClusterVersion(withNeeded(list.clusterVersion ?? storageVersion, needed));
 }
 
-/** Creates a WAL that starts after the store's consistent index. */
+/** Creates a WAL that starts after the store's consistent index, like that of a recovery if there is an `epoch`. */
 async function beginLog(
   { disk, clock, random, logger }: NewMemberOptions,
   ids: { readonly clusterId: ClusterId; readonly memberId: MemberId },
   { index, term, confState }: ConsistentIndex,
+  epoch: number | undefined,
 ): Promise<void> {
   const location = { disk, directory: walDirectory, clock, random, logger };
   const options = { ...location, meter: silentMeter, crash: noCrashPoints };
@@ -205,6 +218,11 @@ async function beginLog(
   try {
     const hardState = { term, vote: 0n, commit: index };
     wal.append(hardState, [], { index, term, confState: ConfState.encode(confState) });
+    if (epoch !== undefined) {
+      // The empty entry shows that the recovery is complete, so the revision is not bumped again.
+      const entries = [epochEntry(epoch, index + 1, term), Entry.create({ index: index + 2, term })];
+      wal.append({ ...hardState, commit: index + 2 }, entries);
+    }
     await wal.sync();
   } finally {
     await wal.close();

@@ -41,6 +41,11 @@ export interface Caller {
   /** True if responses are known to have no size limit below gRPC's. Default: false. */
   readonly acceptsLargeResponses?: boolean;
   /**
+   * @internal When an embedded replica last moved to a cluster that lacks part of what it had seen.
+   * Revisions from before that time may stand for other values. Default: 0, for never.
+   */
+  readonly storeReplacedAtMs?: number;
+  /**
    * Sends one request and returns the response, or the first response of a streaming method.
    * Rejects with KvError, RpcError or the signal's reason. See {@link CallOptions.retry} for
    * retries.

@@ -47,6 +47,8 @@ export interface EmbeddedOptions {
   readonly random: Random;
   /** Set for the calls that a member makes to itself, which are neither retried nor traced. */
   readonly isInternal?: boolean;
+  /** Provides {@link Caller.storeReplacedAtMs}. */
+  readonly replica?: { readonly status: { readonly storeReplacedAtMs?: number } };
 }
 
 /** The name of an embedded handle's only endpoint. */
@@ -70,6 +72,7 @@ export class Calls implements Caller {
   /** The only channel of an embedded handle. Undefined for a Client. */
   readonly #embedded: Channel | undefined;
   readonly #isInternal: boolean;
+  readonly #replica: EmbeddedOptions['replica'];
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
   readonly #streams: BidiStreams;
@@ -80,18 +83,20 @@ export class Calls implements Caller {
   #explanation: Promise<string | undefined> | undefined;
 
   /** Creates the calls of an embedded handle, whose channel leads to its member. */
-  static embedded(channel: Channel, { clock, random, isInternal = false }: EmbeddedOptions): Calls {
+  static embedded(channel: Channel, options: EmbeddedOptions): Calls {
+    const { clock, random } = options;
     const limits = { dialTimeoutMs: embeddedDialTimeoutMs, requestBytesMax: Number.POSITIVE_INFINITY };
-    return new Calls({ ...limits, clock, random, endpoints: [], transport: () => channel }, channel, isInternal);
+    return new Calls({ ...limits, clock, random, endpoints: [], transport: () => channel }, channel, options);
   }
 
-  constructor(options: ClientOptions, embedded?: Channel, isInternal = false) {
+  constructor(options: ClientOptions, embedded?: Channel, embedding?: EmbeddedOptions) {
     this.clock = options.clock ?? systemClock;
     this.sharedLeases = new SharedLeases(this.clock);
     // A custom transport has its own size limit, which is unknown here.
     this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
     this.#embedded = embedded;
-    this.#isInternal = isInternal;
+    this.#isInternal = embedding?.isInternal === true;
+    this.#replica = embedding?.replica;
     this.#logger = options.logger && messageFirst(options.logger);
     this.#timeoutMs = options.timeoutMs;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
@@ -117,6 +122,10 @@ export class Calls implements Caller {
 
   get endpoints(): readonly string[] {
     return this.#pool.endpoints.map((endpoint) => endpoint.text);
+  }
+
+  get storeReplacedAtMs(): number {
+    return this.#replica?.status.storeReplacedAtMs ?? 0;
   }
 
   async login(limits?: Limits): Promise<void> {

@@ -38,6 +38,10 @@ export class PrefixingCaller implements Caller {
     return this.#caller.acceptsLargeResponses === true;
   }
 
+  get storeReplacedAtMs(): number {
+    return this.#caller.storeReplacedAtMs ?? 0;
+  }
+
   get endpoints(): readonly string[] {
     return this.#caller.endpoints;
   }

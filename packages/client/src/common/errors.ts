@@ -84,8 +84,9 @@ export class CompactedError extends KvError {
 }
 
 /**
- * A watch cannot continue because the cluster was wiped or restored from an older backup. Recover
- * as after a compaction: read the state again, and watch from the revision after that read.
+ * A watch cannot continue because the cluster was wiped or restored from an older backup, or a fleet
+ * was recovered from one voter. Recover as after a compaction: read the state again, and watch from
+ * the revision after that read.
  */
 export class StoreReplacedError extends CompactedError {
   constructor(header: ResponseHeader, seenRevision: number) {

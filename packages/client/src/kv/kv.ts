@@ -54,6 +54,11 @@ export class Kv {
     this.turns = caller.turns ?? new ConflictQueues();
   }
 
+  /** @internal See `Caller.storeReplacedAtMs`. */
+  get storeReplacedAtMs(): number {
+    return this.#caller.storeReplacedAtMs ?? 0;
+  }
+
   /** Reads a key or a range of keys. */
   get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<ResponseWithHeader<RangeResponse>> {
     try {

@@ -59,6 +59,8 @@ export class RangeFollower {
   #revision: number | undefined;
   /** Header of the latest response. */
   #header: ResponseHeader | undefined;
+  /** `Caller.storeReplacedAtMs` as of the last complete load. */
+  #storeReplacedAtMs = 0;
   #watcher: Watcher | undefined;
   /** Set while a caller of `sync` waits for progress. */
   #wait: { readonly reached: AbortController; readonly over: Promise<void> } | undefined;
@@ -74,7 +76,9 @@ export class RangeFollower {
     this.#revision = undefined;
     while (this.#revision === undefined) {
       try {
+        const { storeReplacedAtMs } = this.#space.kv;
         this.#header = await this.#consumer.load(call);
+        this.#storeReplacedAtMs = storeReplacedAtMs;
         this.#reach(this.#header.revision);
       } catch (error) {
         // A compaction between two pages restarts the read at a newer revision.
@@ -89,6 +93,8 @@ export class RangeFollower {
     for (let isCurrent = this.#revision !== undefined; !signal.aborted; isCurrent = false) {
       try {
         if (!isCurrent) await this.#catchUp();
+        // A watch notices only a replacement after its own start.
+        while (this.#isStoreReplaced) await this.#catchUp();
         onProblem(undefined);
         if ((await this.#watch(this.#revision!)) === 'closed') return;
       } catch (error) {
@@ -109,7 +115,7 @@ export class RangeFollower {
       const known = this.#revision ?? 0;
       const { revision } = await this.currentHeader({ signal, timeoutMs: Number.POSITIVE_INFINITY });
       // The cluster was wiped or restored.
-      if (revision < known) this.#revision = undefined;
+      if (revision < known || this.#isStoreReplaced) this.#revision = undefined;
       while (this.#revision === undefined || this.#revision < revision) {
         await this.#requestProgress();
         signal.throwIfAborted();
@@ -132,7 +138,12 @@ export class RangeFollower {
   detectReplacedStore(header: ResponseHeader): boolean {
     const known = this.#header;
     this.#header = header;
-    return known !== undefined && (header.revision < known.revision || areFromDifferentClusters(known, header));
+    if (known === undefined) return false;
+    return this.#isStoreReplaced || header.revision < known.revision || areFromDifferentClusters(known, header);
+  }
+
+  get #isStoreReplaced(): boolean {
+    return this.#space.kv.storeReplacedAtMs > this.#storeReplacedAtMs;
   }
 
   get #range(): KeyRange {
@@ -144,7 +155,7 @@ export class RangeFollower {
   async #catchUp(): Promise<void> {
     const { readTimeoutMs: timeoutMs, signal } = this.#options;
     const call = { timeoutMs, signal };
-    if (this.#revision !== undefined) {
+    if (this.#revision !== undefined && !this.#isStoreReplaced) {
       const header = await this.currentHeader(call);
       const isSameCluster = !areFromDifferentClusters(this.#header!, header);
       // `sync` may have cleared the revision during the read.

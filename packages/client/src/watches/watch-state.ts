@@ -31,6 +31,8 @@ const bufferBytesDefault = 8 * 1024 * 1024;
 const overheadBytes = 200;
 
 export class WatchState implements Watcher {
+  /** `Caller.storeReplacedAtMs` as of the revision at which the watch started. */
+  storeReplacedAtMs = 0;
   readonly #options: WatchOptions;
   readonly #host: WatchHost;
   readonly #request: WatchCreateRequest;
@@ -81,6 +83,11 @@ export class WatchState implements Watcher {
   /** The newest header that the watch has seen, or undefined before a member has accepted it. */
   get newest(): ResponseHeader | undefined {
     return this.#newest;
+  }
+
+  /** Whether the watch continues from a revision, instead of starting at the current one. */
+  get hasPosition(): boolean {
+    return this.#nextRevision !== 0;
   }
 
   /** Returns the request that resumes this watch at its current position. */

@@ -12,7 +12,7 @@ import { Fifo, microtask, type Timer } from '@quorate/base';
 import {
   KvError,
   kvErrorCodeOf,
-  type ResponseHeader,
+  ResponseHeader,
   Status,
   type WatchCreateRequest,
   type WatchRequest,
@@ -113,6 +113,7 @@ class SharedStream implements WatchHost {
   }
 
   add(watch: WatchState): void {
+    watch.storeReplacedAtMs = this.#caller.storeReplacedAtMs ?? 0;
     this.#watches.add(watch);
     this.#create(watch);
     if (!this.#isRunning) void this.#run();
@@ -272,14 +273,20 @@ class SharedStream implements WatchHost {
     this.#byId.set(response.watchId, watch);
     this.#ids.set(watch, response.watchId);
     const { newest } = watch;
-    watch.accept(response.header);
     const { header } = response;
+    const { storeReplacedAtMs = 0 } = this.#caller;
+    if (watch.hasPosition && storeReplacedAtMs > watch.storeReplacedAtMs) {
+      this.#replaced(watch, newest?.revision ?? watch.createRequest().startRevision - 1, ResponseHeader.create(header));
+      return;
+    }
+    watch.storeReplacedAtMs = storeReplacedAtMs;
+    watch.accept(header);
     if (newest === undefined || header === undefined) return;
     if (areFromDifferentClusters(header, newest)) this.#replaced(watch, newest.revision, header);
     else if (header.revision < newest.revision) this.#check.verify(watch, newest.revision);
   }
 
-  /** Fails a watch because the cluster was wiped or restored. */
+  /** Fails a watch because the cluster was wiped, restored or recovered. */
   #replaced(watch: WatchState, seenRevision: number, header: ResponseHeader): void {
     if (!this.#watches.delete(watch)) return;
     this.#withdraw(watch);

@@ -1,7 +1,7 @@
 /** Runs the replica of a shared data directory, and serves it to the other processes. */
 
 import type { Clock, Timer } from '@quorate/base';
-import type { Channel } from '@quorate/client/internal';
+import type { Attempt, BidiStream, Channel } from '@quorate/client/internal';
 import { type LeaveMode, MovableChannel, type Replica, type ReplicaStatus } from '@quorate/fleet';
 import { Status } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, type ServiceMethod, StatusError } from '@quorate/rpc';
@@ -26,6 +26,21 @@ export interface DirectoryOwnerOptions {
 const statusIntervalMs = 100;
 /** How long closing waits for the calls of other processes, which also delays their takeover. */
 const drainLimitMs = 500;
+
+/** Calls `onStream` before it opens a bidirectional stream. */
+class ForwardingChannel extends MovableChannel {
+  readonly #onStream: () => void;
+
+  constructor(clock: Clock, onStream: () => void) {
+    super(clock);
+    this.#onStream = onStream;
+  }
+
+  override bidiStream(path: string, attempt: Attempt): BidiStream {
+    this.#onStream();
+    return super.bidiStream(path, attempt);
+  }
+}
 
 /** Its creator must hold the directory's lock until it has closed. */
 export class DirectoryOwner implements Replica {
@@ -55,7 +70,8 @@ export class DirectoryOwner implements Replica {
   private constructor(options: DirectoryOwnerOptions) {
     this.#isLeaving = options.isLeaving;
     this.#options = options;
-    this.#channel = new MovableChannel(options.clock);
+    // A watch that resumes must find the status that applies to its new stream.
+    this.#channel = new ForwardingChannel(options.clock, () => this.#publish());
     this.#forwarder = new Forwarder(this.#channel);
   }
 

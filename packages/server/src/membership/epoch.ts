@@ -1,8 +1,10 @@
 /**
- * The epoch of a cluster, which each forced recovery raises (docs/internals/fleet.md). It is stored
- * as the ID of a removed member, because every version replicates those.
+ * The epoch of a cluster, which each forced recovery or restore raises (docs/internals/recovery.md).
+ * It is stored as the ID of a removed member, because every version replicates those.
  */
 import type { MemberId } from '@quorate/base';
+import { ConfChange, ConfChangeType, type Entry, EntryType } from '@quorate/proto';
+import { endsPendingRecovery } from '../state/pending-recovery.ts';
 
 /** Reported by a member that is still catching up, and by 0.11.0 and earlier. */
 export const unknownEpoch = 0;
@@ -30,7 +32,25 @@ export function epochMarker(epoch: number): MemberId {
   return (BigInt(epoch) << tagBits) | tag;
 }
 
+/** Returns the entry that removes the marker of `epoch`. It has no effect if that was removed before. */
+export function epochEntry(epoch: number, index: number, term: number): Entry {
+  const change = ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: epochMarker(epoch) });
+  return { index, term, type: EntryType.ENTRY_CONF_CHANGE, data: ConfChange.encode(change) };
+}
+
+/** Returns the last epoch entry in a log, unless its recovery has taken effect since. */
+export function pendingEpochEntry(entries: readonly Entry[]): Entry | undefined {
+  const at = entries.findLastIndex(isEpochEntry);
+  return at < 0 || entries.slice(at + 1).some(endsPendingRecovery) ? undefined : entries[at];
+}
+
 /** Whether `epoch` is known to precede `other`. */
 export function isEarlierEpoch(epoch: number, other: number): boolean {
   return epoch !== unknownEpoch && epoch < other;
+}
+
+function isEpochEntry({ type, data }: Entry): boolean {
+  if (type !== EntryType.ENTRY_CONF_CHANGE) return false;
+  const change = ConfChange.decode(data);
+  return change.type === ConfChangeType.CONF_CHANGE_REMOVE_NODE && epochOf([change.nodeId]) !== firstEpoch;
 }

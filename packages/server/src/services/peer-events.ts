@@ -15,6 +15,7 @@ import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
+import { unknownEpoch } from '../membership/epoch.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
 import type {
   HashQuery,
@@ -99,19 +100,22 @@ export class PeerEvents implements PeerHandler {
   info(): PeerInfo {
     const { consensus, live } = this.#options;
     const known = live.isServing ? live.state.members : undefined;
+    // Old voters yield to a higher epoch, and to their own removal.
+    const shown = live.isRecoveryPending ? undefined : known;
     return {
-      members: known?.records() ?? [],
+      members: shown?.records() ?? [],
       leader: consensus.leadership.leader,
       appliedIndex: live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,
       epoch: this.epoch(),
-      removedIds: known?.removedIds() ?? [],
+      removedIds: shown?.removedIds() ?? [],
       storeInUseBytes: live.isServing ? live.state.backend.sizeInUseBytes() : 0,
     };
   }
 
   epoch(): number {
-    return this.#options.admission.epoch;
+    const { admission, live } = this.#options;
+    return live.isRecoveryPending ? unknownEpoch : admission.epoch;
   }
 
   async state(): Promise<SnapshotStream> {

@@ -51,6 +51,8 @@ export interface MemberData extends RecoveredLog {
   knownIndex?: IndexRestore | SavedIndex | undefined;
   /** Whether this startup created the data. */
   readonly created: boolean;
+  /** The index of the epoch entry, if this is the only member of a fleet whose recovery is pending. */
+  readonly pendingRecoveryIndex?: number | undefined;
   /** Resolves with the error if the log fails, also in a background write that no caller awaits. */
   readonly walFailure: Promise<unknown>;
 }

@@ -25,6 +25,7 @@ import { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from './index-file.ts';
 import { IndexKeeper } from './index-keeper.ts';
+import { endsPendingRecovery } from './pending-recovery.ts';
 import { SlowApplies } from './slow-applies.ts';
 import { StateMachine } from './state-machine.ts';
 
@@ -34,6 +35,8 @@ export interface LiveStateOptions {
   readonly identity: PeerIdentity;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
+  /** The index after which a pending recovery can take effect. */
+  readonly pendingRecoveryIndex?: number | undefined;
 }
 
 /** The components that are notified of the effects of applied entries. */
@@ -66,12 +69,14 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   /** The applied history of the last state machine that was closed. */
   #closedHistory = LogHistory.create();
   #stopping = false;
+  #pendingRecoveryIndex: number | undefined;
 
   constructor(options: LiveStateOptions) {
     const { config, runtime, identity, wal } = options;
     const { backends, checksum, clock, crash, logger, meter, onFatal, peers } = runtime;
     const { clusterId, incarnation } = identity;
     this.#options = options;
+    this.#pendingRecoveryIndex = options.pendingRecoveryIndex;
     this.slices = new SliceQueue(clock);
     const pause = this.slices.turn;
     const slice = { rowsMax: 2 * config.applySliceKeys, sizeBytes: watchSliceBytes };
@@ -109,6 +114,11 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   /** Whether the member has begun to shut down, or has failed. */
   get stopping(): boolean {
     return this.#stopping;
+  }
+
+  /** Whether the cluster was recovered or restored, and has neither written a key nor added a member since. */
+  get isRecoveryPending(): boolean {
+    return this.#pendingRecoveryIndex !== undefined;
   }
 
   get appliedIndex(): number {
@@ -188,6 +198,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
    */
   apply(entries: readonly Entry[]): boolean {
     this.#slowApplies.begin();
+    if (this.#pendingRecoveryIndex !== undefined) this.#endPendingRecovery(entries, this.#pendingRecoveryIndex);
     const { applyLoop, backend, commits } = this.#assertOpen();
     const { stagedCount } = backend;
     const isApplied = !commits.isBehind && this.#applyByTerm(applyLoop, entries);
@@ -199,6 +210,11 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     if (!isApplied) return false;
     this.#slowApplies.end(entries);
     return true;
+  }
+
+  #endPendingRecovery(entries: readonly Entry[], after: number): void {
+    if (entries.some((entry) => entry.index > after && endsPendingRecovery(entry)))
+      this.#pendingRecoveryIndex = undefined;
   }
 
   /** Applies one term at a time, because each term boundary reveals which proposals were lost. */

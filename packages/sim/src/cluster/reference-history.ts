@@ -68,7 +68,13 @@ export class ReferenceHistory implements KnownHistory {
     const isKept = (version: Version): boolean => version.revision <= revision;
     for (const [key, versions] of this.#versions) this.#versions.set(key, versions.filter(isKept));
     for (const [value, written] of this.#byValue) if (written > revision) this.#byValue.delete(value);
-    for (; this.#last > revision; this.#last--) this.#steps.delete(this.#last);
+    for (const step of this.#steps.keys()) if (step > revision) this.#steps.delete(step);
+    this.#last = Math.min(this.#last, revision);
+  }
+
+  /** Continues at `revision`, to which a forced recovery has bumped the store. */
+  skipTo(revision: number): void {
+    this.#last = revision;
   }
 
   /** Returns the time at which `revision` was first applied, or undefined if it never was. */

@@ -177,6 +177,7 @@ function isSameStatus(a: ReplicaStatus, b: ReplicaStatus): boolean {
     a.leader === b.leader &&
     a.memberId === b.memberId &&
     a.clusterId === b.clusterId &&
+    a.storeReplacedAtMs === b.storeReplacedAtMs &&
     areSamePorts(a.clientPorts, b.clientPorts) &&
     areSamePorts(a.metricsPorts, b.metricsPorts)
   );

@@ -161,8 +161,13 @@ export class FleetChecks {
   recovered({ identity, state, appliedIndex }: Member, replayed: ReadonlyMap<number, readonly Change[]>): void {
     const { truth, network, scheduler } = this.#context.cluster;
     network.branches.fork(identity.memberId);
-    truth.rollBack(state.store.currentRevision - replayed.size);
-    for (const [revision, changes] of replayed) truth.record('the survivor', revision, changes, scheduler.nowMs);
+    const bumped = state.store.compactRevision;
+    truth.rollBack(Math.min(bumped - 1_000_000_000, ...[...replayed.keys()].map((revision) => revision - 1)));
+    for (const [revision, changes] of replayed) {
+      if (revision === bumped + 1) truth.skipTo(bumped);
+      truth.record('the survivor', revision, changes, scheduler.nowMs);
+    }
+    truth.skipTo(state.store.currentRevision);
     this.#latest = { index: appliedIndex, members: state.members.records() };
     this.isFormed = false;
   }

@@ -45,7 +45,6 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
     await settled(fleet);
   }
   await fleet.expectService('after a forced recovery');
-  await haveReported(fleet);
 
   const stopped = chance(random, 40) ? shuffled(random, fleet.replicas) : [];
   const restarts = stopped.map((replica) => fleet.takeAway([replica], 'lose power'));
@@ -67,18 +66,6 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
     );
     if (!kept.includes(true)) throw new Error(`${sim.name} has not kept its data`);
   }
-}
-
-/** A spare learns of a recovery from the response to its report, which can come after its first calls. */
-async function haveReported({ cluster, replicas }: Fleet): Promise<void> {
-  await cluster.retry('the reports of the recovered replicas', async () => {
-    const status = await replicas[0]!.db?.cluster.fleetStatus().catch(() => undefined);
-    const isListed = ({ sim }: Replica): boolean =>
-      status?.replicas.some(({ peerURLs }) => peerURLs.includes(sim.url)) === true;
-    return replicas.every(isListed) ? { response: status } : { error: 'timeout' };
-  });
-  // A spare records the response only after a search in progress, which waits for the lost hosts.
-  await cluster.scheduler.sleep(5_000);
 }
 
 /** The copy has the options of production, so its `join` leads there, but not the other way. */

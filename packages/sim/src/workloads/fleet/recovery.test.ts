@@ -1,0 +1,249 @@
+/** Scripted forced recoveries of a fleet whose applications make no calls of their own. */
+import type { CrashPointName } from '@quorate/base';
+import { StoreReplacedError } from '@quorate/client';
+import { standalonePeerUrl, startMember } from '@quorate/formation';
+import type { MemberConfig } from '@quorate/server';
+import { standaloneTransport } from 'quorate/internal';
+import { expect, test, vi } from 'vitest';
+import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
+import { contextOf } from '../testing/sabotage.ts';
+import { Fleet } from './fleet.ts';
+import type { Replica, ReplicaSpec } from './replica.ts';
+
+type Db = NonNullable<Replica['db']>;
+
+const bump = 1_000_000_000;
+const abandonText = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
+
+class Scenario {
+  readonly fleet: Fleet;
+
+  constructor(seed: number) {
+    this.fleet = new Fleet(contextOf({ seed, size: 3, config: {} }, 0));
+    this.fleet.context.injector.heal();
+  }
+
+  start(spec: Partial<ReplicaSpec> = {}): Replica {
+    return this.fleet.create({ processCount: 1, ...spec, isScript: true });
+  }
+
+  /** Starts three voters, and writes `order` at revision 2. */
+  async bootstrap(processCount = 1): Promise<[Replica, Replica, Replica]> {
+    const voters = [1, 2, 3].map(() => this.start({ processCount })) as [Replica, Replica, Replica];
+    await this.put(voters[0], 'open');
+    for (const voter of voters) await this.call(voter, (db) => db.text.get('order'));
+    return voters;
+  }
+
+  /** Retries `call` in the last process of `replica` until it succeeds. */
+  async call<T>(replica: Replica, call: (db: Db) => Promise<T>): Promise<T> {
+    await this.fleet.ready([replica]);
+    const { db, process: simProcess } = replica.apps.at(-1)!.handle!;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await new Promise<T>((resolve) => simProcess.guard(() => resolve(call(db)))());
+      } catch (error) {
+        if (attempt === 10) throw error;
+        await this.sleep(1_000);
+      }
+    }
+  }
+
+  async put(replica: Replica, value: string): Promise<number> {
+    return (await this.call(replica, (db) => db.kv.put('order', value))).header.revision;
+  }
+
+  /** Reads the value and the revision from the replica's own store, once it has a seat. */
+  async stored(replica: Replica): Promise<[string, number]> {
+    await this.fleet.waitFor(() => (replica.db?.memberId ? undefined : `a seat for ${replica.name}`));
+    const { kvs, header } = await this.call(replica, (db) => db.kv.get('order'));
+    return [String(kvs[0]?.value), header.revision];
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.fleet.cluster.scheduler.sleep(ms);
+  }
+
+  stop(...replicas: Replica[]): Promise<unknown> {
+    return Promise.all(replicas.map((replica) => this.fleet.stop(replica, { leaves: false })));
+  }
+
+  /** Runs kvd on the directory of a stopped replica. Resolves with its revision, or undefined if it crashed at `point`. */
+  async force(
+    { spec }: Replica,
+    point?: [CrashPointName, number],
+    settings: Partial<MemberConfig> = {},
+  ): Promise<number | undefined> {
+    const { cluster } = this.fleet;
+    const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true, ...settings };
+    let revision: number | undefined;
+    const run = async (host: ProgramHost): Promise<void> => {
+      if (point !== undefined) sim.arm(...point, 'power');
+      const member = await startMember(config, { ...host.runtime(), peers: standaloneTransport(), onChanges() {} });
+      await member.published();
+      sim.disarm();
+      revision = member.state.store.currentRevision;
+      await member.stop();
+      sim.crash('process');
+    };
+    const program = (host: ProgramHost): Program => {
+      // A crash point throws in a process that is already dead.
+      cluster.spawn(run(host).catch((error: unknown) => (sim.alive ? Promise.reject(error) : undefined)));
+      return { stop: () => Promise.resolve() };
+    };
+    const sim = cluster.createMember(config, { program });
+    sim.volume = spec.volume;
+    sim.start();
+    await cluster.waitFor(() => (sim.alive ? 'kvd to exit' : undefined));
+    return revision;
+  }
+
+  /** Stops `survivor`, and tells the checks of Raft that its history is about to fork. */
+  async choose(survivor: Replica): Promise<void> {
+    const { memberId } = survivor.db!;
+    await this.stop(survivor);
+    this.fleet.cluster.network.branches.fork(memberId);
+  }
+}
+
+async function simulate(seed: number, script: (scenario: Scenario) => Promise<void>): Promise<void> {
+  const scenario = new Scenario(seed);
+  await scenario.fleet.cluster.simulate(() => script(scenario));
+}
+
+test('a recovered fleet continues above the old revisions, also on the members that join it', () =>
+  simulate(1, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap();
+    await s.stop(...lost);
+    await s.choose(survivor);
+    expect(await s.force(survivor)).toBe(bump + 2);
+
+    const replicas = [s.start(survivor.spec), s.start(), s.start()];
+    for (const replica of replicas) expect(await s.stored(replica)).toEqual(['open', bump + 2]);
+    expect(await s.put(replicas[1]!, 'paid')).toBe(bump + 3);
+    await s.stop(...replicas);
+    for (const replica of replicas.map(({ spec }) => s.start(spec)))
+      expect(await s.stored(replica)).toEqual(['paid', bump + 3]);
+  }));
+
+test.for<[CrashPointName, number]>([
+  ['walAfterSyncBeforeAck', 1],
+  ['applyBetweenEntries', 2],
+  ['backendAfterFlush', 1],
+  ['walAfterAppendBeforeSync', 3],
+  ['snapshotBeforeRelease', 1],
+  ['backendBeforeCommit', 2],
+  ['backendAfterFlush', 2],
+  ['compactBeforeFinish', 1],
+])('a recovery that loses power at %s:%i is completed by the next startup, with or without the flag', async (point) => {
+  for (const isRepeated of [false, true]) {
+    await simulate(2, async (s) => {
+      const [survivor, ...lost] = await s.bootstrap();
+      await s.stop(...lost);
+      await s.choose(survivor);
+      expect(await s.force(survivor, point)).toBeUndefined();
+      if (isRepeated) await s.force(survivor);
+
+      const replicas = [s.start(survivor.spec), s.start()];
+      const [value, revision] = await s.stored(replicas[0]!);
+      expect([value, revision % bump, revision > bump]).toEqual(['open', 2, true]);
+      expect(await s.stored(replicas[1]!)).toEqual([value, revision]);
+    });
+  }
+});
+
+test('a directory without a seat file is bumped when it first starts in a fleet', () =>
+  simulate(3, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap();
+    await s.stop(...lost);
+    await s.choose(survivor);
+    await survivor.spec.volume.disk.remove('seat');
+    expect(await s.force(survivor)).toBe(2);
+    expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 2]);
+  }));
+
+test('a directory that is forced with the settings of a fixed cluster is not bumped', () =>
+  simulate(4, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap();
+    const initialCluster = [survivor, ...lost].map(({ name, sim }) => ({ name, peerUrls: [sim.url] }));
+    await s.stop(...lost);
+    await s.choose(survivor);
+    expect(await s.force(survivor, undefined, { name: survivor.name, initialCluster })).toBe(2);
+    expect(await s.force(survivor)).toBe(2);
+  }));
+
+test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a serving quorum %s', (when) =>
+  simulate(1, async (s) => {
+    const [survivor, ...others] = await s.bootstrap();
+    await s.call(survivor, async (db) => db.kv.put('expires', '', { lease: (await db.lease.grant(2)).id }));
+    await s.choose(survivor);
+    await s.force(survivor);
+    await s.put(others[0], 'paid');
+
+    const abandoned = s.start(survivor.spec);
+    if (when === 'while it runs') {
+      // The others poll it for a while before it finds them.
+      const resolve = vi.spyOn(abandoned, 'resolve').mockReturnValue([]);
+      await s.sleep(12_000);
+      expect(await s.call(abandoned, (db) => db.text.get('expires'))).toBeUndefined();
+      resolve.mockRestore();
+    }
+    await s.fleet.waitFor(() => (abandoned.startError === undefined ? 'the survivor to refuse to start' : undefined));
+    expect(abandoned.startError).toContain(abandonText);
+    await s.stop(abandoned);
+    for (const voter of others) expect(await s.call(voter, (db) => db.text.get('order'))).toBe('paid');
+  }),
+);
+
+test('a lost voter that returns without a quorum joins a recovery that has accepted no write', () =>
+  simulate(5, async (s) => {
+    const [survivor, returning, lost] = await s.bootstrap();
+    await s.stop(returning, lost);
+    await s.choose(survivor);
+    await s.force(survivor);
+    const returned = s.start(returning.spec);
+    await s.sleep(3_000);
+    s.start(survivor.spec);
+    expect(await s.stored(returned)).toEqual(['open', bump + 2]);
+  }));
+
+test.for([1, 2])('a recovery that has served wins, and fails the watches of its %i-process replicas', (processCount) =>
+  simulate(6, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap(processCount);
+    await s.choose(survivor);
+    await s.force(survivor);
+    const map = await s.call(lost[0], (db) => db.text.follow(''));
+    const watcher = await s.call(lost[0], async (db) => db.watch('idle'));
+    const failure = watcher.next().catch((error: unknown) => error);
+    await s.call(lost[0], (db) => db.text.put('lost', 'write'));
+
+    const recovered = s.start(survivor.spec);
+    const repair = s.fleet.takeAway([recovered], 'are cut off');
+    await s.put(recovered, 'paid');
+    // The acknowledged write is only in the log.
+    s.fleet.takeAway([recovered], 'lose power')();
+    repair();
+    expect(await failure).toBeInstanceOf(StoreReplacedError);
+    await s.call(lost[0], () => map.sync());
+    expect([...map]).toEqual([['order', 'paid']]);
+  }),
+);
+
+test('a spare that loses power after its first call to the survivor does not return to the old voters', () =>
+  simulate(7, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap();
+    const spare = s.start();
+    await s.call(spare, (db) => db.text.get('order'));
+    const repair = s.fleet.takeAway(lost, 'are cut off');
+    await s.choose(survivor);
+    await s.force(survivor);
+    const recovered = s.start(survivor.spec);
+    await s.fleet.ready([recovered]);
+    await s.put(spare, 'paid');
+
+    s.fleet.takeAway([recovered], 'lose power');
+    s.fleet.takeAway([spare], 'lose power')();
+    repair();
+    await s.sleep(10_000);
+    expect(spare.db).toBeUndefined();
+  }));
