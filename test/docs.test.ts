@@ -180,7 +180,8 @@ describe('names', () => {
       'watch',
     ];
     const ofFio = ['name', 'directory', 'rw', 'ioengine', 'fdatasync', 'bs', 'size'];
-    const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio]);
+    const ofKubectl = ['replicas', 'rm', 'restart', 'image', 'overrides'];
+    const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio, ...ofKubectl]);
     const isFine = (found: string): boolean => known.has(found);
     expect(problems(/(?<![\w-])--([a-z][a-z0-9-]*)/g, isFine)).toEqual([]);
   });
