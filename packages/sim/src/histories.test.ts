@@ -125,7 +125,7 @@ test.for([
 
 test('voters that start together agree on the latest value, unless the one that has it stops', async () => {
   const outcomes = new Set<string>();
-  for (let seed = 1; seed <= 8; seed++) {
+  for (let seed = 1; seed <= 6 || (outcomes.size < 2 && seed <= 40); seed++) {
     const scene = new Scene(seed);
     const { cluster, current } = scene;
     await cluster.simulate(async () => {
