@@ -128,6 +128,33 @@ groups:
         annotations:
           summary: "the fleet {{ $labels.job }} would lose its quorum if a zone failed"
           runbook: docs/troubleshooting.md#the-fleet-cannot-lose-a-zone
+      - alert: FleetDataSetAside
+        expr: quorate_fleet_set_aside > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has set data aside, which an operator must check and delete"
+          runbook: docs/troubleshooting.md#a-replica-has-set-data-aside
+      - alert: FleetReplicaDiverged
+        expr: quorate_fleet_diverged == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} may have the only copy of acknowledged writes"
+          runbook: docs/troubleshooting.md#a-replica-has-set-data-aside
+      - alert: FleetSecondCluster
+        expr: quorate_fleet_second_cluster == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found a second cluster at an address in its join"
+          runbook: docs/troubleshooting.md#two-clusters-use-the-same-addresses
+      - alert: KvdMemberDiverged
+        expr: increase(quorate_diverged_members_total[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "the leader {{ $labels.instance }} lacks entries that another member has committed"
+          runbook: docs/troubleshooting.md#a-member-has-diverged
 
   # These rules use the metrics that an application exports with `quorate/metrics`.
   - name: recipes

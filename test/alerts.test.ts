@@ -74,6 +74,10 @@ const healthy: Readonly<Record<string, string>> = {
   // A handover interrupts the tolerance for a few minutes.
   quorate_fleet_can_lose_zone: '1x44 0x15',
   quorate_fleet_zones: '3x60',
+  quorate_fleet_set_aside: '0x60',
+  quorate_fleet_diverged: '0x60',
+  quorate_fleet_second_cluster: '0x60',
+  quorate_diverged_members_total: '0x60',
   // One queue grows without delaying its jobs, and the other works off an old backlog.
   'quorate_queue_jobs{queue="mails",state="ready"}': '0+10x60',
   'quorate_queue_jobs{queue="mails",state="delayed"}': '5x60',
@@ -109,6 +113,10 @@ const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdManyWatchesOrLeases: { quorate_leases: '5001x60' },
   FleetCannotLoseVoter: { quorate_fleet_can_lose_voter: '0x60', quorate_fleet_seats: '3x60' },
   FleetCannotLoseZone: { quorate_fleet_can_lose_zone: '0x60' },
+  FleetDataSetAside: { quorate_fleet_set_aside: '1x60' },
+  FleetReplicaDiverged: { quorate_fleet_diverged: '1x60' },
+  FleetSecondCluster: { quorate_fleet_second_cluster: '1x60' },
+  KvdMemberDiverged: { quorate_diverged_members_total: '0+1x60' },
   QueueBacklogGrowing: { 'quorate_queue_oldest_waiting_seconds{queue="mails"}': '0+30x60' },
   ScheduleFailing: { 'quorate_schedule_failed_runs{schedule="report"}': '1x60' },
   StandbyRoleFree: { 'standby_free_roles{group="web"}': '1x60' },

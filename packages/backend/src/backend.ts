@@ -249,6 +249,7 @@ export interface BackendFactory {
   exists(name: string): Promise<boolean>;
   /**
    * Atomically and durably renames `from` to `to`, replacing it if it exists. Both must be closed.
+   * `to` may be in an existing subdirectory.
    */
   replace(from: string, to: string): Promise<void>;
   /** Removes a closed backend. Succeeds if it does not exist. */

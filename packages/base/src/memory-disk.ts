@@ -83,10 +83,11 @@ export class MemoryDisk implements Disk {
   }
 
   list(directory: string): Promise<string[]> {
+    const prefix = directory === '' ? '' : `${directory}/`;
     const names = [...this.#names.keys()]
-      .filter((path) => parentOf(path) === directory)
-      .map((path) => path.slice(directory === '' ? 0 : directory.length + 1));
-    return Promise.resolve(names.sort());
+      .filter((path) => path.startsWith(prefix))
+      .map((path) => path.slice(prefix.length).split('/')[0]!);
+    return Promise.resolve([...new Set(names)].sort());
   }
 
   freeBytes(): Promise<number> {

@@ -92,7 +92,10 @@ export class FleetDiscovery extends Discovery<FoundCluster | 'renewed'> {
   }
 
   protected override look(search: PeerSearch, promised: readonly BootstrapPeer[]): Promise<SearchResult> {
-    return search.look([...promised, { peerUrls: [...this.#reported.voterUrls] }], this.#initialVoters.recentlySeen);
+    // A promise that was made at another address names the peers of the original.
+    const isOwn = promised.some((one) => one.incarnation === this.own.incarnation && sharesAddress(one, this.own));
+    const voters = { peerUrls: this.#reported.voterUrls };
+    return search.look([], [...this.#initialVoters.recentlySeen, ...(isOwn ? promised : []), voters]);
   }
 
   /** The addresses in `join` may all belong to spares, which therefore pass on the URLs that they know. */
@@ -194,6 +197,6 @@ async function claimDirectory(
   if (stored?.peerUrls?.join() === peerUrls.join()) return stored;
   await markNewReplica(disk);
   // The other initial members may be waiting for this incarnation.
-  if (stored?.promised !== undefined && stored.clusterId === undefined) return { ...stored, peerUrls };
-  return { ...stored, peerUrls, promised: undefined, incarnation: randomId(random) };
+  if (stored?.promised !== undefined && stored.clusterId === undefined) return { ...stored, peerUrls, met: undefined };
+  return { ...stored, peerUrls, met: undefined, promised: undefined, incarnation: randomId(random) };
 }

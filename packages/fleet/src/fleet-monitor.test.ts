@@ -14,7 +14,7 @@ test.for([
   const settings = { voters: status.seats, graceMs: 60_000 };
   const monitor = new FleetMonitor(
     { clock, meter: silentMeter, settings, notices: { ...silentLogger, warn } },
-    () => true,
+    { hasSeat: () => true, secondCluster: () => undefined },
   );
   const warningsAfter = (ms: number): number => {
     clock.advance(ms);
@@ -27,7 +27,10 @@ test.for([
 test('exports its own target number of voters while there is no leader', () => {
   const observedGauge = vi.fn();
   const options = { clock: new ManualClock(), settings: { voters: 3, graceMs: 60_000 }, notices: silentLogger };
-  const monitor = new FleetMonitor({ ...options, meter: { ...silentMeter, observedGauge } }, () => true);
+  const monitor = new FleetMonitor(
+    { ...options, meter: { ...silentMeter, observedGauge } },
+    { hasSeat: () => true, secondCluster: () => undefined },
+  );
   const [, seats] = observedGauge.mock.calls.find(([{ name }]) => name === 'quorate_fleet_seats')!;
   monitor.update(PeerSeatResponse.create({ status: FleetStatusResponse.create({ seats: 5 }) }));
   expect(seats()).toBe(5);

@@ -1,7 +1,9 @@
-/** Exports the state of a fleet as metrics on each replica, and warns when its quorum is at risk. */
+/** Exports the state of a fleet as metrics on each replica, and warns when its quorum or its data is at risk. */
 import { type Clock, formatId, type Logger, type Meter, type Problem, Problems } from '@quorate/base';
 import type { FleetSettings } from '@quorate/formation';
 import type { FleetStatusResponse, PeerSeatResponse } from '@quorate/proto';
+import type { Findings } from './fleet-status.ts';
+import { isDiverged, setAsideMax } from './retirement.ts';
 import { downMs } from './seat-rules.ts';
 
 export interface FleetMonitorOptions {
@@ -12,23 +14,34 @@ export interface FleetMonitorOptions {
   readonly notices: Logger;
 }
 
+/** What the monitor reads from its replica. */
+export interface MonitoredReplica {
+  hasSeat(): boolean;
+  secondCluster(): string | undefined;
+}
+
 /** Longer than it usually takes to move a seat back to a zone that has returned. */
 const unevenMaxMs = 600_000;
+
+export const setAsideAdvice = 'see "Set-aside data" in docs/fleet.md';
 
 export class FleetMonitor {
   readonly #clock: Clock;
   readonly #problems: Problems;
+  readonly #replica: MonitoredReplica;
+  #setAside: readonly string[] = [];
   #response: PeerSeatResponse | undefined;
   /** Since when the fleet has had zones, but could not lose one. */
   #unevenSinceMs: number | undefined;
 
-  constructor({ clock, meter, settings, notices }: FleetMonitorOptions, hasSeat: () => boolean) {
+  constructor({ clock, meter, settings, notices }: FleetMonitorOptions, replica: MonitoredReplica) {
+    this.#replica = replica;
     this.#clock = clock;
     this.#problems = new Problems({ clock, logger: notices });
     const gauge = (name: string, help: string, read: () => number | boolean | undefined): void =>
       meter.observedGauge({ name, help }, () => Number(read() ?? 0));
     const status = (): FleetStatusResponse | undefined => this.#response?.status;
-    gauge('quorate_fleet_has_seat', 'Whether this replica is a voter.', hasSeat);
+    gauge('quorate_fleet_has_seat', 'Whether this replica is a voter.', replica.hasSeat);
     gauge(
       'quorate_fleet_has_leader',
       "Whether the leader confirmed this replica's last report.",
@@ -40,9 +53,33 @@ export class FleetMonitor {
     gauge('quorate_fleet_spares', 'Replicas that would take a vacant seat.', () => status()?.spares);
     gauge('quorate_fleet_handover', 'Whether a seat is being handed over.', () => status()?.handover);
     gauge('quorate_fleet_can_lose_voter', 'Whether any one replica may be stopped.', () => status()?.canLoseVoter);
+    gauge('quorate_fleet_set_aside', 'Data directories that this replica has set aside.', () => this.findings.setAside);
+    gauge('quorate_fleet_diverged', 'Whether this replica holds diverged data.', () => this.findings.hasDiverged);
+    gauge(
+      'quorate_fleet_second_cluster',
+      'Whether this replica has found a second cluster.',
+      () => this.findings.secondCluster !== '',
+    );
     if (settings.zone === undefined) return;
     gauge('quorate_fleet_zones', 'Zones that have a running voter.', () => status()?.zones);
     gauge('quorate_fleet_can_lose_zone', 'Whether any one zone may be stopped.', () => status()?.canLoseZone);
+  }
+
+  get findings(): Findings {
+    const secondCluster = this.#replica.secondCluster() ?? '';
+    return { setAside: this.#setAside.length, hasDiverged: this.#setAside.some(isDiverged), secondCluster };
+  }
+
+  /** Takes the paths of the data that is set aside. */
+  updateSetAside(paths: readonly string[]): void {
+    this.#setAside = paths;
+    const facts = { directories: paths.join(), advice: setAsideAdvice };
+    const diverged = 'this replica has set aside data that may have acknowledged writes that the cluster lacks';
+    const full = 'this replica takes no seat until some of its set-aside data is deleted';
+    const report = (name: string, isActive: boolean, message: string): void =>
+      this.#problems.report(name, isActive ? { level: 'warn', message, facts } : undefined);
+    report('diverged data', paths.some(isDiverged), diverged);
+    report('too much set aside', paths.length >= setAsideMax, full);
   }
 
   /** Takes the leader's confirmed response to the latest report, or undefined if there was none. */

@@ -1,7 +1,7 @@
 /**
  * One of any number of identical replicas, of which the leader seats a few as voters
  * (seat-rules.ts). This class performs the I/O of the state machine in replica-state.ts:
- * one loop takes it through discovery, quarantine and its successive members, and another reports to the leader.
+ * one loop takes it through discovery, its successive members and their retirement, and another reports to the leader.
  * Calls go to the replica's own member while that is a voter, and otherwise to another voter's peer
  * port.
  */
@@ -18,14 +18,15 @@ import {
 } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
-  CopiedDirectoryError,
   type FleetSettings,
   type FormationConfig,
+  isListedAt,
   type KnownCluster,
   ownPeerOf,
   ownUrlsOf,
   readSeatFile,
   recoverSeat,
+  type SeatRecord,
   Startup,
 } from '@quorate/formation';
 import {
@@ -54,23 +55,21 @@ import {
 } from '@quorate/server';
 import { Departure } from './departure.ts';
 import { FleetDiscovery, type FoundCluster, type ReportedCluster } from './fleet-discovery.ts';
-import { FleetMonitor } from './fleet-monitor.ts';
-import { foreignReason, LeaderFinder, supersededReason, unmanagedReason } from './leader-finder.ts';
+import { FleetMonitor, setAsideAdvice } from './fleet-monitor.ts';
+import { foreignReason, LeaderFinder, supersededReason, unlistedReason, unmanagedReason } from './leader-finder.ts';
 import { failingChannel, MovableChannel } from './movable-channel.ts';
 import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
-import { mayReplay, quarantineTimeoutMs, searchUntilStopped, unhealedError } from './quarantine.ts';
+import { awaitRelease, mayReplay, quarantineTimeoutMs, unhealedError } from './quarantine.ts';
 import { ReplacementTracker } from './replacement-tracker.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import {
   holdsNoSeat,
   identityIn,
   initialState,
-  isCurrent,
   knownCluster,
-  mayUseData,
   memberIn,
   next,
   type Phase,
@@ -79,7 +78,7 @@ import {
   seatIn,
   voterIn,
 } from './replica-state.ts';
-import { finishRetirement, keptSuffixes, retire } from './retirement.ts';
+import { disposalOf, finishRetirement, listSetAside, retire, setAsideMax } from './retirement.ts';
 import { reportIntervalMs, SeatKeeper } from './seat-keeper.ts';
 import { carryOverCluster, SeatRecorder } from './seat-recorder.ts';
 import { unavailable, VoterChannel } from './voter-channel.ts';
@@ -147,10 +146,13 @@ export class FleetReplica implements Replica, ReportedCluster {
   #state: ReplicaState = initialState;
   /** Stops the current member, or its startup. */
   #stopMember = new AbortController();
-  /** Limits the phases `halting` and `quarantined`. */
+  /** Limits the time from a data fault to the release. */
   #healingTimer: Timer | undefined;
   /** The runtime of the latest member. Set before the first event. */
   #runtime!: Runtime;
+  /** The latest member, until the replica has retired it. */
+  #member: Member | undefined;
+  #isListingSetAside = false;
   #running: Promise<void> = Promise.resolve();
   #nextSeat = new Deferred<bigint | string>();
   /** Ends the pause before the next report. */
@@ -182,7 +184,10 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#opening = new Opening(options, this.#closed.signal);
     this.#seat = new SeatRecorder(options.logger);
     this.#replacements = new ReplacementTracker(clock, () => this.#remote.reconnect());
-    this.#monitor = new FleetMonitor(options, () => this.#voter() !== undefined);
+    this.#monitor = new FleetMonitor(options, {
+      hasSeat: () => this.#voter() !== undefined,
+      secondCluster: () => memberIn(this.#state.phase)?.secondCluster,
+    });
     this.#departure = new Departure(clock, () => memberIn(this.#state.phase)?.isConnectedToQuorum === true);
     this.#startedMs = clock.nowMs();
     if (options.isLeaving === true) this.#departure.begin();
@@ -262,13 +267,16 @@ export class FleetReplica implements Replica, ReportedCluster {
 
   #enter(phase: Phase): void {
     this.#healingTimer?.cancel();
-    if (phase.at === 'halting' || phase.at === 'retiring') this.#stopMember.abort(new Error('the member must stop'));
-    if (phase.at !== 'halting' && phase.at !== 'quarantined') return;
-    if (phase.fault.kind === 'superseded') {
+    if (phase.at !== 'retiring') return;
+    this.#stopMember.abort(new Error('the member must stop'));
+    const { fault } = phase;
+    if (fault === undefined) return;
+    this.#monitor.update(undefined);
+    if (fault.kind === 'diverged') {
       this.#remote.update(this.#clusterId, []);
       this.#replacements.replaced();
     }
-    this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(phase.fault)));
+    this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(fault)));
   }
 
   async #runMembers(): Promise<void> {
@@ -279,9 +287,8 @@ export class FleetReplica implements Replica, ReportedCluster {
       } finally {
         await this.#seat.settled();
       }
-      const { phase } = this.#state;
-      if (phase.at === 'halting') await this.#handleFault(phase.fault);
-      if (phase.at === 'retiring') await this.#retire(phase);
+      await this.#retire();
+      this.#member = undefined;
     }
   }
 
@@ -295,7 +302,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     } catch (error) {
       if (error === stop.reason) return;
       const fault = dataFaultOf(error);
-      if (fault === undefined || !(stop.aborted || mayUseData(this.#state.phase))) throw error;
+      if (fault === undefined) throw error;
       this.#dispatch({ type: 'faulted', fault });
       return;
     }
@@ -313,27 +320,15 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#runtime = host.runtime;
     let member: Member;
     try {
-      const { phase } = this.#state;
-      if (phase.at === 'halting') await this.#quarantine(phase.fault, context.stop);
-      const data = (await this.#recover(startup)) ?? (await this.#create(startup, context.stop));
+      await finishRetirement(this.#runtime);
+      this.#monitor.updateSetAside(await listSetAside(this.#runtime));
+      const data = (await startup.recover()) ?? (await this.#create(startup, context.stop));
       member = await this.#run(startup, data);
     } catch (error) {
       await host.close();
       throw error;
     }
     return host.serve(member);
-  }
-
-  /** Resolves with undefined if the directory has no data, or had a copy, which has been set aside. */
-  async #recover(startup: Startup): Promise<MemberData | undefined> {
-    await finishRetirement(this.#runtime, walDirectory);
-    try {
-      return await startup.recover();
-    } catch (error) {
-      if (!(error instanceof CopiedDirectoryError)) throw error;
-      await retire(this.#runtime, walDirectory, { clusterId: error.clusterId, retiredData: 'keep' });
-      return undefined;
-    }
   }
 
   async #create(startup: Startup, stop: AbortSignal): Promise<MemberData> {
@@ -383,57 +378,97 @@ export class FleetReplica implements Replica, ReportedCluster {
   async #run(startup: Startup, data: MemberData): Promise<Member> {
     const { config, settings } = this.#options;
     const seat = await readSeatFile(this.#runtime.disk, data.identity);
+    if (seat !== undefined) this.#recall(seat);
     const { member, automation } = await startup.run(data);
+    this.#member = member;
     member.cluster.setFleetStatusHandler(() => this.#fetchStatus());
     const own = ownPeerOf(config, data.identity.incarnation);
     this.#dispatchAndReport({ type: 'started', own, member: new SeatKeeper(automation, settings), seat });
     return member;
   }
 
-  /** Has the next member rebuild the store if it can. Otherwise the replica stays halted, and quarantine follows. */
-  async #handleFault(fault: DataFault): Promise<void> {
-    const { notices } = this.#options;
+  /** Uses the addresses in the seat file, unless that was written at another address. */
+  #recall({ memberId: id, members }: SeatRecord): void {
+    const peerUrls = ownUrlsOf(this.#options.config);
+    if (isListedAt({ id, peerUrls }, members)) this.#finder.learn({ leader: noMember, members });
+  }
+
+  /** Deals with the data of the member that has just stopped. */
+  async #retire(): Promise<void> {
+    const { config, logger, notices } = this.#options;
+    const { phase } = this.#state;
+    if (phase.at !== 'retiring') return;
+    const release = phase.release ?? (await this.#heal(phase.fault!));
+    if (release === undefined) return;
+    const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
+    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
+    const { fault } = this.#state.phase as typeof phase;
+    const disposal = disposalOf(this.#member?.logHistory, release.history, fault?.kind);
+    const directory = await retire(this.#runtime, disposal, { clusterId, epoch, knownMembers, peerUrls });
+    if (directory === undefined) logger.info('gave up the seat, and deleted data that the leader has');
+    else notices.warn('gave up the seat, and set the data aside', { directory, advice: setAsideAdvice });
+    this.#dispatch({ type: 'retired' });
+    this.#departure.hasNoSeat();
+  }
+
+  /** Resolves with the release, or with undefined if the store is rebuilt instead or the replica is closed. */
+  async #heal(fault: DataFault): Promise<PeerSeatResponse | undefined> {
+    const { signal } = this.#closed;
     await this.#seat.mark(this.#runtime.disk, fault);
-    if (this.#closed.signal.aborted || !(await mayReplay(fault, this.#runtime))) return;
+    if (signal.aborted) return undefined;
+    if (!(await mayReplay(fault, this.#runtime))) {
+      return this.#quarantine(fault).catch((error: unknown) => {
+        if (error !== signal.reason) throw error;
+        return undefined;
+      });
+    }
     await prepareReplay(this.#runtime);
-    notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
+    this.#options.notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
       reason: fault.error.message,
       movedTo: corruptStoreName,
     });
     this.#dispatch({ type: 'rebuilding' });
+    return undefined;
   }
 
-  /** Searches for a leader to report to. Rejects with the reason of `stop` when the quarantine ends. */
-  async #quarantine(fault: DataFault, stop: AbortSignal): Promise<never> {
-    const { notices, onWait } = this.#options;
+  /** Keeps the ports open without a member, until a quorum has confirmed that it can do without this one. */
+  async #quarantine(fault: DataFault): Promise<PeerSeatResponse> {
+    const { config, notices, onWait, openHost } = this.#options;
     const seat = await recoverSeat(this.#runtime.disk, walDirectory);
     if (seat === undefined) throw unhealedError(fault);
-    notices.warn('the data of this replica must not serve; it is set aside once a quorum can do without it', {
+    notices.warn('the data of this replica must not serve; it gives up its seat once a quorum can do without it', {
       reason: fault.error.message,
     });
     onWait?.(unhealedError(fault));
-    this.#dispatch({ type: 'halted', seat });
-    return searchUntilStopped(this.#runtime, this.#state.cluster, stop, (members) => {
-      this.#finder.addSearchResults(members);
-      this.#wakeup.resolve();
-    });
+    const hasDiverged = seat.divergence !== undefined;
+    const known = this.#state.isConfirmed && !hasDiverged ? this.#state.cluster : seat;
+    // The leader may lack the latest members of a diverged history.
+    const own = hasDiverged ? known.members.filter(({ id }) => id === seat.memberId) : [];
+    const report = { ...known, members: own.length > 0 ? own : known.members, fault: `${config.name}: ${fault.kind}` };
+    this.#recall(seat);
+    const host = await openHost(this.#hostContext(this.#closed.signal));
+    try {
+      const response = await awaitRelease(host.runtime, this.#finder, report, this.#closed.signal);
+      this.#healingTimer?.cancel();
+      onWait?.(undefined);
+      this.#dispatch({ type: 'released', clusterId: known.clusterId, response });
+      this.#useVoters(response);
+      return response;
+    } finally {
+      await host.close();
+    }
   }
 
-  async #retire({ data }: Extract<Phase, { at: 'retiring' }>): Promise<void> {
-    const { config, logger, notices } = this.#options;
-    const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
-    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
-    await retire(this.#runtime, walDirectory, { clusterId, epoch, knownMembers, retiredData: data, peerUrls });
-    const suffix = keptSuffixes[data];
-    const facts = { data: suffix === undefined ? 'deleted' : `kept in db${suffix} and wal${suffix}` };
-    if (data !== 'superseded') logger.info('gave up the seat; continuing as a client', facts);
-    else
-      notices.warn(
-        'left a superseded cluster for the current one, which lacks any writes that only this data has',
-        facts,
-      );
-    this.#dispatch({ type: 'retired' });
-    this.#departure.hasNoSeat();
+  /** Notices that an operator has deleted set-aside data. A slow disk must not delay the reports. */
+  #refreshSetAside(): void {
+    if (this.#isListingSetAside || this.#monitor.findings.setAside === 0) return;
+    this.#isListingSetAside = true;
+    listSetAside(this.#runtime)
+      .then((paths) => this.#monitor.updateSetAside(paths))
+      .catch((error: unknown) => this.#options.logger.debug('cannot list set-aside data', { reason: String(error) }))
+      .finally(() => {
+        this.#isListingSetAside = false;
+      });
   }
 
   #hostContext(stop: AbortSignal): MemberHostContext {
@@ -472,12 +507,14 @@ export class FleetReplica implements Replica, ReportedCluster {
     });
   }
 
-  /** Reports on the leader that another replica is about to set its data aside. */
+  /** Reports on the leader that another replica has a data fault. */
   #warnOfFault({ fault, replica, memberId, epoch }: PeerSeatRequest, response: PeerSeatResponse): void {
     const isSuperseded = memberId !== noMember && isEarlierEpoch(epoch, response.epoch);
     const text = isSuperseded ? `${replica?.name}: superseded` : fault;
     if (text === '') return;
-    this.#options.notices.warn('a replica is setting its data aside', { replica: text.slice(0, faultLengthMax) });
+    this.#options.notices.warn('a replica gives up data that must not serve', {
+      replica: text.slice(0, faultLengthMax),
+    });
   }
 
   async #read(): Promise<void> {
@@ -508,13 +545,14 @@ export class FleetReplica implements Replica, ReportedCluster {
     const { clock } = this.#options;
     for (let failures = 0; !this.#closed.signal.aborted; ) {
       this.#wakeup = new Deferred();
-      const isConfirmed = this.#clusterId !== 0n && this.#state.phase.at !== 'halting' && (await this.#report());
+      const isConfirmed = this.#clusterId !== 0n && this.#state.phase.at !== 'retiring' && (await this.#report());
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
       if (failures >= failuresBeforeSearch) {
         // The members that this one knows may all have been replaced, or have moved.
         this.#finder.addSearchResults((await memberIn(this.#state.phase)?.search()) ?? []);
       }
+      this.#refreshSetAside();
       this.#route();
       this.#tryToOpen(undefined);
       const isUrgent = !isConfirmed || !this.#opening.isOpen || this.#isChangingRole() || this.#departure.isWaiting;
@@ -535,18 +573,19 @@ export class FleetReplica implements Replica, ReportedCluster {
     const { phase } = this.#state;
     const { voters } = this.#options.settings;
     const { epoch, members } = knownCluster(this.#state);
+    const { findings } = this.#monitor;
     const request = PeerSeatRequest.create({
       ...identityIn(phase),
+      ...findings,
       voters,
-      leaving: this.#departure.hasBegun,
+      leaving: this.#departure.hasBegun || (phase.at === 'seatless' && findings.setAside >= setAsideMax),
       awaitsExit: this.#departure.awaitsExit,
       uptimeMs: Math.floor(this.#options.clock.nowMs() - this.#startedMs),
       knownMembers: [...members],
       epoch,
-      fault: phase.at === 'quarantined' ? `${this.#options.config.name}: ${phase.fault.kind}` : '',
     });
     const response = await this.#finder.report(request, this.#clusterId, memberIn(phase), this.#closed.signal);
-    if (this.#closed.signal.aborted || !isCurrent(this.#state.phase, phase)) return false;
+    if (this.#closed.signal.aborted || this.#state.phase.at === 'retiring') return false;
     this.#monitor.update(typeof response === 'string' ? undefined : response);
     if (typeof response === 'string') this.#unconfirmed(response);
     else this.#confirmed(response, request, phase);
@@ -555,9 +594,8 @@ export class FleetReplica implements Replica, ReportedCluster {
   }
 
   #unconfirmed(reason: string): void {
-    if (reason === foreignReason || reason === supersededReason) this.#remote.update(this.#clusterId, []);
+    if ([foreignReason, supersededReason, unlistedReason].includes(reason)) this.#remote.update(this.#clusterId, []);
     this.#dispatch({ type: 'unconfirmed' });
-    if (this.#state.phase.at === 'quarantined') return;
     this.#opening.gate.lostLeader();
     this.#announceSeat(reason);
     if (reason !== unmanagedReason || this.#state.phase.at !== 'member') return;
@@ -566,19 +604,22 @@ export class FleetReplica implements Replica, ReportedCluster {
   }
 
   #confirmed(response: PeerSeatResponse, request: PeerSeatRequest, sentIn: Phase): void {
-    const { members, serving } = response;
-    this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
-    this.#dispatch({ type: 'confirmed', sentIn, response, nowMs: this.#options.clock.nowMs() });
+    this.#useVoters(response);
+    this.#dispatch({ type: 'confirmed', sentIn, response });
     const { phase } = this.#state;
     if (phase.at === 'member') this.#remote.recorded(response.epoch);
-    if (sentIn.at === 'quarantined') this.#options.onWait?.(undefined);
     if (request.replica === undefined || request.replica.incarnation !== identityIn(phase).replica?.incarnation) return;
-    const seat = seatIn(sentIn, members);
+    const seat = seatIn(sentIn, response.members);
     if (sentIn.at === 'seatless') this.#announceSeat(this.#departure.hasBegun ? noMember : (seat?.id ?? noMember));
     const isVoter = seat?.isLearner === false;
     this.#departure.update(response, request.leaving && isVoter);
     // A voter opens when its own member is ready, as any member does.
     if (!isVoter || this.#voter() !== undefined) this.#tryToOpen(response);
+  }
+
+  #useVoters({ members, serving, history }: PeerSeatResponse): void {
+    this.#replacements.sawHistory(history);
+    this.#remote.update(this.#clusterId, targetsOf(members.filter(({ id }) => serving.includes(id))));
   }
 
   #tryToOpen(confirmed: PeerSeatResponse | undefined): void {

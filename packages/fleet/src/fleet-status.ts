@@ -4,6 +4,9 @@ import { FleetStatusResponse, type PeerMember, type PeerSeatRequest, ReplicaInfo
 import { type SeatView, targetOf } from './seat-rules.ts';
 import { survivesZoneLoss } from './zone-spread.ts';
 
+/** What a replica reports because it needs an operator. */
+export type Findings = Pick<PeerSeatRequest, 'setAside' | 'hasDiverged' | 'secondCluster'>;
+
 /** A member, and whether its vote can be counted on. */
 export interface Seat extends Pick<PeerMember, 'isLearner'> {
   readonly isAvailable: boolean;
@@ -46,6 +49,7 @@ export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolea
       absentMs: absentMs ?? 0,
       zone,
       downReason,
+      ...findingsOf(report),
     }),
   );
   const members = replicas.map(({ role, isDown, isLeaving }) => ({
@@ -67,7 +71,8 @@ export function fleetStatusOf(view: SeatView, isSilent: (id: MemberId) => boolea
 }
 
 /** Describes a replica without a seat by its report. */
-export function seatlessInfoOf({ replica, leaving }: PeerSeatRequest): ReplicaInfo {
+export function seatlessInfoOf(report: PeerSeatRequest): ReplicaInfo {
+  const { replica, leaving } = report;
   const { name, peerUrls: peerURLs, zone } = replica!;
   return ReplicaInfo.create({
     name,
@@ -76,5 +81,10 @@ export function seatlessInfoOf({ replica, leaving }: PeerSeatRequest): ReplicaIn
     role: leaving ? 'client' : 'spare',
     isLeaving: leaving,
     zone,
+    ...findingsOf(report),
   });
+}
+
+function findingsOf({ setAside = 0, hasDiverged = false, secondCluster = '' }: Partial<Findings> = {}): Findings {
+  return { setAside, hasDiverged, secondCluster };
 }

@@ -3,8 +3,8 @@ import { formatId, type MemberId, noMember } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Channel } from '@quorate/client/internal';
 import type { FoundReplica } from '@quorate/formation';
-import { type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
-import { isEarlierEpoch } from '@quorate/server';
+import { type LogPosition, type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
+import { firstEpoch, historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 import type { SeatedMember } from './seated-member.ts';
 
@@ -20,12 +20,19 @@ export const foreignReason: string =
 export const supersededReason: string =
   'the only leader that responded was removed, or belongs to a cluster that a forced recovery has superseded';
 
+export const unlistedReason: string =
+  'the only leader that responded may be a copy: it has another history or a later recovery, and cluster.join does not lead to it';
+
 export class LeaderFinder {
   readonly #open: OpenPeerChannel;
   /** The members in the last confirmed response, and those heard of since. */
   readonly #members = new Map<MemberId, PeerMember>();
   /** Where members have responded since then, which may not be their listed URLs. */
   readonly #found = new Map<MemberId, string>();
+  /** The members that `join` has led to since then. */
+  #listed: readonly FoundReplica[] = [];
+  /** The last committed entry in that response, if it had a history. */
+  #committed: LogPosition | undefined;
   #leader: MemberId = noMember;
   /** The connection of the last request, which normally leads to the leader. */
   #connection: { readonly target: PeerTarget; readonly channel: Channel } | undefined;
@@ -40,12 +47,13 @@ export class LeaderFinder {
 
   /** Records a member's view of the cluster, which may be outdated. */
   learn({ leader, members }: { readonly leader: MemberId; readonly members: readonly PeerMember[] }): void {
-    for (const member of members) this.#members.set(member.id, member);
+    for (const member of members) if (member.peerUrls.length > 0) this.#members.set(member.id, member);
     if (leader !== noMember) this.#leader = leader;
   }
 
   /** Records the members that a search has found. Later ones take precedence. */
   addSearchResults(members: readonly FoundReplica[]): void {
+    this.#listed = members.filter(({ isListed }) => isListed);
     for (const member of members) {
       this.learn(member);
       this.#found.set(member.memberId, member.url);
@@ -62,10 +70,12 @@ export class LeaderFinder {
     local: SeatedMember | undefined,
     signal: AbortSignal,
   ): Promise<PeerSeatResponse | string> {
-    if (local !== undefined) this.learn(local.view());
+    const view = local?.view();
+    if (view !== undefined) this.learn(view);
     const tried: PeerTarget[] = [];
     let reason = 'the cluster has no leader: a quorum of its voters must be running';
-    for (let target = this.#next(tried); target !== undefined && !signal.aborted; target = this.#next(tried)) {
+    const next = (): PeerTarget | undefined => this.#next(tried, local?.identity.memberId);
+    for (let target = next(); target !== undefined && !signal.aborted; target = next()) {
       tried.push(target);
       try {
         const isLocal = target.id === local?.identity.memberId;
@@ -76,10 +86,11 @@ export class LeaderFinder {
           continue;
         }
         if (response.isForeign) reason = foreignReason;
-        if (response.confirmed) {
-          this.#members.clear();
-          this.#found.clear();
+        else if (!this.#mayFollow(response, request, view?.leader)) {
+          reason = unlistedReason;
+          continue;
         }
+        if (response.confirmed) this.#startOver(response);
         this.learn(response);
         if (response.confirmed) return response;
       } catch (error) {
@@ -97,14 +108,34 @@ export class LeaderFinder {
     this.#connection = undefined;
   }
 
-  #next(tried: readonly PeerTarget[]): PeerTarget | undefined {
+  /** A copy may have taken a remembered address, so only `join` can lead to another epoch or history. */
+  #mayFollow(response: PeerSeatResponse, request: PeerSeatRequest, ownLeader: MemberId | undefined): boolean {
+    const { leader, epoch, history } = response;
+    // Raft has already compared the history of a member's own leader.
+    const last = leader === ownLeader ? undefined : this.#committed;
+    const isFork = history !== undefined && last !== undefined && historyContains(history, last) === 'no';
+    if (!isFork && epoch <= Math.max(request.epoch, firstEpoch)) return true;
+    return this.#listed.some((one) => one.leader === leader && !isEarlierEpoch(one.epoch ?? unknownEpoch, epoch));
+  }
+
+  #startOver({ history }: PeerSeatResponse): void {
+    this.#members.clear();
+    this.#found.clear();
+    this.#listed = [];
+    this.#committed = history && positionAt(history, history.commitIndex);
+  }
+
+  #next(tried: readonly PeerTarget[], localId: MemberId | undefined): PeerTarget | undefined {
     const current = this.#connection?.target;
     const found = [...this.#found].map(([id, url]) => ({ id, url }));
-    const all = [
+    const remote = [
       ...(current?.id === this.#leader ? [current] : []),
       ...found,
       ...targetsOf([...this.#members.values()]),
     ];
+    // The replica's own member needs no URL.
+    const all =
+      localId === undefined ? remote : [{ id: localId, url: '' }, ...remote.filter(({ id }) => id !== localId)];
     const left = all.filter((one) => !tried.some((other) => isSameTarget(one, other)));
     return left.find(({ id }) => id === this.#leader) ?? left[0];
   }

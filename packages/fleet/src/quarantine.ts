@@ -1,7 +1,7 @@
 /** What a replica does while its data must not serve, and what it tells the operator. */
 import { CorruptionError, sleep, unlessAborted } from '@quorate/base';
-import { currentMembers, type FoundReplica, type KnownCluster, PeerSearch } from '@quorate/formation';
-import { BootstrapPeer } from '@quorate/proto';
+import { currentMembers, type KnownCluster, PeerSearch } from '@quorate/formation';
+import { BootstrapPeer, PeerSeatRequest, type PeerSeatResponse } from '@quorate/proto';
 import {
   chooseProcedure,
   corruptStoreName,
@@ -13,6 +13,7 @@ import {
   storeName,
   withAdvice,
 } from '@quorate/server';
+import type { LeaderFinder } from './leader-finder.ts';
 
 /** How long a replica waits for its member to stop, and then for a quorum, before it fails. */
 export const quarantineTimeoutMs = 20_000;
@@ -21,7 +22,7 @@ const healingAdvice =
   'nothing was changed, because no quorum of the other voters has confirmed that this data is not needed. Start them, ' +
   'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/fleet.md';
 
-const searchPauseMs = 500;
+const retryPauseMs = 250;
 
 /**
  * Whether the replica rebuilds its store from the log instead of giving up its seat. A rebuild keeps
@@ -34,20 +35,26 @@ export async function mayReplay({ error }: DataFault, runtime: Runtime): Promise
   return chooseProcedure(await diagnose(error, runtime), 'an embedded member of a cluster') === 'Replay the WAL';
 }
 
-/** Passes on the running members of `cluster` after each search, until `stop` rejects this. */
-export async function searchUntilStopped(
+/**
+ * Reports for a stopped member until a leader confirms that, which shows that a quorum can do
+ * without the member. Rejects with the reason of `stop`.
+ */
+export async function awaitRelease(
   { clock, peers, findPeers }: Runtime,
-  cluster: KnownCluster,
+  finder: LeaderFinder,
+  { clusterId, epoch, members, fault }: KnownCluster & Pick<PeerSeatRequest, 'fault'>,
   stop: AbortSignal,
-  found: (members: readonly FoundReplica[]) => void,
-): Promise<never> {
+): Promise<PeerSeatResponse> {
   const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery!, findPeers });
+  const request = PeerSeatRequest.create({ knownMembers: [...members], epoch, fault });
   for (;;) {
-    const { running } = await unlessAborted(search.look(cluster.members), stop);
-    const own = running.filter(({ clusterId }) => clusterId === cluster.clusterId);
-    found(currentMembers(own, cluster.epoch));
-    await sleep(clock, searchPauseMs, stop);
+    const response = await finder.report(request, clusterId, undefined, stop);
     stop.throwIfAborted();
+    if (typeof response !== 'string') return response;
+    const { running } = await unlessAborted(search.look([], [{ peerUrls: finder.memberUrls }]), stop);
+    const own = running.filter((member) => member.clusterId === clusterId);
+    finder.addSearchResults(currentMembers(own, epoch));
+    await sleep(clock, retryPauseMs, stop);
   }
 }
 

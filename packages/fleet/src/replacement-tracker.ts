@@ -3,7 +3,8 @@
  * not resume there (docs/internals/recovery.md).
  */
 import type { Clock } from '@quorate/base';
-import { isEarlierEpoch, unknownEpoch } from '@quorate/server';
+import type { LogHistory, LogPosition } from '@quorate/proto';
+import { historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
 
 export class ReplacementTracker {
   /** The wall-clock time of the last replacement, or 0. Each one increases it. */
@@ -12,6 +13,7 @@ export class ReplacementTracker {
   epoch: number = unknownEpoch;
   readonly #clock: Clock;
   readonly #onReplaced: () => void;
+  #committed: LogPosition | undefined;
 
   constructor(clock: Clock, onReplaced: () => void) {
     this.#clock = clock;
@@ -21,6 +23,13 @@ export class ReplacementTracker {
   sawEpoch(epoch: number): void {
     if (isEarlierEpoch(this.epoch, epoch)) this.replaced();
     this.epoch = Math.max(this.epoch, epoch);
+  }
+
+  /** Takes the history of the leader, which a restored quorum may have elected. */
+  sawHistory(history: LogHistory | undefined): void {
+    if (history === undefined) return;
+    if (this.#committed !== undefined && historyContains(history, this.#committed) === 'no') this.replaced();
+    this.#committed = positionAt(history, history.commitIndex);
   }
 
   replaced(): void {

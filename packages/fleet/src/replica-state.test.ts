@@ -1,7 +1,7 @@
 import { BootstrapPeer, PeerMember, PeerSeatResponse } from '@quorate/proto';
-import { type FaultKind, StartError } from '@quorate/server';
+import { StartError } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { initialState, knownCluster, next, type Phase, type ReplicaState } from './replica-state.ts';
+import { initialState, knownCluster, next, type ReplicaState } from './replica-state.ts';
 import type { SeatedMember } from './seated-member.ts';
 
 const identity = { clusterId: 7n, memberId: 1n, incarnation: 11n };
@@ -15,44 +15,34 @@ function started(view = PeerSeatResponse.create(seat), recorded = seat): Replica
   return next(initialState, { type: 'started', own, member, seat: recorded });
 }
 
-function confirm(
-  state: ReplicaState,
-  ids: bigint[],
-  { epoch = 1, nowMs = 0, sentIn = state.phase } = {},
-): ReplicaState {
-  const response = PeerSeatResponse.create({ leader: 2n, members: membersOf(ids), epoch, confirmed: true });
-  return next(state, { type: 'confirmed', sentIn, response, nowMs });
+function responseListing(ids: bigint[]): PeerSeatResponse {
+  return PeerSeatResponse.create({ leader: 2n, members: membersOf(ids), epoch: 1, confirmed: true });
 }
 
-function halting(kind: FaultKind): ReplicaState {
-  return next(confirm(started(), [1n, 2n, 3n]), { type: 'faulted', fault: { kind, error: new StartError(kind) } });
+function confirm(state: ReplicaState, ids: bigint[], sentIn = state.phase): ReplicaState {
+  return next(state, { type: 'confirmed', sentIn, response: responseListing(ids) });
 }
 
-test('deletes data only after a handover in its own epoch', () => {
-  const seated = confirm(started(), [1n, 2n, 3n]);
-  const removals = [{ nowMs: 4_999 }, { nowMs: 5_000 }, { nowMs: 0, epoch: 50 }];
-  expect(removals.map((removal) => confirm(seated, [2n, 3n], removal).phase)).toEqual(
-    ['delete', 'keep', 'superseded'].map((data) => ({ at: 'retiring', data })),
-  );
+const fault = { kind: 'unusable', error: new StartError('corrupt') } as const;
+
+test('a member retires only for a response to its own report that does not list it', () => {
+  const running = started();
+  expect(confirm(running, [1n, 2n, 3n]).phase).toBe(running.phase);
+  expect(confirm(running, [2n, 3n], initialState.phase).phase).toBe(running.phase);
+  expect(confirm(running, [2n, 3n]).phase).toEqual({ at: 'retiring', release: responseListing([2n, 3n]) });
 });
 
-test('sets bad data aside only for a report that was sent after its member had stopped', () => {
-  const stopping = halting('corrupt');
-  const quarantined = next(stopping, { type: 'halted', seat });
-  const earlier: Phase[] = [started().phase, stopping.phase];
-  for (const sentIn of earlier) {
-    expect(confirm(stopping, [1n, 2n, 3n], { sentIn })).toBe(stopping);
-    expect(confirm(quarantined, [1n, 2n, 3n], { sentIn })).toBe(quarantined);
-  }
-  expect(confirm(quarantined, [1n, 2n, 3n]).phase).toEqual({ at: 'retiring', data: 'keep' });
-  expect(confirm(quarantined, [3n], { epoch: 50 }).phase).toEqual({ at: 'retiring', data: 'superseded' });
-  expect(() => next(quarantined, { type: 'retired' })).toThrow('without a confirmation');
+test('a report that was sent while a faulty member ran does not release its data', () => {
+  const running = started();
+  const retiring = next(running, { type: 'faulted', fault });
+  expect(confirm(retiring, [1n, 2n, 3n], running.phase)).toBe(retiring);
+  expect(() => next(retiring, { type: 'retired' })).toThrow('without a release');
+  const released = next(retiring, { type: 'released', clusterId: 7n, response: responseListing([1n, 2n, 3n]) });
+  expect(next(released, { type: 'retired' }).phase).toEqual({ at: 'starting' });
 });
 
-test('a superseded replica reports only to the successor', () => {
-  const successor = { epoch: 50, members: membersOf([3n, 4n]) };
-  const quarantined = next(halting('superseded'), { type: 'halted', seat: { ...seat, ...successor } });
-  expect(knownCluster(quarantined)).toEqual({ clusterId: 7n, ...successor });
+test('remembers a fault that occurs while a released member stops', () => {
+  expect(next(confirm(started(), [2n, 3n]), { type: 'faulted', fault }).phase).toMatchObject({ fault });
 });
 
 test('a learner that restarts while it replays the log remembers the cluster that seated it', () => {

@@ -3,9 +3,9 @@
  * invariants. `FleetReplica` feeds it events, and performs the I/O that each phase requires.
  */
 import { invariant, type MemberId, noMember, unreachable } from '@quorate/base';
-import { type KnownCluster, knownMembersOf, type RetiredData, type SeatRecord } from '@quorate/formation';
+import { type KnownCluster, knownMembersOf } from '@quorate/formation';
 import type { BootstrapPeer, PeerMember, PeerSeatRequest, PeerSeatResponse } from '@quorate/proto';
-import { type DataFault, isEarlierEpoch, unknownEpoch } from '@quorate/server';
+import { type DataFault, unknownEpoch } from '@quorate/server';
 import type { Replica } from './replica.ts';
 import { sharesAddress } from './seat-rules.ts';
 import type { SeatedMember } from './seated-member.ts';
@@ -29,15 +29,14 @@ export type Phase =
       readonly member: SeatedMember;
       /** The member's calls, once it is published. */
       readonly published: Replica | undefined;
-      /** When the leader last confirmed that the member has its seat. */
-      readonly seatedAtMs: number;
     }
-  /** Its data must not serve, and its member is being stopped. */
-  | { readonly at: 'halting'; readonly fault: DataFault }
-  /** It runs no member, and asks whether its cluster has a quorum without it. */
-  | { readonly at: 'quarantined'; readonly fault: DataFault }
-  /** A quorum has confirmed that the cluster does not need its data, which is being cleared. */
-  | { readonly at: 'retiring'; readonly data: RetiredData };
+  /** Its member stops, and its data is cleared. It has a fault, a release, or both. */
+  | {
+      readonly at: 'retiring';
+      readonly fault?: DataFault;
+      /** A confirmed response, which shows that a quorum can do without the member. */
+      readonly release?: PeerSeatResponse;
+    };
 
 export interface ReplicaState {
   readonly phase: Phase;
@@ -65,8 +64,8 @@ export type ReplicaEvent =
   | { readonly type: 'faulted'; readonly fault: DataFault }
   /** The member has stopped, and the next one rebuilds the corrupt store from the log. */
   | { readonly type: 'rebuilding' }
-  /** The member has stopped, and `seat` is what its directory says about its cluster. */
-  | { readonly type: 'halted'; readonly seat: SeatRecord }
+  /** The leader of `clusterId` has confirmed a report that was sent after the faulty member had stopped. */
+  | { readonly type: 'released'; readonly clusterId: bigint; readonly response: PeerSeatResponse }
   | { readonly type: 'retired' };
 
 /** A report that the leader has confirmed with a quorum. */
@@ -75,7 +74,6 @@ export interface ConfirmedReport {
   /** The phase in which the report was sent, which may have ended since. */
   readonly sentIn: Phase;
   readonly response: PeerSeatResponse;
-  readonly nowMs: number;
 }
 
 export const initialState: ReplicaState = {
@@ -84,9 +82,6 @@ export const initialState: ReplicaState = {
   isConfirmed: false,
   leader: noMember,
 };
-
-/** A removal this soon after a confirmed seat is part of the history that the member followed. */
-const handoverMs = 5_000;
 
 /** Returns the state after `event`. */
 export function next(state: ReplicaState, event: ReplicaEvent): ReplicaState {
@@ -101,57 +96,40 @@ export function next(state: ReplicaState, event: ReplicaEvent): ReplicaState {
     case 'recorded':
       return phase.at === 'seatless' ? { ...state, phase: { ...phase, isRecorded: true } } : state;
     case 'started': {
-      if (phase.at === 'halting') return state;
+      if (phase.at === 'retiring') return state;
       const { own, member, seat } = event;
       const { epoch, members } = state.isConfirmed ? state.cluster : (seat ?? state.cluster);
       const cluster = { clusterId: member.identity.clusterId, epoch, members };
-      const seatedAtMs = Number.NEGATIVE_INFINITY;
-      return { ...state, cluster, phase: { at: 'member', own, member, published: undefined, seatedAtMs } };
+      return { ...state, cluster, phase: { at: 'member', own, member, published: undefined } };
     }
     case 'published':
       return phase.at === 'member' ? { ...state, phase: { ...phase, published: event.published } } : state;
-    case 'confirmed': {
-      if (!isCurrent(phase, event.sentIn)) return state;
-      const { leader, members, epoch } = event.response;
-      const cluster = {
-        ...state.cluster,
-        epoch: Math.max(epoch, state.cluster.epoch),
-        members: knownMembersOf(members),
-      };
-      return { phase: afterConfirmation(state, event), cluster, isConfirmed: true, leader };
-    }
+    case 'confirmed':
+      if (phase.at === 'retiring') return state;
+      return { ...confirmedBy(event.response, state.cluster), phase: afterConfirmation(phase, event) };
     case 'unconfirmed':
       return { ...state, leader: noMember };
     case 'faulted':
-      return mayUseData(phase) ? { ...state, phase: { at: 'halting', fault: event.fault }, leader: noMember } : state;
+      if (phase.at === 'retiring') return { ...state, phase: { fault: event.fault, ...phase } };
+      return { ...state, phase: { at: 'retiring', fault: event.fault }, leader: noMember };
     case 'rebuilding':
-      invariant(phase.at === 'halting', 'a replica rebuilt its store without a fault', {});
+      invariant(phase.at === 'retiring', 'a replica rebuilt its store without a fault', {});
       return { ...state, phase: { at: 'starting', keepsSeat: true } };
-    case 'halted': {
-      invariant(phase.at === 'halting', 'a member halted without a fault', {});
-      const { clusterId, epoch, members, fault: recorded } = event.seat;
-      const fault = { ...phase.fault, kind: recorded?.kind ?? phase.fault.kind };
-      const quarantined = { ...state, phase: { at: 'quarantined', fault } } as const;
-      if (state.isConfirmed && fault.kind !== 'superseded') return quarantined;
-      return { ...quarantined, cluster: { clusterId, epoch, members }, isConfirmed: false };
+    case 'released': {
+      invariant(phase.at === 'retiring', 'a replica was released while it used its data', {});
+      const { clusterId, response } = event;
+      return { ...confirmedBy(response, { ...state.cluster, clusterId }), phase: { ...phase, release: response } };
     }
     case 'retired':
-      invariant(phase.at === 'retiring', 'a replica cleared its data without a confirmation', {});
+      invariant(
+        phase.at === 'retiring' && phase.release !== undefined,
+        'a replica cleared its data without a release',
+        {},
+      );
       return { ...state, phase: { at: 'starting' } };
     default:
       return unreachable(event);
   }
-}
-
-/** Whether a response to a report that was sent in the phase `sentIn` still counts in `phase`. */
-export function isCurrent(phase: Phase, sentIn: Phase): boolean {
-  // An earlier response may have counted this replica's vote, or come from a superseded cluster.
-  return mayUseData(phase) ? mayUseData(sentIn) : sentIn === phase && phase.at !== 'halting';
-}
-
-/** Whether the replica may still use its data in `phase`. */
-export function mayUseData({ at }: Phase): boolean {
-  return at === 'starting' || at === 'seatless' || at === 'member';
 }
 
 /** Returns the cluster that a leader must continue in order to confirm the replica's reports. */
@@ -200,18 +178,16 @@ export function holdsNoSeat(phase: Phase): boolean {
   return (phase.at === 'starting' && !phase.keepsSeat) || (phase.at === 'seatless' && !phase.isListed);
 }
 
-function afterConfirmation(state: ReplicaState, { sentIn, response, nowMs }: ConfirmedReport): Phase {
-  const { phase } = state;
-  const isRecovered = isEarlierEpoch(knownCluster(state).epoch, response.epoch);
-  if (phase.at === 'quarantined') {
-    return { at: 'retiring', data: isRecovered || phase.fault.kind === 'superseded' ? 'superseded' : 'keep' };
-  }
+function confirmedBy({ leader, members, epoch }: PeerSeatResponse, known: KnownCluster): Omit<ReplicaState, 'phase'> {
+  const cluster = { ...known, epoch: Math.max(epoch, known.epoch), members: knownMembersOf(members) };
+  return { cluster, isConfirmed: true, leader };
+}
+
+function afterConfirmation(phase: Phase, { sentIn, response }: ConfirmedReport): Phase {
   const seat = seatIn(phase, response.members);
   if (phase.at === 'seatless' && sentIn.at === 'seatless' && sentIn.own === phase.own) {
     return { ...phase, isListed: seat !== undefined };
   }
   if (phase.at !== 'member' || memberIn(sentIn) !== phase.member) return phase;
-  if (seat?.id === phase.member.identity.memberId) return { ...phase, seatedAtMs: nowMs };
-  if (isRecovered) return { at: 'retiring', data: 'superseded' };
-  return { at: 'retiring', data: nowMs - phase.seatedAtMs < handoverMs ? 'delete' : 'keep' };
+  return seat?.id === phase.member.identity.memberId ? phase : { at: 'retiring', release: response };
 }

@@ -1,71 +1,116 @@
 import { MemoryBackendFactory } from '@quorate/backend';
-import { MemoryDisk, SeededRandom } from '@quorate/base';
-import {
-  type RetiredData,
-  readDiscoveryFile,
-  readSeatFile,
-  readText,
-  replaceFile,
-  writeSeatFile,
-} from '@quorate/formation';
-import type { Runtime } from '@quorate/server';
+import { type Disk, MemoryDisk, SeededRandom } from '@quorate/base';
+import { readDiscoveryFile, readSeatFile, readText, replaceFile, writeSeatFile } from '@quorate/formation';
+import type { LogHistory } from '@quorate/proto';
+import type { FaultKind, Runtime } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { finishRetirement, retire } from './retirement.ts';
+import { type Disposal, disposalOf, finishRetirement, listSetAside, retire } from './retirement.ts';
 
-const seat = { clusterId: 7n, memberId: 1n, incarnation: 11n, epoch: 50, members: [] };
+const cluster = { clusterId: 7n, epoch: 50 };
+const seat = { ...cluster, memberId: 1n, incarnation: 11n, members: [] };
+const firstPath = 'set-aside/20300102T030405Z';
 
 async function addMember({ disk, backends }: Runtime, log: string): Promise<void> {
-  await disk.makeDirectory('wal');
   for (const name of ['wal/1.wal', 'wal/2.wal']) await replaceFile(disk, name, log);
   await disk.syncDirectory('wal');
   await (await backends.open('db')).close();
   await writeSeatFile(disk, seat);
 }
 
-function emptyRuntime(seed: number): Runtime & { disk: MemoryDisk } {
-  return { disk: new MemoryDisk(), backends: new MemoryBackendFactory(), random: new SeededRandom(seed) } as never;
+function emptyRuntime(seed = 1): Runtime & { disk: MemoryDisk } {
+  const clock = { wallMs: () => Date.UTC(2030, 0, 2, 3, 4, 5) };
+  const files = { disk: new MemoryDisk(), backends: new MemoryBackendFactory() };
+  return { ...files, clock, random: new SeededRandom(seed) } as never;
 }
 
-function retireAs(runtime: Runtime, retiredData: RetiredData): Promise<void> {
-  return retire(runtime, 'wal', { clusterId: 7n, epoch: 50, retiredData });
+function logsOn(disk: MemoryDisk): Record<string, string> {
+  const logs = [...disk.contents()].filter(([path]) => path.endsWith('.wal'));
+  return Object.fromEntries(logs.map(([path, bytes]) => [path, String(bytes)]));
 }
 
-test('a power failure at any step leaves the data either in place or set aside, and whole', async () => {
+/** Returns a disk that fails after `steps` operations. If `wal` is a mount, its files cannot be renamed. */
+function failing(disk: Disk, steps: number, isMount: boolean): Disk {
+  let left = steps;
+  const rename = (from: string, to: string): Promise<void> =>
+    isMount && from.startsWith('wal/') ? Promise.reject({ code: 'EXDEV' }) : disk.rename(from, to);
+  return new Proxy(disk, {
+    get: (target, name: 'exists' | 'rename') => {
+      if (left-- <= 0) return () => Promise.reject(new Error('off'));
+      return name === 'rename' ? rename : target[name].bind(target);
+    },
+  });
+}
+
+/** Builds a history whose runs start at the indexes 1, 11, 21 and so on. */
+function history(runIds: number[], lastIndex: number, commitIndex = lastIndex): LogHistory {
+  return { runs: runIds.map((runId, i) => ({ index: 10 * i + 1, term: i + 1, runId })), lastIndex, commitIndex };
+}
+
+const leader = history([5, 6], 18);
+
+test.each<[string, LogHistory | undefined, LogHistory | undefined, FaultKind | undefined, Disposal]>([
+  ['a prefix of the leader', history([5, 6], 15), leader, undefined, 'delete'],
+  ['an empty log', history([], 0), leader, undefined, 'delete'],
+  ['a prefix that was rolled back', history([5], 9), leader, 'diverged', 'delete'],
+  ['a tail that may have been acknowledged', history([5], 12, 9), leader, undefined, 'keep'],
+  ['committed entries that the leader lacks', history([5], 12), leader, undefined, 'diverged'],
+  ['another run in the same term', history([5, 7], 15), leader, undefined, 'diverged'],
+  ['more entries than the leader', history([5, 6], 19), leader, undefined, 'keep'],
+  ['a log under a leader without a history', history([5, 6], 15), undefined, undefined, 'keep'],
+  ['a log that an earlier version led', history([0], 9), history([0], 9), undefined, 'keep'],
+  ['a corrupt prefix', history([5, 6], 15), leader, 'unusable', 'keep'],
+  ['superseded data whose member never started', undefined, leader, 'diverged', 'diverged'],
+])('disposes of %s', (_name, own, theirs, fault, expected) => {
+  expect(disposalOf(own, theirs, fault)).toBe(expected);
+});
+
+test.each([false, true])('a crash at any step leaves the data whole; wal is a mount: %s', async (isMount) => {
   for (let steps = 0, isDone = false; !isDone; steps++) {
     const runtime = emptyRuntime(steps);
     const { disk, backends, random } = runtime;
     await addMember(runtime, 'log');
-    let left = steps;
-    const failing = new Proxy(disk, {
-      get: (target, name: 'exists') =>
-        left-- > 0 ? target[name].bind(target) : () => Promise.reject(new Error('off')),
-    });
-    isDone = await retireAs({ ...runtime, disk: failing }, 'superseded').then(
+    isDone = await retire({ ...runtime, disk: failing(disk, steps, isMount) }, 'keep', cluster).then(
       () => true,
       () => false,
     );
-    disk.crash(random);
-    await finishRetirement(runtime, 'wal');
+    // In a power failure, this disk can lose both names of a file that is renamed, unlike a real one.
+    if (isMount) disk.crash(random);
+    await finishRetirement({ ...runtime, disk: failing(disk, Number.POSITIVE_INFINITY, isMount) });
 
     const record = await readDiscoveryFile(disk);
-    const suffix = record === undefined ? '' : '.superseded';
-    const logs = await Promise.all([1, 2].map((i) => readText(disk, `wal${suffix}/${i}.wal`)));
-    expect([logs, await backends.exists(`db${suffix}`)]).toEqual([['log', 'log'], true]);
+    const at = record === undefined ? '' : `${firstPath}/`;
+    expect(logsOn(disk)).toEqual({ [`${at}wal/1.wal`]: 'log', [`${at}wal/2.wal`]: 'log' });
+    expect(await backends.exists(`${at}db`)).toBe(true);
     expect([await backends.exists('db'), record?.epoch, await readSeatFile(disk, seat)]).toEqual(
       record === undefined ? [true, undefined, seat] : [false, 50, undefined],
     );
   }
 });
 
-test('keeps one copy of each kind, so that a replacement never overwrites superseded data', async () => {
-  const runtime = emptyRuntime(1);
-  for (const [i, data] of (['superseded', 'keep', 'keep', 'delete'] as const).entries()) {
+test('never overwrites data that is set aside, even within one second', async () => {
+  const runtime = emptyRuntime();
+  for (const [i, disposal] of (['diverged', 'keep', 'delete', 'keep'] as const).entries()) {
     await addMember(runtime, `log ${i}`);
-    await retireAs(runtime, data);
+    await retire(runtime, disposal, cluster);
   }
-  const logs = [...runtime.disk.contents()].filter(([path]) => path.endsWith('1.wal'));
-  expect(Object.fromEntries(logs.map(([path, bytes]) => [path, String(bytes)]))).toEqual({
-    'wal.superseded/1.wal': 'log 0',
-    'wal.replaced/1.wal': 'log 2',
-  });
+  const paths = await listSetAside(runtime);
+  expect(paths).toEqual([`${firstPath}-diverged`, 'set-aside/20300102T030406Z', 'set-aside/20300102T030407Z']);
+  const logs = await Promise.all(paths.map((path) => readText(runtime.disk, `${path}/wal/1.wal`)));
+  expect(logs).toEqual(['log 0', 'log 1', 'log 3']);
+});
+
+test.each([
+  ['.replaced', false],
+  ['.superseded', true],
+])('finishes a move to %s that 0.12.0 began', async (suffix, isSuperseded) => {
+  const runtime = emptyRuntime();
+  const { disk } = runtime;
+  await addMember(runtime, 'log');
+  await disk.rename('wal/1.wal', `wal${suffix}/1.wal`);
+  const record = { incarnation: 'c', clusterId: '7', retiredData: 'keep', isSuperseded };
+  await replaceFile(disk, 'forming', JSON.stringify(record));
+
+  await finishRetirement(runtime);
+  expect(Object.keys(logsOn(disk))).toEqual([`wal${suffix}/1.wal`, `wal${suffix}/2.wal`]);
+  expect(await listSetAside(runtime)).toEqual([`db${suffix}`]);
 });

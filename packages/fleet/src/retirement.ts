@@ -1,75 +1,164 @@
 /**
- * Clears the data directory of a replica whose data is not needed, so that it can be a client and
- * get a seat again. The decision is first recorded in the discovery file, so that the next startup
- * finishes the job after a crash, instead of finding a partial log.
+ * Clears the data directory of a stopped member, so that its replica can be a client and get a seat
+ * again. Data is deleted only if the leader has all of it. Otherwise it moves to a new directory under
+ * `set-aside`, which is itself a data directory.
  *
- * After a handover, the data is deleted. Otherwise it moves to `db.replaced` and `wal.replaced`, or
- * to `db.superseded` and `wal.superseded` if it may have writes that the cluster lacks. Only the
- * latest copy of each kind is kept.
+ * The decision is first recorded in the discovery file, so that the next startup finishes the job
+ * after a crash, instead of finding a partial log.
  */
-import { type ClusterId, type Disk, joinPath, randomId } from '@quorate/base';
+import { type Disk, joinPath, randomId } from '@quorate/base';
+import { type DiscoveryRecord, readDiscoveryFile, removeSeatFile, writeDiscoveryFile } from '@quorate/formation';
+import type { LogHistory } from '@quorate/proto';
 import {
-  type DiscoveryRecord,
-  type RetiredData,
-  readDiscoveryFile,
-  removeSeatFile,
-  writeDiscoveryFile,
-} from '@quorate/formation';
-import { nextStoreName, type Runtime, removeCorruptionMarker, removeIndexFile, storeName } from '@quorate/server';
+  corruptionMarkerName,
+  type FaultKind,
+  historyContains,
+  nextStoreName,
+  positionAt,
+  type Runtime,
+  removeCorruptionMarker,
+  removeIndexFile,
+  StartError,
+  storeName,
+  walDirectory,
+} from '@quorate/server';
 
-/** The suffix under which each kind of data is kept. */
-export const keptSuffixes: Readonly<Record<RetiredData, string | undefined>> = {
-  delete: undefined,
-  keep: '.replaced',
-  superseded: '.superseded',
-};
+/** What happens to the data. `diverged` data is set aside too, and may have the only copy of acknowledged writes. */
+export type Disposal = 'delete' | 'keep' | 'diverged';
+
+type Files = Pick<Runtime, 'disk' | 'backends'>;
+
+/** A replica with this many set-aside directories takes no seat, so that it cannot get another. */
+export const setAsideMax = 5;
+
+const parentName = 'set-aside';
+const divergedSuffix = '-diverged';
+/** Versions up to 0.12.0 set data aside by adding these suffixes to `db` and `wal`. */
+const legacySuffixes = { keep: '.replaced', superseded: '.superseded' } as const;
+const copyChunkBytes = 1024 * 1024;
+
+/** Compares the log of a stopped member with the leader's. Either is undefined if it is unknown. */
+export function disposalOf(
+  own: LogHistory | undefined,
+  leader: LogHistory | undefined,
+  fault: FaultKind | undefined,
+): Disposal {
+  if (fault === 'unusable') return 'keep';
+  const leaderHas = (index: 'lastIndex' | 'commitIndex'): string => {
+    const position = own && positionAt(own, own[index]);
+    return position === undefined || leader === undefined ? 'unknown' : historyContains(leader, position);
+  };
+  // A follower can hold an acknowledged write without knowing that it is committed.
+  if (leaderHas('lastIndex') === 'yes') return 'delete';
+  return fault === 'diverged' || leaderHas('commitIndex') === 'no' ? 'diverged' : 'keep';
+}
 
 /**
- * Clears the directory of a stopped member that a quorum can do without, or that is a copy.
- * Without `peerUrls`, the replica counts as new afterward.
+ * Clears the directory, and resolves with the path of the data if it was set aside. Without
+ * `peerUrls`, the replica counts as new afterward.
  */
 export async function retire(
   runtime: Runtime,
-  walDirectory: string,
-  record: Pick<DiscoveryRecord, 'peerUrls' | 'knownMembers' | 'epoch'> & {
-    readonly clusterId: ClusterId;
-    readonly retiredData: RetiredData;
-  },
-): Promise<void> {
-  const { disk, backends, random } = runtime;
-  const keptSuffix = keptSuffixes[record.retiredData];
-  if (keptSuffix !== undefined) {
-    await backends.remove(storeName + keptSuffix);
-    await clear(disk, walDirectory + keptSuffix, undefined);
-  }
-  await writeDiscoveryFile(disk, { ...record, incarnation: randomId(random) });
-  await finishRetirement(runtime, walDirectory);
+  disposal: Disposal,
+  cluster: Pick<DiscoveryRecord, 'clusterId' | 'peerUrls' | 'knownMembers' | 'epoch'>,
+): Promise<string | undefined> {
+  const keptIn = disposal === 'delete' ? undefined : await unusedPath(runtime, disposal);
+  const retiredData = disposal === 'delete' ? 'delete' : 'keep';
+  await writeDiscoveryFile(runtime.disk, { ...cluster, retiredData, keptIn, incarnation: randomId(runtime.random) });
+  await finishRetirement(runtime);
+  return keptIn;
 }
 
 /** Carries out a recorded retirement, if there is one. */
-export async function finishRetirement(runtime: Runtime, walDirectory: string): Promise<void> {
+export async function finishRetirement(runtime: Runtime): Promise<void> {
   const { disk, backends } = runtime;
   const record = await readDiscoveryFile(disk);
   if (record?.retiredData === undefined) return;
-  const keptSuffix = keptSuffixes[record.retiredData];
-  const keeps = keptSuffix !== undefined;
-  if (keeps && (await backends.exists(storeName))) await backends.replace(storeName, storeName + keptSuffix);
-  await clear(disk, walDirectory, keeps ? walDirectory + keptSuffix : undefined);
+  const { retiredData, keptIn } = record;
+  await disk.makeDirectory(walDirectory);
+  if (keptIn !== undefined) await moveData(runtime, (name) => joinPath(keptIn, name));
+  else if (retiredData !== 'delete') await moveData(runtime, (name) => name + legacySuffixes[retiredData]);
+  for (const name of await walFiles(disk)) await disk.remove(joinPath(walDirectory, name));
+  await disk.syncDirectory(walDirectory);
   for (const name of [storeName, nextStoreName]) await backends.remove(name);
   await removeIndexFile(runtime);
   await removeCorruptionMarker(disk);
   await removeSeatFile(disk);
-  await writeDiscoveryFile(disk, { ...record, retiredData: undefined });
+  await writeDiscoveryFile(disk, { ...record, retiredData: undefined, keptIn: undefined });
 }
 
-/** Durably moves the files of `directory` to `target`, or deletes them if there is none. Creates a missing `directory`. */
-async function clear(disk: Disk, directory: string, target: string | undefined): Promise<void> {
-  const names = await disk.list(directory);
-  if (names.length === 0) await disk.makeDirectory(directory);
-  for (const name of names) {
-    const path = joinPath(directory, name);
-    await (target === undefined ? disk.remove(path) : disk.rename(path, joinPath(target, name)));
+/** Returns the paths of the data that any version has set aside. */
+export async function listSetAside({ disk, backends }: Files): Promise<string[]> {
+  const paths = (await disk.list(parentName)).map((name) => joinPath(parentName, name));
+  for (const suffix of Object.values(legacySuffixes)) {
+    if (await backends.exists(storeName + suffix)) paths.push(storeName + suffix);
   }
-  if (target !== undefined) await disk.syncDirectory(target);
-  await disk.syncDirectory(directory);
+  return paths;
+}
+
+export function isDiverged(path: string): boolean {
+  return path.endsWith(divergedSuffix);
+}
+
+/** Names the directory after the current second, or the next one that is free. */
+async function unusedPath({ disk, clock }: Runtime, disposal: Disposal): Promise<string> {
+  const used = await disk.list(parentName);
+  for (let atMs = clock.wallMs(); ; atMs += 1_000) {
+    const date = new Date(atMs).toISOString().replace(/[-:]|\.\d+/g, '');
+    if (used.some((name) => name.startsWith(date))) continue;
+    return joinPath(parentName, disposal === 'diverged' ? date + divergedSuffix : date);
+  }
+}
+
+/** Durably moves or copies what is left of the data. */
+async function moveData({ disk, backends }: Files, targetOf: (name: string) => string): Promise<void> {
+  const wal = targetOf(walDirectory);
+  try {
+    // Each level gets the owner of its parent.
+    const levels = wal.split('/');
+    for (let depth = 1; depth <= levels.length; depth++) await disk.makeDirectory(levels.slice(0, depth).join('/'));
+    for (const name of await walFiles(disk)) await moveOrCopy(disk, joinPath(walDirectory, name), joinPath(wal, name));
+    await disk.syncDirectory(wal);
+    if (await disk.exists(corruptionMarkerName))
+      await disk.rename(corruptionMarkerName, targetOf(corruptionMarkerName));
+    // The log may start at a received snapshot that has not replaced the store yet.
+    for (const name of [nextStoreName, storeName]) {
+      if (await backends.exists(name)) await backends.replace(name, targetOf(name));
+    }
+  } catch (error) {
+    throw new StartError(
+      `cannot move this replica's data to ${wal} and ${targetOf(storeName)}: ${String(error)}. Nothing was deleted. ` +
+        'Free some space or repair the disk, and start the replica again, which finishes the move',
+    );
+  }
+}
+
+async function walFiles(disk: Disk): Promise<string[]> {
+  // The WAL directory may be the root of a file system.
+  return (await disk.list(walDirectory)).filter((name) => name !== 'lost+found');
+}
+
+/** Leaves the original in place if it is on another file system. */
+async function moveOrCopy(disk: Disk, from: string, to: string): Promise<void> {
+  try {
+    return await disk.rename(from, to);
+  } catch (error) {
+    if ((error as { readonly code?: string }).code !== 'EXDEV') throw error;
+  }
+  // An interrupted attempt may have left a partial copy.
+  await disk.remove(to);
+  const source = await disk.open(from, { write: false });
+  try {
+    const target = await disk.create(to);
+    try {
+      for (let at = 0, sizeBytes = await source.size(); at < sizeBytes; at += copyChunkBytes) {
+        await target.write(at, await source.read(at, copyChunkBytes));
+      }
+      await target.sync();
+    } finally {
+      await target.close();
+    }
+  } finally {
+    await source.close();
+  }
 }

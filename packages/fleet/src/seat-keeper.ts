@@ -6,6 +6,7 @@
 
 import { formatId, type MemberId, noMember } from '@quorate/base';
 import {
+  type AddressBook,
   type Automation,
   descendsFrom,
   type FleetSettings,
@@ -55,6 +56,7 @@ export class SeatKeeper implements SeatedMember {
   readonly identity: PeerIdentity;
   readonly #options: JoinServerOptions;
   readonly #locator: PeerLocator;
+  readonly #addresses: AddressBook;
   readonly #settings: FleetSettings;
   /** The last report of each incarnation since this member became the leader. */
   readonly #reports = new Map<bigint, Report>();
@@ -65,11 +67,12 @@ export class SeatKeeper implements SeatedMember {
   #leaderChangedMs: number;
   #isBusy = false;
 
-  constructor({ parts, absences, executor, locator }: Automation, settings: FleetSettings) {
+  constructor({ parts, absences, addresses, executor, locator }: Automation, settings: FleetSettings) {
     const { runtime, consensus, leadership, identity } = parts;
     this.identity = identity;
     this.#options = { ...parts, absences, executor };
     this.#locator = locator;
+    this.#addresses = addresses;
     this.#settings = settings;
     this.#backoff = new ReplacementBackoff(runtime.clock, stableMsOf(settings));
     this.#leaderChangedMs = runtime.clock.nowMs();
@@ -89,9 +92,15 @@ export class SeatKeeper implements SeatedMember {
     return voters.filter((id) => this.#isConnected(id)).length > voters.length / 2;
   }
 
+  get secondCluster(): string | undefined {
+    return this.#locator.secondCluster;
+  }
+
   view(): PeerSeatResponse {
     const { leadership, live } = this.#options;
-    const members = live.isServing ? live.state.members.records().map((member) => PeerMember.create(member)) : [];
+    const members = (live.isServing ? this.#members() : []).map((member) =>
+      PeerMember.create({ ...member, peerUrls: this.#addresses.usableUrls(member.peerUrls) }),
+    );
     return PeerSeatResponse.create({ leader: leadership.leader, members, epoch: this.#locator.epoch });
   }
 
@@ -129,7 +138,8 @@ export class SeatKeeper implements SeatedMember {
     if (wasMember && !live.state.members.has(memberId)) return this.report(request);
     const serving = this.#members().filter((member) => this.#isServing(member));
     const status = statusAtArrival ?? this.#statusFor(request);
-    return { ...this.view(), ...status, mayExit, confirmed: true, serving: serving.map(({ id }) => id) };
+    const { history } = this.#options.consensus.historyGuard;
+    return { ...this.view(), ...status, history, mayExit, confirmed: true, serving: serving.map(({ id }) => id) };
   }
 
   #isOwn({ knownMembers, epoch }: PeerSeatRequest): boolean {
@@ -267,6 +277,7 @@ export class SeatKeeper implements SeatedMember {
       ...this.#settings,
       leader: this.identity.memberId,
       isNewLeader: this.#isRecent(this.#leaderChangedMs),
+      hasInheritedUrls: !this.#addresses.isTrusted,
       members: this.#members().map((member) => this.#holderOf(member)),
       candidates: this.#seatlessReports().flatMap((report) => (report.leaving ? [] : this.#candidateOf(report))),
     };

@@ -15,6 +15,8 @@ export class SeatRecorder {
 
   /** Writes `record` if it is new. During another write it does nothing, so call it repeatedly. */
   update(disk: Disk, record: SeatRecord): void {
+    // Only a list that has the member shows at which address it was written.
+    if (!record.members.some(({ id }) => id === record.memberId)) return;
     const last = this.#last;
     if (this.#writing !== undefined || (last?.incarnation === record.incarnation && isSameCluster(last, record)))
       return;
@@ -34,10 +36,10 @@ export class SeatRecorder {
 
   /** Durably records a fault that the next startup might not detect again. */
   async mark(disk: Disk, { kind, error, successor }: DataFault): Promise<void> {
-    if (kind !== 'rolledBack' && kind !== 'superseded') return;
+    if (kind !== 'diverged') return;
     const seat = await recoverSeat(disk, walDirectory);
-    if (seat === undefined || seat.fault !== undefined) return;
-    await writeSeatFile(disk, { ...seat, ...successor, fault: { kind, reason: error.message } });
+    if (seat === undefined || seat.divergence !== undefined) return;
+    await writeSeatFile(disk, { ...seat, ...successor, divergence: error.message });
   }
 }
 

@@ -43,6 +43,17 @@ test('never leaves a leaving voter as one of two', () => {
   expect(nextSeatStep({ ...view, members: [...members, member(4)] })).toMatchObject({ at: 'remove', id: 3n });
 });
 
+test('a moved leader replaces all inherited URLs before it updates its own, and seats no spare until then', () => {
+  const members = [member(1, { peerUrls: ['http://old:2380'] }), member(2), member(3, { absentMs: graceMs })];
+  const view = { voters: 3, graceMs, leader: 1n, members, candidates: [replica(9)], hasInheritedUrls: true };
+  const updates = members.map(() => {
+    const step = nextSeatStep(view) as Extract<SeatStep, { at: 'update' }>;
+    members[Number(step.id) - 1] = member(Number(step.id), { peerUrls: [...step.peerUrls] });
+    return step.peerUrls.join();
+  });
+  expect(updates).toEqual(['http://h2:2380/moved-2', 'http://h3:2380/moved-3', 'http://h1:2380']);
+});
+
 test('keeps a leaving voter that the quorum needs', () => {
   const members = [member(1), member(2, { absentMs: 100 }), member(3, { leaving: true }), member(4, { absentMs: 100 })];
   expect(nextSeatStep({ voters: 3, graceMs, leader: 1n, members, candidates: [] })).toBeUndefined();

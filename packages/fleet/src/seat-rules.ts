@@ -3,8 +3,8 @@
  * zones. Each step is derived from the member list and the replicas' latest reports, so any leader
  * can continue a handover. docs/internals/seats.md explains the order of the steps.
  */
-import { formatId, type MemberId } from '@quorate/base';
-import { addressOf, type FleetSettings, originOf } from '@quorate/formation';
+import type { MemberId } from '@quorate/base';
+import { addressOf, type FleetSettings, isPlaceholder, placeholderUrls } from '@quorate/formation';
 import type { BootstrapPeer, MemberRecord, PeerSeatRequest } from '@quorate/proto';
 import type { Health } from './member-health.ts';
 import { improvesSpread, leastRepresented, mostRepresented, type Zoned } from './zone-spread.ts';
@@ -19,7 +19,7 @@ export interface SeatHolder
   /** How much of the leader's log it has acknowledged. */
   readonly log: 'none' | 'lagging' | 'current';
   /** Its last report to this leader. Members without the `voters` option never send one. */
-  readonly report: Pick<PeerSeatRequest, 'replica' | 'voters' | 'leaving'> | undefined;
+  readonly report: (Pick<PeerSeatRequest, 'replica' | 'voters' | 'leaving'> & Partial<PeerSeatRequest>) | undefined;
 }
 
 /** A replica without data that would accept a seat. */
@@ -34,6 +34,8 @@ export interface SeatView extends FleetSettings {
   readonly leader: MemberId;
   /** Whether the leader was elected so recently that some reports may not have reached it. */
   readonly isNewLeader?: boolean;
+  /** Whether the leader has moved, so that the listed URLs may be those of the fleet that it was copied from. */
+  readonly hasInheritedUrls?: boolean;
   readonly members: readonly SeatHolder[];
   /** In order of preference among equally good zones. */
   readonly candidates: readonly Candidate[];
@@ -62,6 +64,7 @@ export function stableMsOf({ graceMs }: FleetSettings): number {
 
 /** Returns the next membership change, or undefined if none is needed or possible. */
 export function nextSeatStep(view: SeatView): SeatStep | undefined {
+  if (view.hasInheritedUrls === true) return disinheritStep(view);
   const voters = view.members.filter(({ isLearner }) => !isLearner);
   const target = targetOf(view);
   const expired = voters.filter((voter) => isAbsentFor(voter, view.graceMs));
@@ -132,6 +135,14 @@ function isSpreading(replica: Zoned, voters: readonly SeatHolder[], target: numb
   return isIntact && improvesSpread(replica, voters);
 }
 
+/** Members trust a list that has any of them at its new address, so all inherited URLs go first. */
+function disinheritStep({ members, leader }: SeatView): SeatStep | undefined {
+  const other = members.find(({ id, peerUrls }) => id !== leader && !peerUrls.every(isPlaceholder));
+  if (other !== undefined) return { at: 'update', id: other.id, peerUrls: placeholderUrls(other) };
+  const own = members.find(({ id }) => id === leader)?.report?.replica;
+  return own && { at: 'update', id: leader, peerUrls: own.peerUrls };
+}
+
 /** Reconciles the member list with the replicas that are at the members' addresses. */
 function repairStep(view: SeatView): SeatStep | undefined {
   const { members, candidates } = view;
@@ -152,10 +163,7 @@ function repairStep(view: SeatView): SeatStep | undefined {
     );
     if (holder === undefined) return { at: 'update', id, peerUrls: replica.peerUrls };
     // URLs must be unique, so a member that is no longer there gets others for the same address.
-    if (hasMoved(holder, replica)) {
-      const peerUrls = holder.peerUrls.map((url) => `${originOf(url)}/moved-${formatId(holder.id)}`);
-      return { at: 'update', id: holder.id, peerUrls };
-    }
+    if (hasMoved(holder, replica)) return { at: 'update', id: holder.id, peerUrls: placeholderUrls(holder) };
   }
   return undefined;
 }

@@ -10,6 +10,8 @@ export interface SeatedMember {
   /** Whether the member has applied its promotion, and not yet its removal. */
   readonly isVoter: boolean;
   readonly isConnectedToQuorum: boolean;
+  /** The URL at which its last search found a second cluster, if it did. */
+  readonly secondCluster: string | undefined;
   /** Whether the member has applied the removal of `id`. */
   hasRemoved(id: bigint): boolean;
   /** Returns the leader, the members and the epoch from local state. */

@@ -22,7 +22,17 @@ function stateOf(
 ): BootstrapState & { own: BootstrapPeer } {
   const seen = group.map((one) => one.own.incarnation);
   const promise = promised && { ...promised.founding, uniqueClusterId: promised.founding.uniqueClusterId && !isOld };
-  return { own, expected, token: 't', seen, promise, acceptsUniqueClusterId: !isOld, clusterId: 0n, knownUrls: [] };
+  return {
+    own,
+    expected,
+    token: 't',
+    seen,
+    promise,
+    acceptsUniqueClusterId: !isOld,
+    clusterId: 0n,
+    knownUrls: [],
+    epoch: 0,
+  };
 }
 
 function stepOf(self: Machine, group: readonly Machine[], blockers: readonly string[] = []): AgreementStep {

@@ -2,6 +2,7 @@
 import type { PeerJoinResponse } from '@quorate/proto';
 import type { JoinRequest, MemberParts, MembershipAutomation } from '@quorate/server';
 import { AbsenceTracker } from './absence-tracker.ts';
+import { AddressBook } from './address-book.ts';
 import { JoinServer } from './join-server.ts';
 import { MembershipExecutor } from './membership-executor.ts';
 import { PeerLocator } from './peer-locator.ts';
@@ -9,6 +10,7 @@ import { PeerLocator } from './peer-locator.ts';
 export class Automation implements MembershipAutomation {
   readonly parts: MemberParts;
   readonly absences: AbsenceTracker;
+  readonly addresses: AddressBook;
   readonly executor: MembershipExecutor;
   readonly locator: PeerLocator;
   readonly #joins: JoinServer;
@@ -17,12 +19,17 @@ export class Automation implements MembershipAutomation {
     this.parts = parts;
     this.absences = new AbsenceTracker(parts);
     this.executor = new MembershipExecutor(parts, parts.cluster);
-    this.locator = new PeerLocator(parts, parts.identity, this.absences);
+    this.addresses = new AddressBook(parts);
+    this.locator = new PeerLocator({ ...parts, addresses: this.addresses }, parts.identity, this.absences);
     this.#joins = new JoinServer({ ...parts, absences: this.absences, executor: this.executor });
   }
 
   start(): void {
     this.locator.start();
+  }
+
+  usableUrls(listed: readonly string[]): string[] {
+    return this.addresses.usableUrls(listed);
   }
 
   join(request: JoinRequest): Promise<PeerJoinResponse> {

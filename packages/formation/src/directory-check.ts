@@ -1,11 +1,10 @@
 /** Collects what directory-rules.ts decides on, from the data directory and from the peers. */
 
 import { memberOf, membershipChangeOf } from '@quorate/apply';
-import { type ClusterId, randomId } from '@quorate/base';
-import { BootstrapPeer, EntryType, KvError, PeerMember } from '@quorate/proto';
+import { randomId } from '@quorate/base';
+import { BootstrapPeer, EntryType, PeerMember } from '@quorate/proto';
 import {
   type Consensus,
-  caughtUp,
   epochOf,
   type LiveState,
   type MemberConfig,
@@ -31,23 +30,14 @@ import { readDiscoveryFile } from './discovery-file.ts';
 import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
 import { PeerSearch, searchTimeoutMs } from './peer-search.ts';
 import { readSeatFile } from './seat-file.ts';
+import { isMovedReplica } from './start-settings.ts';
 
 /** The parts of a running member that its checks need. */
 export interface CheckedMember {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
-  readonly consensus: Pick<Consensus, 'rawNode' | 'reads'>;
+  readonly consensus: Pick<Consensus, 'rawNode'>;
   readonly live: LiveState;
-}
-
-/** The directory of a fleet's replica is a copy of a running member's. Its data must be set aside. */
-export class CopiedDirectoryError extends StartError {
-  readonly clusterId: ClusterId;
-
-  constructor(clusterId: ClusterId) {
-    super('the data directory is a copy of that of a running member');
-    this.clusterId = clusterId;
-  }
 }
 
 /** How often a sole voter polls addresses that time out, since nothing else holds it back. */
@@ -70,11 +60,11 @@ export async function checkMemberDirectory(
 ): Promise<void> {
   const { identity, appliedIndex } = stored;
   const own = latestLineage(stored);
-  const fault = (await readSeatFile(runtime.disk, identity))?.fault;
+  const divergence = (await readSeatFile(runtime.disk, identity))?.divergence;
   const directory = {
     kind: 'member',
     ...own,
-    fault,
+    divergence,
     isRecoveryPending: isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined,
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
@@ -86,8 +76,7 @@ export async function checkMemberDirectory(
   runtime.peers.discovery?.announce({ ...own, startupId });
   const neighbors = dependsOnNeighbors(directory, config) ? await findNeighbors(own, config, runtime) : noNeighbors;
   const starting = neighbors.starting.filter((member) => member.startupId !== startupId);
-  if (enforce(directory, config, { ...neighbors, starting }, runtime) === 'retire')
-    throw new CopiedDirectoryError(identity.clusterId);
+  enforce(directory, config, { ...neighbors, starting }, runtime);
 }
 
 /** Stops a running member that must not serve next to the `running` members. */
@@ -103,20 +92,8 @@ export function checkRunningMember(
     running,
     settingNamesOf(runtime),
   );
-  if (decision.at !== 'verify') {
-    const error = errorOf(decision);
-    if (error !== undefined) runtime.onFatal(error);
-    return;
-  }
-  caughtUp(consensus.reads).then(
-    () => {
-      if (live.current?.members.has(own.memberId) === true) runtime.onFatal(errorOf(decision.ifForked));
-    },
-    (error: unknown) => {
-      // Without a quorum, this member's cluster serves nothing.
-      if (!(error instanceof KvError)) runtime.onFatal(error);
-    },
-  );
+  const error = errorOf(decision);
+  if (error !== undefined) runtime.onFatal(error);
 }
 
 function errorOf(decision: StartDecision): StartError | undefined {
@@ -124,19 +101,13 @@ function errorOf(decision: StartDecision): StartError | undefined {
   return decision.at === 'reject' ? new StartError(decision.reason) : undefined;
 }
 
-function enforce(
-  directory: Directory,
-  config: MemberConfig,
-  neighbors: Neighbors,
-  runtime: Runtime,
-): 'start' | 'retire' {
+function enforce(directory: Directory, config: MemberConfig, neighbors: Neighbors, runtime: Runtime): void {
   const decision = decideStart(directory, config, neighbors, settingNamesOf(runtime));
   if (decision.at === 'reject' || decision.at === 'quarantine') throw errorOf(decision);
   const { startNotices = runtime.logger } = runtime;
   if (decision.warning !== undefined) {
     startNotices.warn('the data directory does not match the settings', { reason: decision.warning });
   }
-  return decision.at;
 }
 
 /** Replays the membership changes in the log, which a crash may have kept from the store. */
@@ -177,13 +148,14 @@ export function latestLineage(
 async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtime): Promise<Neighbors> {
   const { clock, findPeers, startSignal, startTimeoutMs = Number.POSITIVE_INFINITY, peers } = runtime;
   if (peers.discovery === undefined) return noNeighbors;
+  const copyOf = isMovedReplica(own, config) ? own.memberId : undefined;
   const limitMs = mayShortenPoll(own, config) ? pollShareMax * startTimeoutMs : Number.POSITIVE_INFINITY;
   const timeoutMs = Math.min(searchTimeoutMs, limitMs);
   const attempts = isSoleVoter(own) ? Math.min(attemptsMax, Math.floor(limitMs / searchTimeoutMs)) : 1;
-  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers, timeoutMs });
+  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers, timeoutMs, copyOf });
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   // A standalone member's listed URL is only a placeholder.
-  const listed = isStandalone(own) ? [] : own.members.filter(({ id }) => id === own.memberId);
+  const listed = isStandalone(own) || copyOf !== undefined ? [] : own.members.filter(({ id }) => id === own.memberId);
   for (let attempt = 1; ; attempt++) {
     const startMs = clock.nowMs();
     const result = await search.look([...others, ...listed]);

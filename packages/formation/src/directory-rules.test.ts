@@ -119,7 +119,7 @@ test('an ordinary restart polls its peers only with discovery', () => {
 
 test('a copy sets its data aside only while the original is in a working cluster of several voters', () => {
   const original = running({ ...voter, leader: 2n });
-  expect(decide(voter, fleet(9n), { running: [original] })).toBe('retire');
+  expect(decide(voter, fleet(9n), { running: [original] })).toBe('quarantine');
   expect(decide(voter, fleet(9n), { running: [{ ...original, leader: 0n }] })).toMatch(/is a copy/);
   expect(decide(soleVoter, fleet(9n, 1), { running: [running(soleVoter)] })).toMatch(/is a copy/);
   expect(decide(voter, fleet(9n))).toBe('start');
@@ -179,8 +179,10 @@ describe('a directory whose cluster has gone on without it', () => {
     expect([decide(own, fleet(), { running: [unlisted] }), whileRunning(own, unlisted)]).toEqual(['start', 'start']);
   });
 
-  test('keeps voting after a removal in the same epoch, unless its own leader proves a fork', () => {
-    expect([decide(own, fleet(), { running: [remover] }), whileRunning(own, remover)]).toEqual(['start', 'verify']);
+  test('keeps voting after a removal in the same epoch, unless the histories prove a fork', () => {
+    expect([decide(own, fleet(), { running: [remover] }), whileRunning(own, remover)]).toEqual(['start', 'start']);
+    const history = (runId: number) => ({ runs: [{ index: 1, term: 2, runId }], lastIndex: 9, commitIndex: 9 });
+    expect(whileRunning({ ...own, history: history(5) }, { ...remover, history: history(6) })).toBe('quarantine');
   });
 
   test('does not serve alone from before the cluster grew', () => {
@@ -204,7 +206,7 @@ describe('a directory whose cluster has gone on without it', () => {
   });
 
   test('stays stopped after a restart, until it is forced itself', () => {
-    const directory = { ...directoryOf(own), fault: { kind: 'superseded', reason: 'why' } } as const;
+    const directory = { ...directoryOf(own), divergence: 'why' };
     const verdict = (given: StartSettings): string => decideStart(directory, given, noNeighbors, kvdSettingNames).at;
     expect([fleet(), settings([1n]), settings([1n], { forceNewCluster: true })].map(verdict)).toEqual([
       'quarantine',

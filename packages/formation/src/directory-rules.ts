@@ -24,12 +24,18 @@ import {
   isStandalone,
   knownMembersOf,
   type Lineage,
-  type Standing,
   standingOf,
 } from './lineage.ts';
 import type { FoundMember, FoundReplica, SearchResult } from './peer-search.ts';
-import type { SeatRecord } from './seat-file.ts';
-import { isCreatedWith, isFleet, isReconfigured, isUnexpectedlyAlone, type StartSettings } from './start-settings.ts';
+import {
+  advertisedUrlsOf,
+  hasMoved,
+  isCreatedWith,
+  isFleet,
+  isReconfigured,
+  isUnexpectedlyAlone,
+  type StartSettings,
+} from './start-settings.ts';
 
 /** What a data directory holds. */
 export type Directory =
@@ -43,8 +49,8 @@ export interface MemberDirectory extends Lineage {
   readonly kind: 'member';
   /** The member list in the store, and the index at which it is. */
   readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
-  /** What an earlier process has found wrong with the data. */
-  readonly fault?: SeatRecord['fault'];
+  /** Why the data has diverged, if an earlier process has found that. */
+  readonly divergence?: string | undefined;
 }
 
 /** A running member. Its `members` are those at its applied index. */
@@ -66,15 +72,8 @@ export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
 
 export type StartDecision =
   | { readonly at: 'start'; readonly warning?: string }
-  /** The directory is a copy. Its data is set aside, and it continues without a seat. */
-  | { readonly at: 'retire'; readonly warning: string }
   | { readonly at: 'reject'; readonly reason: string }
   | Quarantine;
-
-export type RunningDecision =
-  | StartDecision
-  /** `ifForked` applies if the member is still listed after a linearizable read. */
-  | { readonly at: 'verify'; readonly ifForked: Quarantine };
 
 export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 
@@ -125,7 +124,7 @@ export function decideToContinue(
   settings: StartSettings,
   running: Neighbors['running'],
   names: SettingNames,
-): RunningDecision {
+): StartDecision {
   const rejection = checkRecoveries(own, settings, running);
   if (rejection !== undefined) return rejection;
   // This member would have refused to start if the other cluster had been reachable at the time.
@@ -136,15 +135,21 @@ export function decideToContinue(
   const comparable = running.filter(
     ({ appliedIndex }) => appliedIndex <= own.appliedIndex || appliedIndex > own.lastIndex,
   );
-  const decision = checkSuccessors(own, settings, comparable, names);
-  const remover = findWitness(own, running, ['remover']);
-  if (decision !== undefined || remover === undefined) return decision ?? start;
-  return { at: 'verify', ifForked: supersededBy(remover, own, settings, names) };
+  // A search also finds the member itself.
+  const others = running.filter(({ advertisedUrls }) => advertisedUrls?.join() !== advertisedUrlsOf(settings).join());
+  return (
+    checkSuccessors(own, settings, comparable, names) ??
+    (isFleet(settings) ? checkCopies(own, settings, { ...noNeighbors, running: others }, names) : undefined) ??
+    start
+  );
 }
 
 /** A forced recovery makes this data the cluster's, whatever has happened since. */
-function checkRecordedFault({ fault }: MemberDirectory, settings: StartSettings): StartDecision | undefined {
-  return fault === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', ...fault };
+function checkRecordedFault(
+  { divergence: reason }: MemberDirectory,
+  settings: StartSettings,
+): StartDecision | undefined {
+  return reason === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', kind: 'diverged', reason };
 }
 
 /** A pending recovery yields to a quorum of its predecessor, and a fleet yields to its restored backup. */
@@ -193,32 +198,20 @@ function checkSuccessors(
   running: Neighbors['running'],
   names: SettingNames,
 ): StartDecision | undefined {
-  // The vote of another removed member may be needed until a quorum knows of the removal.
-  const witness = findWitness(own, running, isSoleVoter(own) ? ['successor', 'descendant', 'remover'] : ['successor']);
-  return witness === undefined || settings.forceNewCluster ? undefined : supersededBy(witness, own, settings, names);
-}
-
-function findWitness(
-  own: Lineage,
-  running: Neighbors['running'],
-  wanted: readonly Standing[],
-): FoundReplica | undefined {
-  if ((own.epoch ?? unknownEpoch) === unknownEpoch) return undefined;
-  return running.find((member) => member.isListed && wanted.includes(standingOf(own, member)));
-}
-
-function supersededBy(witness: FoundReplica, own: Lineage, settings: StartSettings, names: SettingNames): Quarantine {
-  const cause =
-    standingOf(own, witness) === 'successor'
-      ? 'a forced recovery has superseded the cluster in the data directory'
-      : 'the data directory is an older copy, or its member was removed, and its cluster has gone on without it';
+  const { epoch = unknownEpoch } = own;
+  if (epoch === unknownEpoch || settings.forceNewCluster) return undefined;
+  const witness = running.find((member) => member.isListed && standingOf(own, member) === 'successor');
+  if (witness === undefined) return undefined;
+  const cause = isEarlierEpoch(epoch, witness.epoch ?? unknownEpoch)
+    ? 'a forced recovery has superseded the cluster in the data directory'
+    : 'the data directory is an older copy, or its member was removed, and its cluster has gone on without it';
   const advice = isFleet(settings)
     ? ''
     : `. Keep this directory, and start the member on an empty ${names.dataDir} with ${names.rejoinAfterDataLoss}`;
   const successor = { epoch: witness.epoch ?? unknownEpoch, members: knownMembersOf(witness.members) };
   return {
     at: 'quarantine',
-    kind: 'superseded',
+    kind: 'diverged',
     reason: `${cause}: the current cluster runs at ${witness.url}${advice}`,
     successor,
   };
@@ -283,7 +276,8 @@ function checkCopies(
   if (twin === undefined || !hasMoved(own, settings)) return undefined;
   const text = `the data directory is a copy of that of member ${formatId(own.memberId)}, which runs at ${twin.url}`;
   // The copy of a sole voter may have been written to since.
-  if (isFleet(settings) && !isSoleVoter(own) && canServe(twin)) return { at: 'retire', warning: text };
+  if (isFleet(settings) && !isSoleVoter(own) && canServe(twin))
+    return { at: 'quarantine', kind: 'unusable', reason: text };
   return reject(`${text}. Start only one of them, and give the other an empty ${names.dataDir}`);
 }
 
@@ -339,13 +333,6 @@ function secondClusterText(rival: string, names: SettingNames): string {
     'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
     'replicas with cluster.join and cluster.voters'
   );
-}
-
-/** Whether the member starts at another address than the one that the cluster knows it by. */
-function hasMoved({ memberId, members }: Lineage, { name, initialCluster, forceNewCluster }: StartSettings): boolean {
-  const listed = members.find(({ id }) => id === memberId)?.peerUrls;
-  const urls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
-  return !forceNewCluster && listed !== undefined && !listed.some((url) => urls.includes(url));
 }
 
 function reject(reason: string): StartDecision {

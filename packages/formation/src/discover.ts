@@ -13,6 +13,7 @@ import {
   computeMemberId,
   type DiscoveryPeers,
   type DiscoverySettings,
+  firstEpoch,
   initialClusterId,
   isBootstrappedBy,
   isVoterReplacementId,
@@ -32,6 +33,7 @@ import type { FormationConfig } from './formation-config.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { describeMember, foreignMemberMessage, isForeign, type KnownCluster } from './lineage.ts';
 import { type FoundReplica, PeerSearch, type SearchResult } from './peer-search.ts';
+import { advertisedUrlsOf } from './start-settings.ts';
 import { WaitingLog } from './waiting-log.ts';
 
 /** Delay between discovery rounds. It grows while the reason for waiting stays the same. */
@@ -63,8 +65,8 @@ export function assertCanDiscover({ discovery }: MemberConfig, { peers }: Runtim
 }
 
 /** Returns the peer URLs that the member advertises, in sorted order. */
-export function ownUrlsOf({ name, initialCluster }: MemberConfig): string[] {
-  return [...(initialCluster.find((member) => member.name === name)?.peerUrls ?? [])].sort();
+export function ownUrlsOf(config: MemberConfig): string[] {
+  return advertisedUrlsOf(config).toSorted();
 }
 
 /** Returns how the member introduces itself to its peers. */
@@ -168,6 +170,7 @@ export class Discovery<Outcome = never> {
       acceptsUniqueClusterId,
       clusterId: this.clusterId,
       knownUrls: this.knownUrls(),
+      epoch: Math.max(this.cluster.epoch, firstEpoch),
     });
   }
 

@@ -23,14 +23,13 @@ export interface DiscoveryRecord {
   readonly epoch?: number | undefined;
   /** The replicas met during a fleet's first startup, which may have bootstrapped since. */
   readonly met?: readonly KnownReplica[] | undefined;
-  /** What remains to be done with the data of the removed member that used this directory. */
-  readonly retiredData?: RetiredData | undefined;
+  /** What remains to be done with the data of the member that used this directory. Only 0.12.0 writes `superseded`. */
+  readonly retiredData?: 'delete' | 'keep' | 'superseded' | undefined;
+  /** The directory to which that data moves. Versions up to 0.12.0 use fixed names instead. */
+  readonly keptIn?: string | undefined;
 }
 
 export type KnownReplica = Pick<BootstrapPeer, 'name' | 'peerUrls'>;
-
-/** `superseded` data is kept separately, because it may have writes that the cluster lacks. */
-export type RetiredData = 'delete' | 'keep' | 'superseded';
 
 /** A member in a JSON file. Version 0.11.0 wrote only the IDs. */
 export interface StoredMember extends Partial<Pick<PeerMember, 'name' | 'peerUrls' | 'isLearner'>> {
@@ -124,7 +123,7 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
 }
 
 function format(record: DiscoveryRecord): string {
-  const { incarnation, peerUrls, promised, wasVoter = false, clusterId, epoch, met, retiredData } = record;
+  const { incarnation, peerUrls, promised, wasVoter = false, clusterId, epoch, met, retiredData, keptIn } = record;
   const initialMembers = promised?.founding.founders.map((initialMember) => ({
     ...initialMember,
     incarnation: formatId(initialMember.incarnation),
@@ -135,10 +134,8 @@ function format(record: DiscoveryRecord): string {
     givenUp: promised.givenUp.map(formatId),
   };
   const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), epoch, peerUrls, met };
-  // Earlier versions would delete the data if they did not know the value.
-  const retirement = retiredData === 'superseded' ? { retiredData: 'keep', isSuperseded: true } : { retiredData };
   const knownMembers = record.knownMembers && formatMembers(record.knownMembers);
-  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, ...retirement, knownMembers }, undefined, 2)}\n`;
+  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, retiredData, keptIn, knownMembers }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
@@ -155,18 +152,20 @@ interface StoredRecord {
   readonly epoch?: number;
   readonly peerUrls?: readonly string[];
   readonly met?: readonly KnownReplica[];
-  readonly retiredData?: RetiredData;
+  readonly retiredData?: 'delete' | 'keep';
+  readonly keptIn?: string;
   readonly isSuperseded?: boolean;
 }
 
 function parse(text: string): DiscoveryRecord {
   try {
     const stored = JSON.parse(text) as StoredRecord;
-    const { incarnation, promise, wasVoter, clusterId, epoch, peerUrls, met } = stored;
-    const retiredData = stored.isSuperseded === true ? 'superseded' : stored.retiredData;
+    const { incarnation, promise, wasVoter, clusterId, epoch, peerUrls, met, keptIn } = stored;
+    const retiredData: DiscoveryRecord['retiredData'] =
+      stored.isSuperseded === true ? 'superseded' : stored.retiredData;
     const knownMembers = stored.knownMembers && parseMembers(stored.knownMembers);
     const progress =
-      clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), epoch, retiredData };
+      clusterId === undefined ? met && { met } : { clusterId: parseIdOrThrow(clusterId), epoch, retiredData, keptIn };
     const fleet = { ...(peerUrls && { peerUrls }), ...(knownMembers && { knownMembers }), ...progress };
     if (promise === undefined) return { incarnation: parseIdOrThrow(incarnation), wasVoter, ...fleet };
     const initialMembers = promise.founders.map((one) =>

@@ -1,13 +1,12 @@
+export { type AddressBook, isListedAt, isPlaceholder, placeholderUrls } from './address-book.ts';
 export { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
 export type { Automation } from './automation.ts';
-export { CopiedDirectoryError } from './directory-check.ts';
 export { assertCanDiscover, Discovery, ownPeerOf, ownUrlsOf, type RunningCluster } from './discover.ts';
 export {
   type DiscoveryRecord,
   isNewReplica,
   type KnownReplica,
   markNewReplica,
-  type RetiredData,
   readDiscoveryFile,
   readText,
   replaceFile,
@@ -15,7 +14,7 @@ export {
   writeDiscoveryFile,
 } from './discovery-file.ts';
 export type { FleetSettings, FormationConfig, FormationSettings } from './formation-config.ts';
-export { addressOf, originOf } from './join-rules.ts';
+export { addressOf } from './join-rules.ts';
 export type { JoinServerOptions } from './join-server.ts';
 export {
   currentMembers,

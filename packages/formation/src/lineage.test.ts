@@ -11,21 +11,31 @@ function lineage(ids: readonly bigint[], removedIds: readonly bigint[] = [], epo
   return { clusterId: 7n, memberId: ids[0]!, incarnation: 10n + ids[0]!, members: membersOf(ids), removedIds, epoch };
 }
 
+/** Adds a history whose second term was led by the run `runId`. */
+function led(one: Lineage, runId: number): Lineage {
+  const runs = [5, runId].map((id, i) => ({ index: 10 * i + 1, term: i + 1, runId: id }));
+  return { ...one, history: { runs, lastIndex: 15, commitIndex: 15 } };
+}
+
 const original = lineage([1n, 2n, 3n]);
+const remover = lineage([2n, 3n, 4n], [1n]);
 const recovered = lineage([3n, 4n, 5n], [1n, 2n], 50);
 const standaloneId = computeMemberId([standalonePeerUrl], memberDefaults.initialClusterToken);
 
 test.each<[string, Lineage, Lineage, Standing, Standing]>([
   ['two voters', original, lineage([2n, 1n, 3n]), 'peer', 'peer'],
   ['a voter and one that lags a handover', lineage([1n, 2n, 4n], [3n]), lineage([2n, 1n, 3n]), 'peer', 'peer'],
-  ['a removed voter and a current one', original, lineage([2n, 3n, 4n], [1n]), 'remover', 'outdated'],
+  ['a removed voter and a current one', led(original, 6), led(remover, 6), 'peer', 'outdated'],
+  ['a restored voter and one that has removed it', led(original, 7), led(remover, 6), 'successor', 'outdated'],
+  ['the same, if that one has no history', led(original, 7), remover, 'peer', 'outdated'],
+  ['two forks that list each other', led(original, 7), led(lineage([2n, 1n, 3n]), 6), 'peer', 'peer'],
   ['a lost voter and the survivor', original, recovered, 'successor', 'outdated'],
   ['a voter that the old side has seated', lineage([6n, 7n, 8n], [1n, 2n, 3n]), recovered, 'successor', 'outdated'],
   ['two recoveries', recovered, lineage([1n], [2n, 3n], 60), 'successor', 'outdated'],
   ['a fork without epochs', lineage([1n, 2n, 6n], [3n]), { ...recovered, epoch: 1 }, 'foreign', 'foreign'],
   ['a learner that replays the log', { ...lineage([4n], [], 0), members: original.members }, recovered, 'peer', 'peer'],
-  ['a sole voter and its grown cluster', lineage([1n]), lineage([2n, 1n, 3n]), 'descendant', 'peer'],
-  ['a cluster that shrank and a lagging member', lineage([1n], [2n, 3n]), lineage([2n, 1n, 3n]), 'outdated', 'remover'],
+  ['a sole voter and its grown cluster', lineage([1n]), lineage([2n, 1n, 3n]), 'successor', 'peer'],
+  ['a cluster that shrank and a lagging member', lineage([1n], [2n, 3n]), lineage([2n, 1n, 3n]), 'outdated', 'peer'],
   [
     'two stores that began standalone',
     lineage([standaloneId]),

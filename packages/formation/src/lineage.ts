@@ -8,15 +8,17 @@ import { PeerMember } from '@quorate/proto';
 import {
   computeMemberId,
   firstEpoch,
+  historyContains,
   isEarlierEpoch,
   memberDefaults,
   type PeerIdentity,
   type PeerInfo,
+  positionAt,
   unknownEpoch,
 } from '@quorate/server';
 
 /** A member, and the member list as it knows it. */
-export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds'> {
+export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds' | 'history'> {
   readonly members: readonly Pick<PeerMember, 'id' | 'peerUrls' | 'isLearner' | 'incarnation'>[];
   /** Whether it is a recovery or a restore that has not served yet. Only a member itself knows that. */
   readonly isRecoveryPending?: boolean;
@@ -32,18 +34,14 @@ export interface KnownCluster {
 
 /** What another member is to this one. */
 export type Standing =
-  /** It has the same history, as far as is known. */
+  /** It belongs to the same cluster. If their histories have forked, a leader's prevails when they meet. */
   | 'peer'
   /** It belongs to another cluster, or to a fork of which neither side is known to be newer. */
   | 'foreign'
   /** It was removed, or its cluster was superseded by this one. */
   | 'outdated'
-  /** It belongs to a later forced recovery. */
-  | 'successor'
-  /** It has applied the removal of this member. */
-  | 'remover'
-  /** It has a voter that this sole voter would have had to promote. */
-  | 'descendant';
+  /** It belongs to a later forced recovery, or its cluster has gone on without this member's history. */
+  | 'successor';
 
 /**
  * The peer URL of a member without a cluster. It is kvd's default, which gives both the same ID.
@@ -71,12 +69,26 @@ export function standingOf(own: Lineage, other: Lineage): Standing {
   if (isEarlierEpoch(theirs, ours)) return 'outdated';
   if (isEarlierEpoch(ours, theirs)) return 'successor';
   const isBehind = other.members.some(({ id }) => hasRemoved(own, id));
-  if (hasRemoved(other, own.memberId)) return isBehind ? 'foreign' : 'remover';
+  if (hasRemoved(other, own.memberId)) {
+    if (isBehind) return 'foreign';
+    // Without a fork, this member's vote may be needed until a quorum knows of the removal.
+    return isSoleVoter(own) || haveForked(own, other) ? 'successor' : 'peer';
+  }
   if (hasRemoved(own, other.memberId)) return 'outdated';
   // A member that reports no epoch may belong to the cluster that this one was forced out of.
   const isComparable = !isBehind && (theirs !== unknownEpoch || ours === firstEpoch);
   const hasOtherVoter = other.members.some(({ id, isLearner }) => !isLearner && id !== own.memberId);
-  return isComparable && isSoleVoter(own) && hasOtherVoter ? 'descendant' : 'peer';
+  // Promoting that voter would have needed this one's vote.
+  return isComparable && isSoleVoter(own) && hasOtherVoter ? 'successor' : 'peer';
+}
+
+/** Whether two members are known to have applied different entries. */
+export function haveForked({ history: one }: Lineage, { history: other }: Lineage): boolean {
+  if (one === undefined || other === undefined) return false;
+  return [one, other].some((history) => {
+    const last = positionAt(history, history.lastIndex);
+    return last !== undefined && historyContains(history === one ? other : one, last) === 'no';
+  });
 }
 
 /**

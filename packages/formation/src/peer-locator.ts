@@ -7,21 +7,25 @@ import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
 import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
+import type { AddressBook } from './address-book.ts';
 import { checkRunningMember } from './directory-check.ts';
 import { ownUrlsOf } from './discover.ts';
 import {
+  canServe,
   describeMember,
   foreignMemberMessage,
+  haveForked,
   isSoleVoter,
   type Lineage,
   type Standing,
   standingOf,
 } from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
-import { isUnexpectedlyAlone } from './start-settings.ts';
+import { isMovedReplica, isUnexpectedlyAlone } from './start-settings.ts';
 
 export interface PeerLocatorOptions extends AbsenceTrackerOptions {
   readonly admission: { readonly epoch: number };
+  readonly addresses: AddressBook;
 }
 
 /** Delay between searches while a member is missing. */
@@ -36,6 +40,8 @@ const supersededAdvice =
   'and keep its data directory. If this is a copy, remove the addresses of the original from its settings';
 
 export class PeerLocator {
+  /** The URL at which the last search found a second cluster, if it did. */
+  secondCluster: string | undefined;
   readonly #options: PeerLocatorOptions;
   readonly #identity: PeerIdentity;
   readonly #absences: AbsenceTracker;
@@ -55,9 +61,10 @@ export class PeerLocator {
 
   /** Starts searching periodically. The member must be running. */
   start(): void {
-    const { consensus, runtime } = this.#options;
+    const { config, consensus, runtime } = this.#options;
     this.#startedAtMs = runtime.clock.nowMs();
-    this.#searchedAtMs = this.#startedAtMs;
+    // A moved replica has no other way to reach its peers.
+    this.#searchedAtMs = isMovedReplica(this.#lineage(), config) ? Number.NEGATIVE_INFINITY : this.#startedAtMs;
     consensus.onTick(() => this.#tick());
   }
 
@@ -99,23 +106,38 @@ export class PeerLocator {
     if (peers.discovery === undefined) return [];
     const own = BootstrapPeer.create({ peerUrls: ownUrlsOf(config), incarnation: this.#identity.incarnation });
     const others = config.initialCluster.filter(({ name }) => name !== config.name);
-    const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers }).look(others);
+    const copyOf = live.isServing && isMovedReplica(this.#lineage(), config) ? memberId : undefined;
+    const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers, copyOf }).look(others);
     if (!live.isServing || live.stopping) return [];
     const lineage = this.#lineage();
     checkRunningMember(lineage, running, this.#options);
     if (live.stopping) return [];
     const standings = running.map((member) => standingOf(lineage, member));
-    const those = (...wanted: Standing[]): FoundReplica[] => running.filter((_, i) => wanted.includes(standings[i]!));
-    this.#reportForeign(those('foreign', 'successor'));
-    this.#reportSuperseded(those('outdated').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(epoch, this.epoch)));
-    const found = those('peer', 'remover').filter((member) => member.memberId !== memberId);
+    const those = (wanted: Standing): FoundReplica[] => running.filter((_, i) => standings[i] === wanted);
+    // A sole voter can find a successor that is only ahead by entries that it has not applied yet.
+    const recovered = those('successor').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(this.epoch, epoch));
+    const forked = those('peer').filter((member) => canServe(member) && haveForked(lineage, member));
+    const foreign = [...those('foreign'), ...recovered, ...forked];
+    const superseded = those('outdated').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(epoch, this.epoch));
+    this.#reportForeign(foreign);
+    this.#reportSuperseded(superseded);
+    this.secondCluster = (foreign[0] ?? superseded[0])?.url;
+    const found = those('peer').filter((member) => member.memberId !== memberId);
+    this.#options.addresses.update(found);
     for (const member of found) peers.found?.(member.memberId, member.url);
     return found;
   }
 
   #lineage(): Lineage {
-    const { members } = this.#options.live.state;
-    return { ...this.#identity, members: members.records(), removedIds: members.removedIds(), epoch: this.epoch };
+    const { state, appliedHistory: history } = this.#options.live;
+    const { members } = state;
+    return {
+      ...this.#identity,
+      members: members.records(),
+      removedIds: members.removedIds(),
+      epoch: this.epoch,
+      history,
+    };
   }
 
   #reportSuperseded([member]: readonly FoundReplica[]): void {

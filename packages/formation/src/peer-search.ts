@@ -3,9 +3,16 @@
  * (resolved again in each round), those of members that connected to this one, and those that peers
  * advertise.
  */
-import { noMember } from '@quorate/base';
+import { type MemberId, noMember } from '@quorate/base';
 import type { BootstrapPeer, BootstrapState } from '@quorate/proto';
-import type { DiscoveryPeers, DiscoveryResponse, RemoteInfo, Runtime } from '@quorate/server';
+import {
+  type DiscoveryPeers,
+  type DiscoveryResponse,
+  isEarlierEpoch,
+  type RemoteInfo,
+  type Runtime,
+  unknownEpoch,
+} from '@quorate/server';
 import type { Lineage } from './lineage.ts';
 
 /** A member that responded at `url`. */
@@ -18,8 +25,8 @@ export interface FoundMember extends Lineage {
 export interface FoundReplica extends RemoteInfo {
   readonly url: string;
   /**
-   * Whether the settings or the cluster name that URL, directly or through a client of the cluster.
-   * Otherwise it is known only because some process has called.
+   * Whether the settings lead to that URL, directly or through a spare that follows this member's
+   * epoch. Otherwise the URL is only remembered, or some process has called from it.
    */
   readonly isListed: boolean;
 }
@@ -41,6 +48,8 @@ export interface PeerSearchOptions {
   readonly findPeers: Runtime['findPeers'];
   /** Default: {@link searchTimeoutMs}. */
   readonly timeoutMs?: number;
+  /** A member that is also polled wherever the running members list it, to find out whether it runs twice. */
+  readonly copyOf?: MemberId | undefined;
 }
 
 interface Addressed {
@@ -68,17 +77,17 @@ export class PeerSearch {
     for (const url of urls) if (this.#callers.size < callersMax && URL.canParse(url)) this.#callers.add(url);
   }
 
-  /** Polls every address once, including those of the `known` members and of those it has `met`. */
-  async look(known: readonly Addressed[], met: readonly Addressed[] = []): Promise<SearchResult> {
+  /** Polls every address once, including those of the `configured` members, and those that are only `remembered`. */
+  async look(configured: readonly Addressed[], remembered: readonly Addressed[] = []): Promise<SearchResult> {
     const blockers: string[] = [];
     const listed = await this.#listed(blockers);
-    const named = [...listed, ...known.flatMap(({ peerUrls }) => peerUrls)];
-    const first = [...new Set([...listed, ...this.#callers, ...met.flatMap(({ peerUrls }) => peerUrls), ...named])];
+    const named = [...listed, ...configured.flatMap(({ peerUrls }) => peerUrls)];
+    const first = [
+      ...new Set([...listed, ...this.#callers, ...remembered.flatMap(({ peerUrls }) => peerUrls), ...named]),
+    ];
     const failures = new Map<string, string>();
     const responses = await this.#probeAll(first, failures);
-    const given = [...responses.values()].flatMap((response) =>
-      response.at === 'forming' ? [...response.state.own!.peerUrls, ...response.state.knownUrls] : [],
-    );
+    const given = [...responses.values()].flatMap((response) => this.#urlsGivenBy(response));
     const further = [...new Set(given)].filter((url) => !first.includes(url) && URL.canParse(url));
     for (const [url, response] of await this.#probeAll(further, failures)) responses.set(url, response);
     for (const [url, response] of responses) if (isAt(response, this.#options.own.incarnation)) this.#own.add(url);
@@ -86,8 +95,14 @@ export class PeerSearch {
     for (const url of listed) {
       if (!responses.has(url) && !this.#own.has(url)) blockers.push(`cannot reach ${url}: ${failures.get(url)}`);
     }
-    const vouched = new Set([...named, ...named.flatMap((url) => votersNamedBy(responses.get(url)))]);
+    const vouched = new Set([...named, ...named.flatMap((url) => votersFollowedBy(responses.get(url), responses))]);
     return { ...this.#sort(responses, vouched, blockers), blockers };
+  }
+
+  #urlsGivenBy(response: DiscoveryResponse): readonly string[] {
+    if (response.at === 'forming') return [...response.state.own!.peerUrls, ...response.state.knownUrls];
+    const members = response.at === 'running' ? response.info.members : [];
+    return members.find(({ id }) => id === this.#options.copyOf)?.peerUrls ?? [];
   }
 
   async #listed(blockers: string[]): Promise<readonly string[]> {
@@ -143,8 +158,16 @@ export class PeerSearch {
   }
 }
 
-function votersNamedBy(response: DiscoveryResponse | undefined): readonly string[] {
-  return response?.at === 'forming' && response.state.clusterId !== 0n ? response.state.knownUrls : [];
+/** A forced copy may have taken an address that the spare remembers. */
+function votersFollowedBy(
+  spare: DiscoveryResponse | undefined,
+  responses: ReadonlyMap<string, DiscoveryResponse>,
+): readonly string[] {
+  if (spare?.at !== 'forming' || spare.state.clusterId === 0n) return [];
+  return spare.state.knownUrls.filter((url) => {
+    const voter = responses.get(url);
+    return voter?.at === 'running' && !isEarlierEpoch(spare.state.epoch, voter.info.epoch ?? unknownEpoch);
+  });
 }
 
 function messageOf(error: unknown): string {

@@ -5,7 +5,7 @@
  */
 import { type Disk, formatId } from '@quorate/base';
 import { PeerMember } from '@quorate/proto';
-import { type FaultKind, type PeerIdentity, unknownEpoch } from '@quorate/server';
+import { type PeerIdentity, unknownEpoch } from '@quorate/server';
 import { readWalMetadata } from '@quorate/wal';
 import {
   formatMembers,
@@ -19,11 +19,14 @@ import type { KnownCluster } from './lineage.ts';
 
 /** If the data is superseded, the epoch and members are those of the successor. */
 export interface SeatRecord extends PeerIdentity, KnownCluster {
-  readonly fault?: { readonly kind: FaultKind; readonly reason: string } | undefined;
+  /** Why the data has diverged from its cluster, if it has. */
+  readonly divergence?: string | undefined;
 }
 
-interface StoredSeat extends Pick<SeatRecord, 'epoch' | 'fault'>, Record<keyof PeerIdentity, string> {
+interface StoredSeat extends Pick<SeatRecord, 'epoch'>, Record<keyof PeerIdentity, string> {
   readonly members: readonly StoredMember[];
+  /** Only 0.12.0 reads the kind. */
+  readonly fault?: { readonly kind: string; readonly reason: string } | undefined;
 }
 
 const fileName = 'seat';
@@ -51,7 +54,7 @@ export function writeSeatFile(disk: Disk, record: SeatRecord): Promise<void> {
     incarnation: formatId(record.incarnation),
     epoch: record.epoch,
     members: formatMembers(record.members),
-    fault: record.fault,
+    fault: record.divergence === undefined ? undefined : { kind: 'superseded', reason: record.divergence },
   };
   return replaceFile(disk, fileName, `${JSON.stringify(stored, undefined, 2)}\n`);
 }
@@ -73,7 +76,7 @@ function parse(text: string): SeatRecord | undefined {
       incarnation: parseIdOrThrow(stored.incarnation),
       epoch: stored.epoch,
       members: parseMembers(stored.members),
-      fault: stored.fault,
+      divergence: stored.fault?.reason,
     };
   } catch {
     return undefined;

@@ -31,6 +31,22 @@ export function isReconfigured(own: Lineage, settings: StartSettings): boolean {
   return settings.initialCluster.length > 1 && !isCreatedWith(own, settings);
 }
 
+/** Whether the member runs at another address than the one that the cluster knows it by. */
+export function hasMoved({ memberId, members }: Lineage, settings: StartSettings): boolean {
+  const listed = members.find(({ id }) => id === memberId)?.peerUrls;
+  const urls = advertisedUrlsOf(settings);
+  return !settings.forceNewCluster && listed !== undefined && !listed.some((url) => urls.includes(url));
+}
+
+/** Whether the directory of a fleet's member may be a copy, whose addresses are those of the original. */
+export function isMovedReplica(own: Lineage, settings: StartSettings): boolean {
+  return isFleet(settings) && hasMoved(own, settings);
+}
+
+export function advertisedUrlsOf({ name, initialCluster }: StartSettings): readonly string[] {
+  return initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
+}
+
 export function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialClusterToken }: StartSettings): boolean {
   return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
 }

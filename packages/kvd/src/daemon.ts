@@ -11,7 +11,7 @@
  */
 import { join, resolve as resolvePath } from 'node:path';
 import { type Clock, type CrashPoints, type Logger, Problems } from '@quorate/base';
-import { startMember } from '@quorate/formation';
+import { standalonePeerUrl, startMember } from '@quorate/formation';
 import {
   acquireDataDir,
   type DataDir,
@@ -264,7 +264,7 @@ export class Daemon {
 
   #peers(dataDir: string): GrpcPeerTransport {
     const { logger } = this.#options;
-    const { peerLocalAddress: localAddress, featureGates } = this.#config;
+    const { peerLocalAddress: localAddress, featureGates, advertisePeerUrls, member } = this.#config;
     if (featureGates.SetMemberLocalAddr && localAddress === undefined) {
       logger.warn('no usable source address in --initial-advertise-peer-urls; the system will choose one');
     }
@@ -272,7 +272,9 @@ export class Daemon {
     const listenUrls = this.#config.listenPeerUrls.map((url) => url.text);
     return new GrpcPeerTransport({
       listenUrls,
-      advertiseUrls: this.#config.advertisePeerUrls,
+      advertiseUrls: advertisePeerUrls,
+      // A directory that is forced without an address is being recovered or inspected, away from its cluster.
+      checksListedUrls: !member.forceNewCluster || advertisePeerUrls.join() !== standalonePeerUrl,
       localAddress,
       tls,
       secret: this.#config.peerSecret,

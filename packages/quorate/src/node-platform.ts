@@ -218,7 +218,8 @@ async function peersOf(
   const peers = new GrpcPeerTransport({
     listenUrls,
     advertiseUrls,
-    updatesUrls: options.cluster?.voters !== undefined,
+    // A fleet updates the URLs itself.
+    checksListedUrls: options.cluster?.voters === undefined,
     tls: peerTlsOf(options.cluster),
     secret: peerSecretOf(options),
     methods: peerMethods,

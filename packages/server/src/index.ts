@@ -31,7 +31,8 @@ export {
 export type { Consensus } from './consensus/consensus.ts';
 export { Leadership } from './consensus/leadership.ts';
 export { caughtUp, type ReadIndex } from './consensus/read-index.ts';
-export { Member, type MemberParts, type MembershipAutomation } from './member.ts';
+export { Member, type MemberParts } from './member.ts';
+export type { MembershipAutomation } from './membership/automation.ts';
 export { checkAutomaticChange } from './membership/cluster-rules.ts';
 export type { ClusterServer } from './membership/cluster-server.ts';
 export {

@@ -15,7 +15,6 @@ import {
   type LogPosition,
   MemberAttributesSet,
   type Member as MemberInfo,
-  type PeerJoinResponse,
   type ResponseHeader,
 } from '@quorate/proto';
 import { Quota } from '@quorate/quota';
@@ -37,6 +36,7 @@ import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
+import type { MembershipAutomation } from './membership/automation.ts';
 import { ClusterServer } from './membership/cluster-server.ts';
 import { ClusterVersion } from './membership/cluster-version.ts';
 import { DowngradeServer } from './membership/downgrade-server.ts';
@@ -45,7 +45,7 @@ import { MembershipChanges } from './membership/membership-changes.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './membership/self-promotion.ts';
-import type { JoinRequest, PeerIdentity } from './peers/peer-transport.ts';
+import type { PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm } from './problems/active-alarm.ts';
 import { HealthMonitor } from './problems/health-monitor.ts';
 import type { Runtime } from './runtime.ts';
@@ -94,14 +94,8 @@ export interface MemberParts extends Layers {
   readonly admission: PeerAdmission;
   readonly changes: MembershipChanges;
   readonly cluster: ClusterServer;
-}
-
-/** Changes the membership without an operator. */
-export interface MembershipAutomation {
-  /** Called once Raft runs, before the member checks its data against that of its peers. */
-  start(): void;
-  /** Handles the request of a member without data to join the cluster. */
-  join(request: JoinRequest): Promise<PeerJoinResponse>;
+  /** Dials the members again, after their usable URLs have changed. */
+  readonly connectPeers: () => void;
 }
 
 export class Member implements MemberServices {
@@ -144,6 +138,7 @@ export class Member implements MemberServices {
   readonly #past: PastRevisions;
   readonly #gate: SpaceGate;
   readonly #legacyHistory: LegacyHistoryWarning;
+  #automation: MembershipAutomation | undefined;
   #promotion: SelfPromotion | undefined;
   #failure: { readonly error: unknown } | undefined;
   #closing: Promise<void> | undefined;
@@ -323,7 +318,8 @@ export class Member implements MemberServices {
 
   get parts(): MemberParts {
     const { identity, cluster } = this;
-    return { ...this.#layers, identity, cluster, admission: this.#admission, changes: this.#changes };
+    const connectPeers = (): void => this.#connectPeers();
+    return { ...this.#layers, identity, cluster, connectPeers, admission: this.#admission, changes: this.#changes };
   }
 
   /** Halts the member and reports a fatal error to the host, unless it is already stopping. */
@@ -493,7 +489,8 @@ export class Member implements MemberServices {
   }
 
   /** Opens the state machine, connects to the peers and starts Raft. */
-  async #run(data: MemberData, joins: MembershipAutomation): Promise<void> {
+  async #run(data: MemberData, automation: MembershipAutomation): Promise<void> {
+    this.#automation = automation;
     const { runtime, consensus, live, access } = this.#layers;
     const { cluster } = this;
     const membersChanged = (): void => {
@@ -505,7 +502,7 @@ export class Member implements MemberServices {
     const { backend, knownIndex } = data;
     data.knownIndex = undefined;
     await live.start({ consensus, authListener: access, membersChanged }, backend, knownIndex);
-    const handlers = { admission: this.#admission, leaseKeeper: this.#leaseKeeper, cluster, joins };
+    const handlers = { admission: this.#admission, leaseKeeper: this.#leaseKeeper, cluster, automation };
     await runtime.peers.start(this.identity, new PeerEvents({ ...this.#layers, ...handlers }));
     this.#membersChanged();
     consensus.start();
@@ -530,7 +527,10 @@ export class Member implements MemberServices {
   #connectPeers(): void {
     const { memberId, runtime } = this.#layers;
     const others = this.#namedMembers().filter((member) => member.id !== memberId);
-    runtime.peers.setPeers(others.map(({ id, name, peerURLs }) => ({ id, name, urls: peerURLs })));
+    const automation = this.#automation!;
+    runtime.peers.setPeers(
+      others.map(({ id, name, peerURLs }) => ({ id, name, urls: automation.usableUrls(peerURLs) })),
+    );
   }
 
   /** Lists the members. One that has never started gets its name from `--initial-cluster`. */

@@ -74,7 +74,7 @@ class Site {
     const stop = new AbortController();
     let warns = false;
     const warn = (message: string, { reason }: { reason?: unknown } = {}): void => {
-      warns ||= message === 'the data directory does not match the settings';
+      warns ||= message === 'the data directory does not match the settings' || /is a copy/.test(String(reason));
       if (/does not know this member/.test(String(reason))) stop.abort('waits to be added');
     };
     const options = { name, dataDir, logger: { ...silent, warn }, signal: stop.signal, ...this.optionsOf(name, mode) };

@@ -1,9 +1,21 @@
 /** Replicas whose data is corrupt, rolled back or superseded, and the repairs that the manual gives. */
-import { spawn } from 'node:child_process';
+import { exec, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, cpSync, existsSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeSync,
+} from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
 import { type LogTarget, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
@@ -60,6 +72,38 @@ async function runKvd(dataDir: string, flag: string): Promise<void> {
   expect(await once(kvd, 'exit')).toEqual([0, null]);
 }
 
+/** Runs the commands of "Set-aside data" on free ports, and returns the output of the last one. */
+async function readSetAside(directory: string, copy: string): Promise<string> {
+  const section = readFileSync('docs/fleet.md', 'utf8').split('### Set-aside data')[1]!;
+  const [client, peer] = await freePorts(2);
+  const [serve, read] = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, script]) =>
+    script!
+      .replaceAll('12379', String(client))
+      .replace('12380', String(peer))
+      .replace('npx --no -- kvd', `exec ${process.execPath} ${kvdProgram}`)
+      .replaceAll('inspect', copy)
+      .replace('DIR', directory),
+  );
+  const kvd = spawn('sh', ['-c', serve!], { stdio: ['ignore', 'ignore', 'pipe'] });
+  onTestFinished(() => void kvd.kill('SIGKILL'));
+  for await (const line of createInterface(kvd.stderr)) if (line.includes('ready to serve client requests')) break;
+  return (await promisify(exec)(read!)).stdout;
+}
+
+/** Listens at `urls` until the test ends, and returns a function that counts the connections. */
+async function countConnections(urls: readonly string[]): Promise<() => number> {
+  let count = 0;
+  for (const url of urls) {
+    const server = createServer((socket) => {
+      count++;
+      socket.destroy();
+    });
+    onTestFinished(() => void server.close());
+    await once(server.listen(Number(new URL(url).port), '127.0.0.1'), 'listening');
+  }
+  return () => count;
+}
+
 test('voters that return after a forced recovery stop, keep their data and join the recovered cluster', async () => {
   const fleet = await fleetOf(3);
   await startAll(fleet, [0, 1, 2]);
@@ -78,11 +122,63 @@ test('voters that return after a forced recovery stop, keep their data and join 
 
   await fleet.start(2, { logger: recovered.logger });
   await old.logged('a forced recovery has superseded the cluster');
-  await recovered.logged('a replica is setting its data aside');
+  await recovered.logged('a replica gives up data that must not serve');
   for (const db of lost) await vi.waitFor(async () => expect(await db.text.get('order')).toBe('paid'), eventually);
   expect(await failure).toMatchObject({ name: 'StoreReplacedError' });
   await fleet.settled(3);
-  expect([0, 1].map((i) => existsSync(join(fleet.dataDir(i), 'db.superseded')))).toEqual([true, true]);
+  for (const i of [0, 1]) expect(fleet.setAside(i)).toEqual([expect.stringMatching(/Z-diverged$/)]);
+});
+
+test('a voter with writes that a restored quorum lacks sets them aside, and the manual reads them', async () => {
+  const fleet = await fleetOf(3);
+  await startAll(fleet, [0, 1, 2]);
+  await Promise.all([0, 1, 2].map((i) => fleet.stop(i)));
+  for (const i of [0, 1]) cpSync(fleet.dataDir(i), fleet.dataDir(8 + i), { recursive: true });
+  await (await startAll(fleet, [0, 1, 2]))[2]!.text.put('order', 'paid');
+  await Promise.all([0, 1, 2].map((i) => fleet.stop(i)));
+  for (const i of [0, 1]) restore(fleet.dataDir(8 + i), fleet.dataDir(i));
+
+  const [restored] = await startAll(fleet, [0, 1]);
+  expect(await (await fleet.start(2)).text.get('order')).toBeUndefined();
+  const findings = async (): Promise<unknown> =>
+    (await restored!.cluster.fleetStatus()).replicas.find(({ name }) => name === 'r2');
+  await vi.waitFor(async () => expect(await findings()).toMatchObject({ setAside: 1, hasDiverged: true }), eventually);
+  const [directory] = fleet.setAside(2) as [string];
+  const kept = `${fleet.directory}/kept`;
+  renameSync(directory, kept);
+  await vi.waitFor(async () => expect(await findings()).toMatchObject({ setAside: 0, hasDiverged: false }), eventually);
+
+  await Promise.all([0, 1, 2].map((i) => fleet.stop(i)));
+  const connections = await countConnections(fleet.urls);
+  expect([await readSetAside(kept, `${fleet.directory}/inspect`), connections()]).toEqual(['order\npaid\n', 0]);
+});
+
+test('a clone whose join lists only itself never contacts the original, even with a new learner', async () => {
+  const fleet = await fleetOf(6, 3);
+  await (await startAll(fleet, [0, 1, 2]))[0]!.text.put('order', 'open');
+  await Promise.all([0, 1, 2].map((i) => fleet.stop(i)));
+  for (const i of [0, 1]) cpSync(fleet.dataDir(i), fleet.dataDir(3 + i), { recursive: true });
+  const connections = await countConnections(fleet.urls.slice(0, 3));
+
+  const staging = { cluster: { join: fleet.urls.slice(3), voterGraceMs: 2_000 } };
+  await startAll(fleet, [3, 4], staging);
+  const added = await fleet.start(5, staging);
+  await fleet.settled(3);
+  expect([await added.text.get('order'), connections()]).toEqual(['open', 0]);
+});
+
+test('a replica with five set-aside directories takes no seat until one is deleted', async () => {
+  const fleet = await fleetOf(4);
+  const [first] = await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
+  for (const name of 'abcde') mkdirSync(join(fleet.dataDir(3), 'set-aside', name), { recursive: true });
+  const { logger, logged } = recordingLogger();
+  await fleet.start(3, { logger });
+  await logged('takes no seat until');
+  expect(await first!.cluster.fleetStatus()).toMatchObject({ spares: 0 });
+
+  rmSync(fleet.setAside(3)[0]!, { recursive: true });
+  await first!.leave({ timeoutMs: eventually.timeout });
+  expect(fleet.setAside(0)).toEqual([]);
 });
 
 test('a forced copy whose join names the fleet gains none of its replicas', async () => {
@@ -122,7 +218,7 @@ test('a voter whose store becomes corrupt while it runs rebuilds it once, and gi
     expect(await db.text.get('k')).toBe(marker);
     expect([0n, memberId]).not.toContain(db.memberId);
   }, eventually);
-  expect([existsSync(join(fleet.dataDir(0), 'db.replaced')), onFatal.mock.calls]).toEqual([true, []]);
+  expect([fleet.setAside(0).length, onFatal.mock.calls]).toEqual([1, []]);
 });
 
 test('two voters with corrupt stores keep a write that the third voter lacks', async () => {
@@ -172,7 +268,7 @@ test('a volume from before one member grew to three does not serve alone', async
   expect(await (await fleet.start(0)).text.get('order')).toBe('paid');
 });
 
-test('a voter that has forgotten acknowledged writes sets its volume aside', async () => {
+test('a voter that has forgotten acknowledged writes gives up its seat', async () => {
   const fleet = await fleetOf(3);
   const follower = (await startAll(fleet, [0, 1, 2])).findIndex((db) => db.leader !== db.memberId);
   await fleet.stop(follower);

@@ -1,6 +1,5 @@
 /** Runs replicas with `cluster.voters` on loopback, with real disks and peer credentials. */
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdirSync, renameSync, rmSync } from 'node:fs';
 import { Client } from 'quorate/client';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { eventually, Fleet, silent } from '../../support/fleet/fleet.ts';
@@ -48,7 +47,7 @@ test('four replicas share three seats through a restart, a handover and a replac
   const returned = await fleet.start(staying, { cluster });
   expect(await returned.text.get('step')).toBe('handover');
   await vi.waitFor(() => expect(fleet.hasData(staying)).toBe(false), eventually);
-  expect(existsSync(join(fleet.dataDir(staying), 'db.replaced'))).toBe(true);
+  expect([leaving, staying].flatMap((i) => fleet.setAside(i))).toEqual([]);
 });
 
 test('a voter that returns with an empty disk opens only when its seat is filled again', async () => {

@@ -113,7 +113,9 @@ test.concurrent.for(cases)(
     expect(after.keys).toEqual(loss === 'the writes since the backup' ? backedUp : acknowledged);
     if (loss === 'nothing') expect(after.memberId).toBe(before.memberId);
     if (loss === 'its ID') expect(after.memberId).not.toBe(before.memberId);
-    const kept = [`${directory}/db.damaged`, `${directory}/db.replaced`, `${directory}.old/db`].filter(existsSync);
+    const setAside = existsSync(`${directory}/set-aside`) ? readdirSync(`${directory}/set-aside`) : [];
+    const paths = ['/db.damaged', '.old/db', ...setAside.map((name) => `/set-aside/${name}/db`)];
+    const kept = paths.map((path) => directory + path).filter(existsSync);
     expect(kept).toHaveLength(store === 'missing' ? 0 : 1);
     if (oldStore !== undefined) expect(readFileSync(kept[0]!).equals(oldStore)).toBe(true);
   },

@@ -79,6 +79,12 @@ export class Fleet {
     return existsSync(join(this.dataDir(i), 'db')) || (existsSync(wal) && readdirSync(wal).length > 0);
   }
 
+  /** Returns the directories that a replica has set aside, oldest first. */
+  setAside(i: number): string[] {
+    const parent = join(this.dataDir(i), 'set-aside');
+    return existsSync(parent) ? readdirSync(parent).map((name) => join(parent, name)) : [];
+  }
+
   /** Resolves when the member list consists of `count` voters, all of which are running. */
   async settled(count: number): Promise<void> {
     await vi.waitFor(async () => {

@@ -150,7 +150,7 @@ class LmdbBackendFactory implements BackendFactory {
   async replace(from: string, to: string): Promise<void> {
     this.#assertClosed(from);
     this.#assertClosed(to);
-    await this.#directory.use((root) => renameStore(storePath(root, from), storePath(root, to)));
+    await this.#directory.use((root) => renameStore(storePath(root, from), to.split('/').reduce(storePath, root)));
     if (this.#checked.delete(from)) this.#checked.add(to);
     else this.#checked.delete(to);
   }

@@ -17,6 +17,9 @@ interface Replica {
   readonly downReason?: string;
   readonly absentMs?: string;
   readonly zone?: string;
+  readonly setAside?: number;
+  readonly hasDiverged?: boolean;
+  readonly secondCluster?: string;
 }
 
 interface FleetStatus {
@@ -84,5 +87,7 @@ function State({ replica }: { readonly replica: Replica }): VNode {
   const absentS = Math.round(numberOf(replica.absentMs) / 1_000);
   const state = replica.downReason || 'down';
   if (replica.isDown) return <Tag kind="error">{absentS === 0 ? state : `${state} for ${span(absentS)}`}</Tag>;
+  if (replica.secondCluster) return <Tag kind="error">found a second cluster</Tag>;
+  if (replica.setAside) return <Tag kind="error">{replica.hasDiverged ? 'diverged data' : 'data'} set aside</Tag>;
   return replica.isLeaving ? <Tag>leaving</Tag> : <Tag kind="good">running</Tag>;
 }

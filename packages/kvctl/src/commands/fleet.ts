@@ -91,7 +91,7 @@ function rowsOf(status: FleetStatusResponse): Rows {
     rows: status.replicas.map((replica) => [
       printable(replica.name),
       replica.isLeader ? 'leader' : printable(replica.role),
-      stateOf(replica),
+      stateOf(replica) + findingsOf(replica),
       replica.memberID === 0n ? '-' : formatId(replica.memberID),
       printable(replica.peerURLs.join(',')),
       ...(showsZones ? [printable(replica.zone || '-')] : []),
@@ -101,6 +101,11 @@ function rowsOf(status: FleetStatusResponse): Rows {
 
 function hasZones({ replicas }: FleetStatusResponse): boolean {
   return replicas.some(({ zone }) => zone !== '');
+}
+
+function findingsOf({ setAside, hasDiverged, secondCluster }: ReplicaInfo): ByteString {
+  const data = setAside === 0 ? '' : `; ${setAside} set aside${hasDiverged ? ' (diverged)' : ''}`;
+  return secondCluster === '' ? data : `${data}; second cluster at ${printable(secondCluster)}`;
 }
 
 function stateOf({ isDown, downReason, isLeaving, absentMs }: ReplicaInfo): ByteString {

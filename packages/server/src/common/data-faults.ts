@@ -6,8 +6,11 @@ import { StartError } from './start-error.ts';
 /** Points to the table of recovery procedures, from which start/recovery.ts chooses. */
 export const recoveryGuide = 'see "Recover from corrupt or missing files" in docs/troubleshooting.md';
 
-/** `superseded` data may have writes that its cluster lacks. */
-export type FaultKind = 'corrupt' | 'incomplete' | 'rolledBack' | 'superseded';
+/**
+ * `unusable` data is corrupt, incomplete or a copy of a running member's. `diverged` data is intact,
+ * but its cluster has another history, so it may have the only copy of acknowledged writes.
+ */
+export type FaultKind = 'unusable' | 'diverged';
 
 /** The cluster that has taken the place of the one in a data directory. */
 export interface Successor {
@@ -60,10 +63,9 @@ export class DivergedError extends CorruptionError {
 /** Returns the fault that `error` reports, or undefined if it is about something else. */
 export function dataFaultOf(error: unknown): DataFault | undefined {
   if (error instanceof StaleDataError) return { kind: error.kind, error, successor: error.successor };
-  if (error instanceof RolledBackError) return { kind: 'rolledBack', error };
-  if (error instanceof DivergedError) return { kind: 'superseded', error };
+  if (error instanceof RolledBackError || error instanceof DivergedError) return { kind: 'diverged', error };
   const isCorrupt = error instanceof CorruptionError && (error.subject === 'backend' || error.subject === 'wal');
-  return isCorrupt ? { kind: 'corrupt', error } : undefined;
+  return isCorrupt ? { kind: 'unusable', error } : undefined;
 }
 
 /** Returns a copy of `error` whose message and context say how to repair the member. */

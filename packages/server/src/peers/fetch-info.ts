@@ -33,11 +33,22 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
     if (starting !== undefined) return { at: 'starting', member: starting };
     if (hello === undefined) throw new Error(`${url} did not report a cluster`);
+    const { history, advertisedUrls } = response;
     const neededVersion = neededProgram || firstVersion;
     const ids = { clusterId: hello.clusterId, memberId: hello.from, incarnation: hello.incarnation };
     return {
       at: 'running',
-      info: { ...ids, members, leader, appliedIndex, neededVersion, epoch: hello.epoch, removedIds },
+      info: {
+        ...ids,
+        members,
+        leader,
+        appliedIndex,
+        neededVersion,
+        epoch: hello.epoch,
+        removedIds,
+        history,
+        advertisedUrls,
+      },
     };
   } finally {
     connection.close();

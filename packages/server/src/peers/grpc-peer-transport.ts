@@ -54,8 +54,8 @@ export interface GrpcPeerTransportOptions {
    * URLs.
    */
   readonly advertiseUrls?: readonly string[] | undefined;
-  /** Whether the cluster registers those URLs by itself, so that no operator has to. */
-  readonly updatesUrls?: boolean | undefined;
+  /** Whether to probe the member's listed URLs if they differ from those, and to warn. Default: true. */
+  readonly checksListedUrls?: boolean | undefined;
   /** Source address for outgoing connections. By default the operating system chooses. */
   readonly localAddress?: string | undefined;
   readonly clock: Clock;
@@ -180,7 +180,7 @@ export class GrpcPeerTransport implements PeerTransport {
     }
     for (const { id } of peers) this.#connect(id);
     this.#server.closeRejected();
-    if (this.#options.updatesUrls !== true) this.#checkListedUrls();
+    if (this.#options.checksListedUrls !== false) this.#checkListedUrls();
   }
 
   found(id: MemberId, url: string): void {

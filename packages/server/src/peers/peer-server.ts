@@ -308,7 +308,7 @@ export class PeerServer {
       else reply.fail(notReady());
       return;
     }
-    const { members, leader, appliedIndex, neededVersion, storeInUseBytes = 0, removedIds = [] } = party.handler.info();
+    const { members, leader, appliedIndex, neededVersion, storeInUseBytes = 0, ...more } = party.handler.info();
     reply.ok(
       InfoResponse.create({
         hello: party.hello(hello?.from ?? 0n),
@@ -318,8 +318,9 @@ export class PeerServer {
         neededProgram: neededVersion,
         unixMs: Math.round(this.#clock.wallMs()),
         storeInUseBytes,
-        // Members poll each other often, and the list grows with every handover.
-        removedIds: (hello?.from ?? 0n) === 0n ? [...removedIds] : [],
+        advertisedUrls: [...(more.advertisedUrls ?? [])],
+        // Members poll each other often, and these grow with every handover and election.
+        ...((hello?.from ?? 0n) === 0n && { removedIds: [...(more.removedIds ?? [])], history: more.history }),
       }),
     );
   }

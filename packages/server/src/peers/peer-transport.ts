@@ -6,6 +6,7 @@
 import type { ClusterId, MemberId } from '@quorate/base';
 import type {
   BootstrapState,
+  LogHistory,
   Message,
   PeerHashRequest,
   PeerHashResponse,
@@ -49,6 +50,10 @@ export interface PeerInfo {
   readonly epoch?: number;
   /** The members that the cluster has removed, if known. */
   readonly removedIds?: readonly MemberId[];
+  /** The history of the entries that the member has applied, if known. */
+  readonly history?: LogHistory | undefined;
+  /** The peer URLs in the member's settings. Absent or empty if they are unknown. */
+  readonly advertisedUrls?: readonly string[];
 }
 
 /** A peer's view of its cluster, with its identity. */

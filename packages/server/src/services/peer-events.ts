@@ -14,6 +14,7 @@ import {
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
+import type { MembershipAutomation } from '../membership/automation.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import { unknownEpoch } from '../membership/epoch.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
@@ -40,7 +41,7 @@ export interface PeerEventsOptions {
   readonly admission: PeerAdmission;
   readonly leaseKeeper: Pick<LeaseKeeper, 'query'>;
   readonly cluster: Pick<ClusterServer, 'promoteHere'>;
-  readonly joins: Pick<PeerHandler, 'join'>;
+  readonly automation: Pick<MembershipAutomation, 'join' | 'usableUrls'>;
 }
 
 export class PeerEvents implements PeerHandler {
@@ -98,17 +99,19 @@ export class PeerEvents implements PeerHandler {
   }
 
   info(): PeerInfo {
-    const { consensus, live } = this.#options;
+    const { consensus, live, automation } = this.#options;
     const known = live.isServing ? live.state.members : undefined;
     // Old voters yield to a higher epoch, and to their own removal.
     const shown = live.isRecoveryPending ? undefined : known;
     return {
-      members: shown?.records() ?? [],
+      members: shown?.records().map((one) => ({ ...one, peerUrls: automation.usableUrls(one.peerUrls) })) ?? [],
+      advertisedUrls: this.#advertisedUrls(),
       leader: consensus.leadership.leader,
       appliedIndex: live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,
       epoch: this.epoch(),
       removedIds: shown?.removedIds() ?? [],
+      history: shown && live.appliedHistory,
       storeInUseBytes: live.isServing ? live.state.backend.sizeInUseBytes() : 0,
     };
   }
@@ -134,15 +137,19 @@ export class PeerEvents implements PeerHandler {
   }
 
   join(query: JoinRequest): Promise<PeerJoinResponse> {
-    return this.#options.joins.join(query);
+    return this.#options.automation.join(query);
   }
 
   /** Returns this member's peer URLs from the membership, falling back to the flags. */
   peerUrls(): readonly string[] {
-    const { config, memberId, live } = this.#options;
-    const known = live.isServing ? live.state.members.get(memberId)?.peerURLs : undefined;
-    const { initialCluster, name: own } = config;
-    return known ?? initialCluster.find(({ name }) => name === own)?.peerUrls ?? [];
+    const { memberId, live, automation } = this.#options;
+    const listed = automation.usableUrls(live.current?.members.get(memberId)?.peerURLs ?? []);
+    return listed.length > 0 ? listed : this.#advertisedUrls();
+  }
+
+  #advertisedUrls(): readonly string[] {
+    const { initialCluster, name: own } = this.#options.config;
+    return initialCluster.find(({ name }) => name === own)?.peerUrls ?? [];
   }
 
   rejectionOf(speaker: PeerSender): PeerRejection | undefined {

@@ -197,7 +197,7 @@ export async function refuseOrphanStore(runtime: Runtime): Promise<void> {
     throw new StaleDataError(
       `the data directory has a store (at index ${index}) but no write-ahead log; if the log is in another directory, set ` +
         '--wal-dir as before',
-      'incomplete',
+      'unusable',
     );
   }
 }

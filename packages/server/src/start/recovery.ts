@@ -55,7 +55,7 @@ export function chooseProcedure({ store, wal, isWalVerified }: Diagnosis, member
 /** Adds the procedure to a startup error about corrupt or missing files. Returns any other error as it is. */
 export async function withProcedure(error: unknown, config: MemberConfig, runtime: Runtime): Promise<unknown> {
   const fault = dataFaultOf(error);
-  if (fault?.kind !== 'corrupt' && fault?.kind !== 'incomplete') return error;
+  if (fault?.kind !== 'unusable') return error;
   const diagnosis = await diagnose(fault.error, runtime);
   const { store, wal, isWalVerified, isStandalone } = diagnosis;
   const inCluster = config.embedded === undefined ? 'a kvd member of a cluster' : 'an embedded member of a cluster';

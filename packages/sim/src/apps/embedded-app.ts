@@ -232,7 +232,8 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       const reason = fields?.['reason'];
       check(message, fields);
       this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
-      if (/^the (data|store) of this replica (must not serve|is corrupt)/.test(message)) this.quarantined(reason);
+      const isBadData = /^the (data|store) of this replica (must not serve|is corrupt)/.test(message);
+      if (isBadData && !String(reason).includes('is a copy of')) this.quarantined(reason);
     };
     return { debug: check, info: check, warn, error: warn };
   }

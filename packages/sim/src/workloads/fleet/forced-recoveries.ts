@@ -5,7 +5,6 @@
 
 import { standalonePeerUrl, startMember } from '@quorate/formation';
 import type { Change } from '@quorate/mvcc';
-import { storeName } from '@quorate/server';
 import { standaloneTransport } from 'quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import { assertNoViolations, type SimCluster } from '../../cluster/sim-cluster.ts';
@@ -60,12 +59,6 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
   assertNoViolations(await checkSettled(fleet));
   for (const replica of lost) replica.isStale = false;
   await fleet.expectService('after the lost hosts have returned');
-  for (const { sim } of lostVoters) {
-    const kept = await Promise.all(
-      ['superseded', 'replaced'].map((kind) => sim.backends.exists(`${storeName}.${kind}`)),
-    );
-    if (!kept.includes(true)) throw new Error(`${sim.name} has not kept its data`);
-  }
 }
 
 /** The copy has the options of production, so its `join` leads there, but not the other way. */
