@@ -19,8 +19,8 @@ import type { Metadata } from '@quorate/rpc';
 import { chance, pick } from '../cluster/random.ts';
 import { isAmbiguous, type Result } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
-import { BaseWorkload } from './base-workload.ts';
-import type { WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload, launch } from './base-workload.ts';
+import type { WorkloadType } from './workload.ts';
 
 type AnyResult = Result<{ readonly header?: ResponseHeader | undefined }>;
 
@@ -49,7 +49,7 @@ const alreadyDone = /Already|NotFound|NotGranted/;
 
 export const authWorkload: WorkloadType = {
   name: 'auth',
-  start: (context) => new Users(context),
+  start: (context) => launch(Users, context),
 };
 
 class Users extends BaseWorkload {
@@ -57,19 +57,13 @@ class Users extends BaseWorkload {
   readonly #former: User[] = [];
   readonly #lostToken = this.sometimes('auth: a member rejects a token', 3);
   readonly #racedWithdrawal = this.sometimes('auth: a write succeeds while its access is being withdrawn', 10);
-  #hosts: readonly SimMember[];
+  #hosts: readonly SimMember[] = this.context.cluster.members;
   #userCount = 0;
   /** Number of former users at which the workload ends. */
   #target = Number.POSITIVE_INFINITY;
   /** Requests about users wait until every member has reported once that it supports them. */
   #isSupported = false;
   #isDone = false;
-
-  constructor(context: WorkloadContext) {
-    super(context);
-    this.#hosts = context.cluster.members;
-    context.cluster.spawn(this.#run());
-  }
 
   override healed(members: readonly SimMember[]): void {
     this.#hosts = members;
@@ -94,7 +88,7 @@ class Users extends BaseWorkload {
     return [];
   }
 
-  async #run(): Promise<void> {
+  async run(): Promise<void> {
     await this.#change(auth.userAdd, { name: 'root', password: 'root' });
     this.#isSupported = true;
     await this.#change(auth.userGrantRole, { user: 'root', role: 'root' });

@@ -30,3 +30,13 @@ export abstract class BaseWorkload implements Workload {
     return pick(this.context.random, this.context.cluster.members);
   }
 }
+
+/** Creates a workload whose `run` method does its work in the background. */
+export function launch(
+  Type: new (context: WorkloadContext) => Workload & { run(): Promise<void> },
+  context: WorkloadContext,
+): Workload {
+  const workload = new Type(context);
+  context.cluster.spawn(workload.run());
+  return workload;
+}

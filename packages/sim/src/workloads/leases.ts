@@ -12,7 +12,7 @@ import { requestTimeoutMs } from '@quorate/server';
 import { chance, pick, shuffled } from '../cluster/random.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import { leaderFaults } from '../faults/compound-faults.ts';
-import { BaseWorkload } from './base-workload.ts';
+import { BaseWorkload, launch } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const { kv, lease: leaseService } = services;
@@ -37,7 +37,7 @@ export const leaseWorkload: WorkloadType = {
 export const longLeaseWorkload: WorkloadType = {
   name: 'long-leases',
   needsFixedMembers: true,
-  start: (context) => new LongLeases(context),
+  start: (context) => launch(LongLeases, context),
 };
 
 /** How a key gets its lease, and what happens to it afterward. */
@@ -319,11 +319,6 @@ class LongLeases extends BaseWorkload {
   readonly #leases: Lease[] = [];
   #isAged = false;
 
-  constructor(context: WorkloadContext) {
-    super(context);
-    context.cluster.spawn(this.#age());
-  }
-
   waitingFor(): string | undefined {
     return this.#isAged ? undefined : 'the TTL of long leases to count down';
   }
@@ -343,7 +338,7 @@ class LongLeases extends BaseWorkload {
     return remainingMs <= mostMs ? [] : [`a leader change extended long lease ${idle.id} to ${remainingMs} ms`];
   }
 
-  async #age(): Promise<void> {
+  async run(): Promise<void> {
     const { cluster, scheduler, random } = this.context;
     for (let id = 1_000_000n; this.#leases.length < 2; id++) {
       const lease = new Lease(this.context, id, 400 + random.below(10_000));

@@ -22,8 +22,8 @@ import {
 import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { ReferenceHistory } from '../cluster/reference-history.ts';
 import { isAmbiguous } from '../cluster/requests.ts';
-import { BaseWorkload } from './base-workload.ts';
-import type { WorkloadContext, WorkloadType } from './workload.ts';
+import { BaseWorkload, launch } from './base-workload.ts';
+import type { WorkloadType } from './workload.ts';
 
 const prefix = 'txn/';
 /** Groups of keys. A put never shares its group with another write, which etcd would reject. */
@@ -39,7 +39,7 @@ interface Groups {
 
 export const transactionWorkload: WorkloadType = {
   name: 'transactions',
-  start: (context) => new Transactions(context),
+  start: (context) => launch(Transactions, context),
 };
 
 class Transactions extends BaseWorkload {
@@ -49,12 +49,6 @@ class Transactions extends BaseWorkload {
   readonly #nextPage = this.sometimes('transactions: a read continues on another page', 20);
   #valueCount = 0;
   #missing = 1;
-
-  constructor(context: WorkloadContext) {
-    super(context);
-    context.cluster.truth.expectUniqueValues(prefix);
-    context.cluster.spawn(this.#run());
-  }
 
   override healed(): void {
     this.isHealed = true;
@@ -72,8 +66,9 @@ class Transactions extends BaseWorkload {
       .map((value) => `a rejected transaction wrote ${value}`);
   }
 
-  async #run(): Promise<void> {
+  async run(): Promise<void> {
     const { cluster, scheduler, random, faultsMs } = this.context;
+    cluster.truth.expectUniqueValues(prefix);
     const pauseMs = Math.ceil(faultsMs / logUniform(random, 15, 60));
     while (!this.isStopped) {
       cluster.spawn(chance(random, 70) ? this.#transact() : this.#readPages());

@@ -1,27 +1,28 @@
 /** The table of all workloads, from which each seed draws a subset. */
 import { authWorkload } from './auth.ts';
-import { backupWorkload } from './client/backup.ts';
-import { cacheWorkload } from './client/cache.ts';
-import { callWorkload } from './client/calls.ts';
-import { electionWorkload } from './client/elections.ts';
-import { exactlyOnceWorkload } from './client/exactly-once.ts';
-import { fullStoreWorkload } from './client/full-store.ts';
-import { jobAdminWorkload } from './client/job-admin.ts';
-import { lockServiceWorkload } from './client/lock-services.ts';
-import { lockWorkload } from './client/locks.ts';
-import { pubSubWorkload } from './client/pubsub.ts';
-import { queueWorkload } from './client/queue.ts';
-import { dispatchWorkload } from './client/queue-dispatch.ts';
-import { restoreWorkload } from './client/restores.ts';
-import { schedulerWorkload } from './client/scheduler.ts';
-import { sessionWorkload } from './client/sessions.ts';
-import { updateWorkload } from './client/updates.ts';
-import { valueWorkload } from './client/values.ts';
-import { clientWatchWorkload } from './client/watches.ts';
-import { webSessionWorkload } from './client/web-sessions.ts';
+import { Backups } from './client/backup.ts';
+import { Caches } from './client/cache.ts';
+import { Calls } from './client/calls.ts';
+import { clientWorkload, ownCluster, remoteOnly } from './client/client-workload.ts';
+import { Elections } from './client/elections.ts';
+import { ExactlyOnce } from './client/exactly-once.ts';
+import { FullStore } from './client/full-store.ts';
+import { Operators } from './client/job-admin.ts';
+import { LockServices } from './client/lock-services.ts';
+import { Locks } from './client/locks.ts';
+import { PubSub } from './client/pubsub.ts';
+import { Jobs } from './client/queue.ts';
+import { Dispatch } from './client/queue-dispatch.ts';
+import { Restores } from './client/restores.ts';
+import { Schedules } from './client/scheduler.ts';
+import { Sessions } from './client/sessions.ts';
+import { Updates } from './client/updates.ts';
+import { Values } from './client/values.ts';
+import { Watches } from './client/watches.ts';
+import { WebSessions } from './client/web-sessions.ts';
 import { corruptionWorkload } from './corruption.ts';
 import { discoveryWorkload } from './discovery.ts';
-import { duplicateWorkload } from './duplicates.ts';
+import { drawSessionLimits, duplicateWorkload } from './duplicates.ts';
 import { deployerWorkload } from './fleet/deployer.ts';
 import { fleetTopology } from './fleet/fleet-topology.ts';
 import { kvWorkload } from './kv.ts';
@@ -60,28 +61,29 @@ export const workloadTypes: readonly WorkloadType[] = [
   sharedDirectoryTopology,
   fleetTopology,
   authenticationWorkload,
-  backupWorkload,
-  cacheWorkload,
-  callWorkload,
-  electionWorkload,
-  fullStoreWorkload,
-  lockWorkload,
-  queueWorkload,
-  restoreWorkload,
-  schedulerWorkload,
-  sessionWorkload,
-  updateWorkload,
-  valueWorkload,
-  webSessionWorkload,
-  clientWatchWorkload,
-  jobAdminWorkload,
-  exactlyOnceWorkload,
+  clientWorkload('client-backup', Backups, remoteOnly),
+  clientWorkload('client-cache', Caches),
+  clientWorkload('client-calls', Calls),
+  clientWorkload('client-elections', Elections),
+  clientWorkload('client-full-store', FullStore, ownCluster),
+  clientWorkload('client-locks', Locks, { remoteScale: 2 }),
+  clientWorkload('client-queue', Jobs),
+  clientWorkload('client-restores', Restores, ownCluster),
+  clientWorkload('client-scheduler', Schedules, { remoteScale: 3 }),
+  clientWorkload('client-sessions', Sessions),
+  clientWorkload('client-updates', Updates),
+  clientWorkload('client-values', Values),
+  clientWorkload('client-web-sessions', WebSessions),
+  clientWorkload('client-watches', Watches),
+  clientWorkload('client-job-admin', Operators),
+  // A retry may go to another member.
+  clientWorkload('exactly-once', ExactlyOnce, { sizes: [1, 2, 3], settings: drawSessionLimits }),
   deployerWorkload,
   standbyWorkload,
   localReadWorkload,
-  lockServiceWorkload,
+  clientWorkload('lock-services', LockServices, { sizes: [3] }),
   memberThreadWorkload,
-  dispatchWorkload,
-  pubSubWorkload,
+  clientWorkload('client-dispatch', Dispatch, { remoteScale: 2 }),
+  clientWorkload('client-pubsub', PubSub),
   soleVoterWorkload,
 ];

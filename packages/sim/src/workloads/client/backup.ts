@@ -18,12 +18,11 @@ import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { ReferenceHistory } from '../../cluster/reference-history.ts';
 import { type Device, drawAtomicBytes, latencyShares, SimDisk } from '../../cluster/sim-disk.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload, remoteOnly } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload } from './client-workload.ts';
 
 type Series = Awaited<ReturnType<typeof selectSeries>>[number];
 
-class Backups extends ClientWorkload {
+export class Backups extends ClientWorkload {
   readonly #disk = new MemoryDisk();
   /** The files in which a power failure left a hole, with their size at that time. */
   readonly #holed = new Map<string, number>();
@@ -36,8 +35,7 @@ class Backups extends ClientWorkload {
   /** The revision that the final, single run reported. */
   #finalRevision: number | undefined;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.compactOften(15);
     this.spawn('source', 1, (actor) => this.#supply(actor), true);
     this.spawn('recorder', 1, (actor) => this.#record(actor));
@@ -219,5 +217,3 @@ export function trueKeys(truth: ReferenceHistory, revision: number): string {
     .sort()
     .join();
 }
-
-export const backupWorkload: WorkloadType = clientWorkload('client-backup', Backups, remoteOnly);

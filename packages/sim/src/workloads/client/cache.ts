@@ -7,8 +7,7 @@ import { sleep } from '@quorate/base';
 import { Cache } from '@quorate/recipes/cache';
 import { RateLimiter } from '@quorate/recipes/rate-limiter';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 
 interface Cached {
   readonly id: string;
@@ -40,7 +39,7 @@ interface Entry {
 const [valuePrefix, claimPrefix] = ['cache/c/values/', 'cache/c/claims/'];
 const bucket = { points: 3, duration: 2 };
 
-class Caches extends ClientWorkload {
+export class Caches extends ClientWorkload {
   /**
    * All writes go to the newest key. Any later write would repair a stale copy, so the older keys
    * are only read.
@@ -66,8 +65,7 @@ class Caches extends ClientWorkload {
   readonly #revoked = this.sometimes('a value is invalidated while it loads', 20);
   readonly #overtaken = this.sometimes('a read returns a value that was replaced during the call', 5);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange(({ key, value: text, revision }) => {
       if (!key.startsWith(valuePrefix) || text === undefined) return;
       const { value } = JSON.parse(text) as { value: Cached };
@@ -201,5 +199,3 @@ class Caches extends ClientWorkload {
 function newEntry(key: string): Entry {
   return { key, version: 0, invalidations: [], loaders: new Map(), invalidatingMs: 0 };
 }
-
-export const cacheWorkload: WorkloadType = clientWorkload('client-cache', Caches);

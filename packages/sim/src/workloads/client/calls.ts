@@ -7,8 +7,7 @@ import { type CallOptions, compare, op, RpcError, StatusCode } from '@quorate/cl
 import { reachMaxMs } from '@quorate/client/internal';
 import type { RequestOp, TxnRequest } from '@quorate/proto';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload, isDefinite, promptMs } from './client-workload.ts';
+import { type Actor, ClientWorkload, isDefinite, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
 interface Write {
@@ -23,7 +22,7 @@ interface Write {
 /** The time that a timeout may spend on its diagnosis, with a margin for timers. */
 const diagnosisMs = 300;
 
-class Calls extends ClientWorkload {
+export class Calls extends ClientWorkload {
   protected override readonly hasCallFaults = false;
   /** Writes by their unique values. */
   readonly #writes = new Map<string, Write>();
@@ -32,8 +31,7 @@ class Calls extends ClientWorkload {
   readonly #unknownOutcome = this.sometimes('a write has an unknown outcome', 20);
   #acknowledged = 0;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange((change) => this.#applied(change));
     const longTtl = chance(this.random, 30) ? 20 : undefined;
     this.spawn('caller', 2, (actor) => {
@@ -172,5 +170,3 @@ class Calls extends ClientWorkload {
     this.expect(!isLate, () => `a call of ${actor.id} took ${tookMs} ms, with a timeout of ${timeoutMs} ms`);
   }
 }
-
-export const callWorkload: WorkloadType = clientWorkload('client-calls', Calls);

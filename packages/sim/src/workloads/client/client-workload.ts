@@ -57,7 +57,6 @@ const shortTtl = 5;
 /** Errors that no fault explains, because every application has the permissions that it needs. */
 const unexpectedCodes: readonly KvErrorCode[] = ['permissionDenied', 'userEmpty', 'authFailed', 'learner'];
 
-/** For a workload that needs a remote client. */
 export const remoteOnly: Partial<WorkloadType> = { excludes: ['embedded', 'shared-directory', 'fleet'] };
 
 /** For a workload that brings its own cluster and faults. */
@@ -65,14 +64,18 @@ export const ownCluster: Partial<WorkloadType> = { ...remoteOnly, faults: [] };
 
 export function clientWorkload(
   name: string,
-  Type: new (context: WorkloadContext, name: string) => Workload,
+  Type: new (context: WorkloadContext, name: string) => Workload & { start(): void },
   overrides: Partial<WorkloadType> = {},
 ): WorkloadType {
   return {
     name,
     testsClient: true,
     faults: [...appFaults, ...operatorActions.filter((type) => type.name === 'compact')],
-    start: (context) => new Type(context, name),
+    start(context) {
+      const workload = new Type(context, name);
+      workload.start();
+      return workload;
+    },
     ...overrides,
   };
 }
@@ -131,6 +134,9 @@ export abstract class ClientWorkload implements Workload {
     });
     this.compactOften(10);
   }
+
+  /** Registers the checks and spawns the applications. */
+  abstract start(): void;
 
   healed(members: readonly SimMember[]): void {
     this.phase = 'healed';

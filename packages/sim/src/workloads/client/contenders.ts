@@ -6,7 +6,6 @@
 import { type Compare, compare, type Limits, op, Session } from '@quorate/client';
 import { withdrawTimeoutMs } from '@quorate/client/internal';
 import { chance } from '../../cluster/random.ts';
-import type { WorkloadContext } from '../workload.ts';
 import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
@@ -33,8 +32,7 @@ export abstract class Contenders extends ClientWorkload {
   readonly #holdCounts = new Map<string, number>();
   readonly #lost = this.sometimes('a holder loses its key', 3);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision((changes) => {
       for (const hold of [...this.#holds, ...this.#leaving]) this.#checkHeld(hold);
       for (const { key, value, previous } of changes) {

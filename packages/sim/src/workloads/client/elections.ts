@@ -4,18 +4,17 @@
  */
 import { Election, type KeyValue, Session } from '@quorate/client';
 import { chance } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, clientWorkload } from './client-workload.ts';
+import type { Actor } from './client-workload.ts';
 import { Contenders, type Hold } from './contenders.ts';
 
 const name = 'queue/leader';
 
-class Elections extends Contenders {
+export class Elections extends Contenders {
   /** The last leader that each observer saw. */
   readonly #observed = new Map<Actor, KeyValue | undefined>();
 
-  constructor(context: WorkloadContext, workload: string) {
-    super(context, workload);
+  override start(): void {
+    super.start();
     this.spawn('candidate', 2 + this.random.below(2), (actor) => {
       this.repeat(actor, 'a campaign', () => this.withSession(actor, (session) => this.#lead(actor, session)));
     });
@@ -77,5 +76,3 @@ class Elections extends Contenders {
     this.expect(!isAhead, () => `${actor.id} was told that ${value} leads, while ${first?.value} does`);
   }
 }
-
-export const electionWorkload: WorkloadType = clientWorkload('client-elections', Elections);

@@ -11,10 +11,9 @@ import { type KeyValue, KvError, type ResponseHeader, Status } from '@quorate/pr
 import { type Member, memberDefaults } from '@quorate/server';
 import { chance, pick } from '../../cluster/random.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
-import { checkSessions, drawSessionLimits, sendDuplicates, shortSessionTtlMsMax } from '../duplicates.ts';
+import { checkSessions, sendDuplicates, shortSessionTtlMsMax } from '../duplicates.ts';
 import { precedesAuthentication } from '../topology/authentication.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload, isDefinite } from './client-workload.ts';
+import { type Actor, ClientWorkload, isDefinite } from './client-workload.ts';
 
 const keys = ['a', 'b'];
 const leaseTtl = 5;
@@ -26,10 +25,10 @@ interface Operation {
   readonly call: CallOptions;
 }
 
-class ExactlyOnce extends ClientWorkload {
+export class ExactlyOnce extends ClientWorkload {
   protected override readonly hasCallFaults = false;
   /** Whether every write without a timeout must learn its outcome. */
-  readonly #knowsOutcomes: boolean;
+  #knowsOutcomes = false;
   /** Values whose caller was told that they were not written. */
   readonly #unwritten = new Set<string>();
   readonly #unknownOutcome = this.sometimes('a write has an unknown outcome', 10);
@@ -40,9 +39,8 @@ class ExactlyOnce extends ClientWorkload {
   #sessionRejectedMs = Number.NEGATIVE_INFINITY;
   #disconnectsLeft = 2;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
-    const { cluster } = context;
+  start(): void {
+    const { cluster } = this.context;
     const { sessionBytesMax, sessionTtlMs } = cluster.config;
     const hasDefaults =
       sessionBytesMax === memberDefaults.sessionBytesMax && sessionTtlMs === memberDefaults.sessionTtlMs;
@@ -54,7 +52,7 @@ class ExactlyOnce extends ClientWorkload {
       for (let i = this.random.below(3); i < 3; i++) this.repeat(actor, 'a write', () => this.#writeSome(actor), 800);
     });
     // These sessions evict those of the clients.
-    if (!hasDefaults) cluster.spawn(sendDuplicates(context, () => this.phase === 'faults'));
+    if (!hasDefaults) cluster.spawn(sendDuplicates(this.context, () => this.phase === 'faults'));
   }
 
   override healed(members: readonly SimMember[]): void {
@@ -203,9 +201,3 @@ function overwriting<Result>(key: string, value: string, call: (key: Buffer, val
   for (const buffer of buffers) buffer.fill('x');
   return result;
 }
-
-export const exactlyOnceWorkload: WorkloadType = clientWorkload('exactly-once', ExactlyOnce, {
-  // A retry may go to another member.
-  sizes: [1, 2, 3],
-  settings: drawSessionLimits,
-});

@@ -8,21 +8,17 @@ import { Queue } from '@quorate/recipes/queue';
 import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
-import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
-import { clientWorkload, ownCluster } from './client-workload.ts';
+import { BaseWorkload } from '../base-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
-class FullStore implements Workload {
-  readonly #context: WorkloadContext;
-  readonly #store: PrivateCluster;
+export class FullStore extends BaseWorkload {
+  readonly #store = new PrivateCluster(this.context.cluster, this.context.random, 'small');
   readonly #apps: SimApp[] = [];
   readonly #jobs = new Map<number, 'waiting' | 'running' | 'failed' | 'done'>();
   #isDone = false;
 
-  constructor(context: WorkloadContext) {
-    this.#context = context;
-    this.#store = new PrivateCluster(context.cluster, context.random, 'small');
-    context.cluster.spawn(this.#store.replace(0, 0).then(() => this.#spawn('supplier', (app) => this.#run(app))));
+  start(): void {
+    this.context.cluster.spawn(this.#store.replace(0, 0).then(() => this.#spawn('supplier', (app) => this.#run(app))));
   }
 
   waitingFor(): string | undefined {
@@ -37,7 +33,7 @@ class FullStore implements Workload {
   }
 
   async #run({ db, clock }: AppContext): Promise<void> {
-    const { random, scheduler, trace } = this.#context;
+    const { random, scheduler, trace } = this.context;
     const queue = new Queue<number>(db, 'q');
     const startWorkers = (): void => {
       for (const name of ['drainer1', 'drainer2']) this.#spawn(name, async (app) => this.#work(app));
@@ -65,7 +61,7 @@ class FullStore implements Workload {
   }
 
   async #add(queue: Queue<number>, count: number): Promise<void> {
-    const { random } = this.#context;
+    const { random } = this.context;
     const adds = Array.from({ length: count }, () => {
       const number = this.#jobs.size;
       this.#jobs.set(number, 'waiting');
@@ -76,7 +72,7 @@ class FullStore implements Workload {
   }
 
   #work({ db, clock }: AppContext): void {
-    const { random, scheduler } = this.#context;
+    const { random, scheduler } = this.context;
     const handle = async ({ data }: { readonly data: number }): Promise<void> => {
       const state = this.#jobs.get(data);
       if (state !== 'waiting' && state !== 'failed')
@@ -92,7 +88,7 @@ class FullStore implements Workload {
 
   #drained(): Promise<void> {
     const { truth } = this.#store;
-    return this.#context.cluster.waitFor(() => {
+    return this.context.cluster.waitFor(() => {
       const [number] = [...this.#jobs].find(([, state]) => state !== 'done') ?? [];
       if (number !== undefined) return `client-full-store: job ${number} to run`;
       const [record] = truth.under('queue/q/job/', truth.lastRevision);
@@ -100,5 +96,3 @@ class FullStore implements Workload {
     }, 25_000);
   }
 }
-
-export const fullStoreWorkload: WorkloadType = clientWorkload('client-full-store', FullStore, ownCluster);

@@ -4,8 +4,7 @@
  */
 import { type JobState, Queue } from '@quorate/recipes/queue';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
 import { dataOf, isPaused, queuePrefix } from './queue-index.ts';
 
 interface JobSnapshot {
@@ -21,7 +20,7 @@ type Jobs = ReadonlyMap<string, JobSnapshot>;
 const ids = ['a', 'b', 'c', 'd'];
 const states: readonly JobState[] = ['ready', 'delayed', 'active', 'dead'];
 
-class Operators extends ClientWorkload {
+export class Operators extends ClientWorkload {
   protected override readonly endsLeases = false;
   /** The jobs after each revision that changed the queue. */
   readonly #snapshots: Jobs[] = [new Map()];
@@ -30,8 +29,7 @@ class Operators extends ClientWorkload {
   readonly #retried = this.sometimes('a dead job is retried', 5);
   readonly #removed = this.sometimes('a job is removed', 10);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision(() => this.#record());
     this.spawn('operator', 2, (actor) => {
       const queue = new Queue<string>(actor.space, 'q');
@@ -170,5 +168,3 @@ class Operators extends ClientWorkload {
     return { state: entry.state, data, revision: Math.max(entry.change.revision, record?.revision ?? 0) };
   }
 }
-
-export const jobAdminWorkload: WorkloadType = clientWorkload('client-job-admin', Operators);

@@ -7,8 +7,7 @@ import { sleep } from '@quorate/base';
 import { type CallOptions, Client, KvError, RpcError, Session, StatusCode } from '@quorate/client';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { distantMember } from '../../faults/network-faults.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 
 /** A client with a lease. */
 interface Caller {
@@ -28,15 +27,14 @@ type CallKind = { readonly isLong?: boolean; readonly isRetry?: boolean; readonl
 const name = 'queue';
 const attemptsMax = 4;
 
-class LockServices extends ClientWorkload {
+export class LockServices extends ClientWorkload {
   readonly #name = Buffer.from(this.history.prefix + name);
   readonly #holders = new Set<Caller>();
   readonly #cancelOnWrite = new Map<string, () => void>();
   readonly #adopted = this.sometimes('a retry acquires the key of an earlier call', 10);
 
-  constructor(context: WorkloadContext, workload: string) {
-    super(context, workload);
-    const { injector, cluster } = context;
+  start(): void {
+    const { injector, cluster } = this.context;
     // Calls for one key race only if their members make progress at different speeds.
     const fault = { type: distantMember, seed: this.random.below(2 ** 32) };
     if (this.calm === undefined && this.topology.isRemote && chance(this.random, 90))
@@ -173,5 +171,3 @@ class LockServices extends ClientWorkload {
     }
   }
 }
-
-export const lockServiceWorkload: WorkloadType = clientWorkload('lock-services', LockServices, { sizes: [3] });

@@ -2,17 +2,17 @@
 import { sleep } from '@quorate/base';
 import { type HeldLock, LeaseLostError, Mutex, op, type Session } from '@quorate/client';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, clientWorkload, promptMs } from './client-workload.ts';
+import { Aborted, type Actor, promptMs } from './client-workload.ts';
 import { Contenders, type Hold } from './contenders.ts';
 
-class Locks extends Contenders {
+export class Locks extends Contenders {
   protected override denseStepsLeft = 400;
-  /** One name is a prefix of the other. */
-  readonly #names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
+  #names: readonly string[] = [];
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  override start(): void {
+    super.start();
+    // One name is a prefix of the other.
+    this.#names = pick(this.random, [['queue/a'], ['queue/a', 'queue/ab']]);
     this.spawn('locker', 2 + this.random.below(2), (actor) => {
       for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLocks(actor));
       if (chance(this.random, 70))
@@ -98,5 +98,3 @@ class Locks extends Contenders {
     return wasHeld;
   }
 }
-
-export const lockWorkload: WorkloadType = clientWorkload('client-locks', Locks, { remoteScale: 2 });

@@ -5,8 +5,7 @@
  */
 import { publish, type Subscription, subscribe } from '@quorate/recipes/pubsub';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
 
 /** A subscription, with its position in the list of stored messages. */
 interface Reader {
@@ -21,7 +20,7 @@ interface Reader {
 
 const channels = ['a', 'a/1', 'b'];
 
-class PubSub extends ClientWorkload {
+export class PubSub extends ClientWorkload {
   /** The channel of each message, by its number. */
   readonly #channels: string[] = [];
   /** The numbers of the messages that the cluster stored, in order. */
@@ -32,8 +31,7 @@ class PubSub extends ClientWorkload {
   readonly #gap = this.sometimes('a subscriber is told of a gap');
   readonly #shared = this.sometimes('messages share a write', 20);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision((changes) => {
       const puts = changes.filter(({ value }) => value !== undefined);
       for (const { key, lease } of puts) this.expect(lease !== 0n, () => `${key} will never expire`);
@@ -108,5 +106,3 @@ class PubSub extends ClientWorkload {
     return this.#stored.slice(Math.max(next, owedFrom)).find((number) => matches(this.#channels[number]!));
   }
 }
-
-export const pubSubWorkload: WorkloadType = clientWorkload('client-pubsub', PubSub);

@@ -6,8 +6,7 @@
 import { sleep } from '@quorate/base';
 import { type ActiveJob, JobCanceledError, type JobCompletion, Queue, type Worker } from '@quorate/recipes/queue';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
+import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { dataOf, QueueIndex, queuePrefix } from './queue-index.ts';
 
@@ -47,7 +46,7 @@ const overtakesPerSlotMax = 40;
 const bulkJobsMax = 250;
 const smallBacklog = 10;
 
-class Dispatch extends ClientWorkload {
+export class Dispatch extends ClientWorkload {
   protected override readonly endsLeases = false;
   readonly #index = new QueueIndex(this.history);
   readonly #jobs = new Map<string, Tracked>();
@@ -72,8 +71,7 @@ class Dispatch extends ClientWorkload {
   #bulkJobsLeft = bulkJobsMax;
   #hasLongJob = false;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision((changes) => {
       const violation = this.#index.apply(changes);
       this.expect(violation === undefined, () => violation!);
@@ -349,5 +347,3 @@ class Dispatch extends ClientWorkload {
     }
   }
 }
-
-export const dispatchWorkload: WorkloadType = clientWorkload('client-dispatch', Dispatch, { remoteScale: 2 });

@@ -16,8 +16,7 @@ import {
   UnrecoverableError,
 } from '@quorate/recipes/queue';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
+import { type Actor, ClientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { steadyLoad } from './load-shape.ts';
 import { dataOf, describeCounts, isPaused, QueueIndex, queuePrefix } from './queue-index.ts';
@@ -56,7 +55,6 @@ interface Run {
   isUnrecoverable?: boolean;
 }
 
-/** A worker that claims jobs. */
 interface OpenWorker {
   readonly actor: Actor;
   readonly concurrency: number;
@@ -76,7 +74,7 @@ const startupMs = 2 * promptMs;
 const recoveryMs = 1_000 + 2 * promptMs;
 const longKeepMs = 600_000;
 
-class Jobs extends ClientWorkload {
+export class Jobs extends ClientWorkload {
   protected override denseStepsLeft = 100;
   /** A deep backlog comes with bulk additions and more slots, so that claims and completions share writes. */
   readonly #isDeep = this.context.load.backlogMax > steadyLoad.backlogMax;
@@ -107,8 +105,7 @@ class Jobs extends ClientWorkload {
   #isFilling = false;
   #isOver = false;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision((changes) => {
       const violation = this.#index.apply(changes) ?? wrongQueueStep(this.history, changes, this.wallMs);
       this.expect(violation === undefined, () => violation!);
@@ -504,5 +501,3 @@ class Jobs extends ClientWorkload {
     this.expect(isHandled, () => `job ${job.name} was deleted, but its latest attempt did not complete it`);
   }
 }
-
-export const queueWorkload: WorkloadType = clientWorkload('client-queue', Jobs);

@@ -9,28 +9,22 @@ import { type LiveMap, StoreReplacedError } from '@quorate/client';
 import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
-import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
+import { BaseWorkload } from '../base-workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
-import { clientWorkload, ownCluster } from './client-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
-class Restores implements Workload {
-  readonly #context: WorkloadContext;
-  readonly #source: PrivateCluster;
+export class Restores extends BaseWorkload {
+  readonly #source = new PrivateCluster(this.context.cluster, this.context.random, 'replaceable');
   readonly #disk = new MemoryDisk();
-  readonly #recorder: SimApp;
-  readonly #reader: SimApp;
+  readonly #recorder = new SimApp(this.#source, { name: 'archiver', main: (app) => this.#record(app) });
+  readonly #reader = new SimApp(this.#source, { name: 'follower', main: (app) => this.#read(app) });
   #map: LiveMap<string> | undefined;
   /** The last revision that the current watch delivered, and the history that it belongs to. */
   #watched: { readonly incarnation: number; readonly revision: number } | undefined;
   #isDone = false;
 
-  constructor(context: WorkloadContext) {
-    this.#context = context;
-    this.#source = new PrivateCluster(context.cluster, context.random, 'replaceable');
-    this.#recorder = new SimApp(this.#source, { name: 'archiver', main: (app) => this.#record(app) });
-    this.#reader = new SimApp(this.#source, { name: 'follower', main: (app) => this.#read(app) });
-    context.cluster.spawn(this.#run());
+  start(): void {
+    this.context.cluster.spawn(this.#run());
   }
 
   waitingFor(): string | undefined {
@@ -55,7 +49,7 @@ class Restores implements Workload {
   }
 
   async #run(): Promise<void> {
-    const { random, scheduler, trace, tally } = this.#context;
+    const { random, scheduler, trace, tally } = this.context;
     const source = this.#source;
     await source.replace(0, 2);
     for (const app of [this.#recorder, this.#reader]) {
@@ -91,7 +85,7 @@ class Restores implements Workload {
   }
 
   async #writeSome(): Promise<void> {
-    const { random, scheduler } = this.#context;
+    const { random, scheduler } = this.context;
     for (let left = 1 + random.below(4); left > 0; left--) {
       await this.#source.write();
       await scheduler.sleep(logUniform(random, 1, 200));
@@ -101,7 +95,7 @@ class Restores implements Workload {
   #waitForReader(): Promise<void> {
     const { truth, truths } = this.#source;
     const keys = JSON.stringify(truth.under('k/', truth.lastRevision).sort());
-    return this.#context.cluster.waitFor(() => {
+    return this.context.cluster.waitFor(() => {
       const isCurrent = this.#watched?.incarnation === truths.length && this.#watched.revision === truth.lastRevision;
       if (!isCurrent) return 'a watch to follow the replaced cluster';
       const isSame = this.#map !== undefined && JSON.stringify([...this.#map].sort()) === keys;
@@ -111,7 +105,7 @@ class Restores implements Workload {
 
   /** Resolves when the newest series restores the current state. */
   async #waitForRecorder(): Promise<void> {
-    const { scheduler } = this.#context;
+    const { scheduler } = this.context;
     const { truth } = this.#source;
     const revision = truth.lastRevision;
     for (const endMs = scheduler.nowMs + 30_000; scheduler.nowMs < endMs; await scheduler.sleep(300)) {
@@ -125,7 +119,7 @@ class Restores implements Workload {
   }
 
   async #record({ db, clock, process: simProcess }: AppContext): Promise<void> {
-    const { random, trace } = this.#context;
+    const { random, trace } = this.context;
     await record({
       cluster: db,
       clock,
@@ -155,5 +149,3 @@ class Restores implements Workload {
     }
   }
 }
-
-export const restoreWorkload: WorkloadType = clientWorkload('client-restores', Restores, ownCluster);

@@ -8,8 +8,7 @@ import { sleep } from '@quorate/base';
 import { op } from '@quorate/client';
 import { type Run, type RunOutcome, removeSchedule, type Schedule, schedule } from '@quorate/recipes/scheduler';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
+import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
 /** The stored record of the last run, or of a new expression. */
@@ -29,7 +28,7 @@ const periodChoicesMs = [[1_000], [1_000], [2_000], [3_000], [1_000, 2_000], [2_
 const manyAttempts = 100;
 const longRunMsMax = 2_500;
 
-class Schedules extends ClientWorkload {
+export class Schedules extends ClientWorkload {
   readonly #deployMs = this.random.below(Math.ceil(this.context.faultsMs / 2));
   /** When the first process with each expression started, on the wall clock. */
   readonly #startedMs = new Map<string, number>();
@@ -61,8 +60,7 @@ class Schedules extends ClientWorkload {
   /** When the record of the last run was written, on the wall clock. */
   #recordedMs = 0;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onRevision((changes) => {
       this.#checkRemoval(changes);
       for (const { key, value, previous } of changes) {
@@ -237,5 +235,3 @@ class Schedules extends ClientWorkload {
 function cronOf(periodMs: number): string {
   return `*/${periodMs / 1_000} * * * * *`;
 }
-
-export const schedulerWorkload: WorkloadType = clientWorkload('client-scheduler', Schedules, { remoteScale: 3 });

@@ -7,12 +7,11 @@ import { sleep } from '@quorate/base';
 import { Session } from '@quorate/client';
 import { type LeaseKeepAliveRequest, services } from '@quorate/proto';
 import { chance } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
 
 const { leaseGrant, leaseKeepAlive } = services.lease.methods;
 
-class Sessions extends ClientWorkload {
+export class Sessions extends ClientWorkload {
   protected override readonly lastResetPercent = 100;
   /** Sessions by the key that is attached to their lease. */
   readonly #sessions = new Map<string, { readonly actor: Actor; readonly session: Session }>();
@@ -20,8 +19,7 @@ class Sessions extends ClientWorkload {
   readonly #renewedMs = new Map<bigint, number>();
   readonly #lost = this.sometimes('a session is lost', 5);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange(({ key, value }) => {
       if (value === undefined) this.#checkEnded(key);
     });
@@ -103,5 +101,3 @@ class Sessions extends ClientWorkload {
     this.expectSoonNot(isUnaware, `session ${key} has expired, but its signal was not aborted`);
   }
 }
-
-export const sessionWorkload: WorkloadType = clientWorkload('client-sessions', Sessions);

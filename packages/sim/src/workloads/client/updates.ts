@@ -4,8 +4,7 @@
  */
 import { type Atomic, atomically } from '@quorate/client';
 import { chance, pick, shuffled } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload, isDefinite, promptMs } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload, isDefinite, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
 /** The values that a transaction read, by key. Null stands for a missing key. */
@@ -13,7 +12,7 @@ type Reads = Record<string, string | null>;
 
 const cells = ['cell/0', 'cell/1', 'cell/2'];
 
-class Updates extends ClientWorkload {
+export class Updates extends ClientWorkload {
   /** IDs of the updates and transactions that were applied. */
   readonly #applied = new Set<string>();
   /** The errors of those that must have no effect. */
@@ -22,8 +21,7 @@ class Updates extends ClientWorkload {
   readonly #lengths = new Map<string, number>();
   readonly #conflict = this.sometimes('an update runs again after a conflict', 20);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange((change, together) => {
       if (change.key.startsWith('list/')) this.#checkAppend(change);
       if (change.key === 'commit') this.#checkCommit(change, together);
@@ -147,5 +145,3 @@ class Updates extends ClientWorkload {
 function listOf(change: KeyChange | undefined): string[] {
   return JSON.parse(change?.value ?? '[]');
 }
-
-export const updateWorkload: WorkloadType = clientWorkload('client-updates', Updates);

@@ -3,14 +3,13 @@
  * when its write is applied, a result tells the truth, and a key expires only after its TTL.
  */
 import { pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
 const keys = ['v/0', 'v/1'];
 const ttl = 2;
 
-class Values extends ClientWorkload {
+export class Values extends ClientWorkload {
   /** The mod revision that each conditional write requires, by its value. */
   readonly #conditions = new Map<string, number>();
   /** The values whose condition was reported to have failed. */
@@ -23,8 +22,7 @@ class Values extends ClientWorkload {
   readonly #watched = new Map<Actor, number>();
   readonly #expired = this.sometimes('a key expires', 1);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange((change) => this.#applied(change));
     const restMsMax = pick(this.random, [1_000, 6_000]);
     this.spawn('editor', 2, async (actor) => {
@@ -151,5 +149,3 @@ class Values extends ClientWorkload {
     }
   }
 }
-
-export const valueWorkload: WorkloadType = clientWorkload('client-values', Values);

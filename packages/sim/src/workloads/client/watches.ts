@@ -13,8 +13,7 @@ import {
   type WatchUpdate,
 } from '@quorate/client';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { Aborted, type Actor, ClientWorkload, clientWorkload, promptMs } from './client-workload.ts';
+import { Aborted, type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 
 interface OpenWatch {
@@ -28,14 +27,13 @@ interface OpenWatch {
 
 const keys = ['k/0', 'k/1', 'k/2', 'k/3', 'k/4'];
 
-class Watches extends ClientWorkload {
+export class Watches extends ClientWorkload {
   readonly #watches = new Set<OpenWatch>();
   readonly #maps = new Map<LiveMap<string>, Actor>();
   readonly #compacted = this.sometimes('a watch fails after a compaction', 10);
   #acknowledged = 0;
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.compactOften(70);
     this.history.onRevision(([{ revision } = { revision: 0 }]) => {
       const watches = [...this.#watches].filter((watch) => watch.readMsMax === 0 && watch.revision !== undefined);
@@ -220,5 +218,3 @@ function describeEvent({ type, kv }: WatchEvent): string {
 function describe(key: string, value: string | undefined, revision: number): string {
   return `${key} ${value === undefined ? 'deleted' : `= ${value}`} at ${revision}`;
 }
-
-export const clientWatchWorkload: WorkloadType = clientWorkload('client-watches', Watches);

@@ -5,8 +5,7 @@
 import { promisify } from 'node:util';
 import { SessionStore } from '@quorate/recipes/fastify-session';
 import { chance, pick } from '../../cluster/random.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
-import { type Actor, ClientWorkload, clientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
 
 interface Login {
   readonly id: string;
@@ -17,7 +16,7 @@ interface Login {
 
 const users = ['ann', 'bob'];
 
-class WebSessions extends ClientWorkload {
+export class WebSessions extends ClientWorkload {
   /** The sessions whose first write was acknowledged. */
   readonly #logins: Login[] = [];
   /**
@@ -26,8 +25,7 @@ class WebSessions extends ClientWorkload {
   readonly #leavers = new Set<string>();
   readonly #lateWrite = this.sometimes('a session is written after its logout', 20);
 
-  constructor(context: WorkloadContext, name: string) {
-    super(context, name);
+  start(): void {
     this.history.onChange(({ key, value }) => {
       const login = this.#logins.find(({ id }) => key === `session/${id}`);
       const isRestored = login?.state === 'ended' && value !== undefined && value !== 'null';
@@ -73,5 +71,3 @@ class WebSessions extends ClientWorkload {
     return true;
   }
 }
-
-export const webSessionWorkload: WorkloadType = clientWorkload('client-web-sessions', WebSessions);

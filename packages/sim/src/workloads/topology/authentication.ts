@@ -6,8 +6,8 @@ import type { ClientOptions } from '@quorate/client';
 import { type MethodInfo, Permission, PermissionType, services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import { BaseWorkload } from '../base-workload.ts';
-import type { WorkloadContext, WorkloadType } from '../workload.ts';
+import { BaseWorkload, launch } from '../base-workload.ts';
+import type { WorkloadType } from '../workload.ts';
 
 const auth = services.auth.methods;
 const user = 'app';
@@ -20,7 +20,7 @@ export const authenticationWorkload: WorkloadType = {
   isModifier: true,
   // A snapshot needs root permissions.
   excludes: ['client-backup'],
-  start: (context) => new Administrator(context),
+  start: (context) => launch(Administrator, context),
 };
 
 /** Returns the options with which the remote clients of `cluster` log in. */
@@ -34,14 +34,9 @@ export function precedesAuthentication(cluster: SimCluster, atMs: number): boole
 }
 
 class Administrator extends BaseWorkload {
-  constructor(context: WorkloadContext) {
-    super(context);
-    enabledMs.set(context.cluster, Number.POSITIVE_INFINITY);
-    context.cluster.spawn(this.#run());
-  }
-
-  async #run(): Promise<void> {
+  async run(): Promise<void> {
     const { cluster, scheduler, random, trace } = this.context;
+    enabledMs.set(cluster, Number.POSITIVE_INFINITY);
     const enabled = cluster.sometimes.declare('authentication: is enabled during the faults', 20);
     const perm = Permission.create({
       permType: PermissionType.READWRITE,
