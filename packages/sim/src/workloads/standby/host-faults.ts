@@ -131,7 +131,7 @@ export class HostFaults {
     if (guard?.alive !== true) return undefined;
     const signal = chance(this.#site.random, 85) ? 'SIGKILL' : 'SIGTERM';
     // Only the death of a guard that runs a program has a defined outcome: it counts as a failure.
-    if (signal === 'SIGKILL' && program?.wasReady === true && !program.isStopping) program.checks.hasFailed = true;
+    if (signal === 'SIGKILL' && program?.wasReady === true && !program.isStopping) program.hasFailed = true;
     else node.disturb(0);
     guard.signal(signal);
     return `the guard of ${node.name} receives ${signal}`;

@@ -28,8 +28,7 @@ export interface ProgramOptions {
 /** Time that a guard or runner needs to kill a program once it resumes. */
 const resumeMs = 60;
 
-export class Program implements Instance {
-  readonly checks: StepChecks;
+export class Program extends StepChecks implements Instance {
   readonly guard: OsProcess;
   written: string | undefined;
   ignoresSigterm = false;
@@ -47,47 +46,27 @@ export class Program implements Instance {
 
   constructor(options: ProgramOptions) {
     const { site, group, plan, token, guard } = options;
-    this.#options = options;
-    this.#site = site;
-    this.guard = guard;
-    this.checks = new StepChecks(
+    super(
       plan,
       () => guard.host.clock.nowMs,
       (violation) => {
         if (!this.#isAbandoned) group.fail(`the program of ${guard.host.name} with token ${token} ${violation}`);
       },
     );
-    this.checks.isTimely = guard.pausedUntilMs < site.nowMs;
-  }
-
-  get isRunning(): boolean {
-    return this.checks.isRunning;
-  }
-
-  get isStopping(): boolean {
-    return this.checks.isStopping;
+    this.#options = options;
+    this.#site = site;
+    this.guard = guard;
+    this.isTimely = guard.pausedUntilMs < site.nowMs;
   }
 
   /** After the guard has died, the undo commands share one time limit. */
   get isCleanedUp(): boolean {
-    const isCutShort = !this.guard.alive && (this.#hasSlowUndo || !this.checks.isTimely);
-    return this.checks.isCleanedUp || ((this.#isAbandoned || isCutShort) && !this.isRunning);
-  }
-
-  get isFinished(): boolean {
-    return this.checks.isCleanedUp;
-  }
-
-  get wasReady(): boolean {
-    return this.checks.wasReady;
-  }
-
-  get hasFailed(): boolean {
-    return this.checks.hasFailed;
+    const isCutShort = !this.guard.alive && (this.#hasSlowUndo || !this.isTimely);
+    return this.isFinished || ((this.#isAbandoned || isCutShort) && !this.isRunning);
   }
 
   get leftMs(): number | undefined {
-    return this.checks.limits && this.checks.limits.endsAtMs - this.guard.host.clock.nowMs;
+    return this.limits && this.limits.endsAtMs - this.guard.host.clock.nowMs;
   }
 
   get isUnstoppable(): boolean {
@@ -107,17 +86,17 @@ export class Program implements Instance {
   /** Notes that all processes of the service are about to be killed. */
   abandon(): void {
     this.#isAbandoned = true;
-    this.checks.aborted('guard died');
+    this.aborted('guard died');
   }
 
-  poll(): void {
-    if (!this.isCleanedUp || !this.isStopping) this.checks.poll();
+  override poll(): void {
+    if (!this.isCleanedUp || !this.isStopping) super.poll();
   }
 
-  guardSent(message: FromGuard): void {
+  override guardSent(message: FromGuard): void {
     const site = this.#site;
     const { group, token } = this.#options;
-    this.checks.guardSent(message);
+    super.guardSent(message);
     if (message.kind === 'restarting') site.reached('a step is restarted locally');
     if (message.kind === 'killed') site.reached('a step is killed after its stop timeout');
     if (message.kind !== 'restarting' && message.kind !== 'stopping') return;
@@ -168,7 +147,7 @@ export class Program implements Instance {
     const last = this.#steps.at(-1);
     if (last?.alive !== true) return false;
     last.stuckUntilMs = this.#site.nowMs + forMs;
-    this.checks.isTimely = false;
+    this.isTimely = false;
     return true;
   }
 
@@ -177,16 +156,16 @@ export class Program implements Instance {
     const { plan, group } = this.#options;
     const { name, stays, lacksLogin = false, monitor } = plan.steps[index]!;
     const isProgram = index === plan.steps.length - 1;
-    this.checks.stepStarted(index);
+    this.stepStarted(index);
     this.#steps[index] = self;
     if (lacksLogin !== (self.env['KVCTL_USER'] === undefined)) group.fail(`${name} has the wrong login`);
     if (plan.watchdog !== undefined && !self.host.watchdog.isArmed) group.fail(`${name} starts without the watchdog`);
     self.onReaped = ([code]) => {
-      if (this.#steps[index] === self) this.checks.stepReaped(index, code === 0);
+      if (this.#steps[index] === self) this.stepReaped(index, code === 0);
     };
     this.#follow(self, index, isProgram);
     if (chance(random, 20)) {
-      this.checks.processesChanged(index, 1);
+      this.processesChanged(index, 1);
       this.#follow(self.host.createProcess({ env: self.env, session: self.session }), index, false);
     }
     if (monitor !== undefined && monitor.startMs! > 0 && this.#misbehaves(30))
@@ -199,8 +178,8 @@ export class Program implements Instance {
   /** Reports a step's process to the checks, and decides how it reacts to SIGTERM. */
   #follow(self: OsProcess, index: number, writesState: boolean): void {
     const { random } = this.#site;
-    self.onSignal = (signal) => this.checks.stepSignaled(index, signal);
-    self.onExit(() => this.checks.processesChanged(index, -1));
+    self.onSignal = (signal) => this.stepSignaled(index, signal);
+    self.onExit(() => this.processesChanged(index, -1));
     self.handlers.set('SIGTERM', () => {
       if (this.ignoresSigterm) return;
       const forMs = this.#misbehaves(15)
@@ -242,11 +221,11 @@ export class Program implements Instance {
     if (!this.guard.alive) this.#site.reached("the dead man's switch undoes a step");
     // The watchdog stays armed until the last undo command, and only a guard pings it.
     if (isSlow && !this.guard.alive && this.#options.plan.watchdog !== undefined) this.#options.onWatchdogAtRisk();
-    this.checks.undoStarted(index);
-    self.onExit(([code]) => this.checks.undoEnded(index, code === null));
+    this.undoStarted(index);
+    self.onExit(([code]) => this.undoEnded(index, code === null));
     const forMs = isSlow ? around(random, this.#options.plan.stopTimeoutMs) : logUniform(random, 1, 100);
     // Without a guard, nothing limits a single undo command.
-    if (isSlow) this.#site.context.scheduler.after(forMs, () => (this.checks.isTimely &&= this.guard.alive));
+    if (isSlow) this.#site.context.scheduler.after(forMs, () => (this.isTimely &&= this.guard.alive));
     self.after(forMs, () => self.exit([this.#misbehaves(10) ? 1 : 0, null]));
     this.#site.onTransition?.(this.#options.group.stored.name, self.host.name);
   }
@@ -255,7 +234,7 @@ export class Program implements Instance {
     const { random } = this.#site;
     const { steps, health } = this.#options.plan;
     const { timeoutMs, attempts } = (steps[index]?.monitor ?? health)!;
-    const observer = this.checks.checkStarted(index);
+    const observer = this.checkStarted(index);
     const badCount = this.#site.hasFaults ? (this.#badChecks.get(index) ?? 0) : 0;
     const isBad = badCount > 0 || (attempts > 1 && this.#misbehaves(10));
     const hangs = isBad && chance(random, 35);

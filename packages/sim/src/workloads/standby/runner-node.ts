@@ -44,7 +44,7 @@ export class RunnerNode extends MemberNode {
 
   /** Notes that the guards are about to be paused. */
   delayGuards(): void {
-    for (const { checks } of this.#programs) checks.isTimely = false;
+    for (const program of this.#programs) program.isTimely = false;
   }
 
   override poweringOff(): void {
@@ -56,7 +56,7 @@ export class RunnerNode extends MemberNode {
     super.poll();
     for (const program of this.#programs) program.poll();
     this.#programs = this.#programs.filter(
-      ({ isStopping, isCleanedUp, checks, guard }) => !(isStopping && isCleanedUp && (checks.isOver || !guard.alive)),
+      ({ isStopping, isCleanedUp, isOver, guard }) => !(isStopping && isCleanedUp && (isOver || !guard.alive)),
     );
   }
 
@@ -100,7 +100,7 @@ export class RunnerNode extends MemberNode {
       const program = programs.get(guard);
       if (program?.isRunning === true)
         site.reached(cause === 'guard died' ? 'a guard dies while active' : 'a guard outlives its runner while active');
-      program?.checks.aborted(cause);
+      program?.aborted(cause);
     };
     let token = 0;
     const promised = ({ endsAtMs }: { readonly endsAtMs: number }): void =>
@@ -113,7 +113,7 @@ export class RunnerNode extends MemberNode {
         runner.onExit(() => abort(child, 'runner died'));
       },
       sentToGuard: (guard, message: ToGuard) => {
-        if (message.kind === 'kill') programs.get(guard)?.checks.aborted('kill requested');
+        if (message.kind === 'kill') programs.get(guard)?.aborted('kill requested');
         if (message.kind === 'renewed') promised(message.limits);
         if (message.kind !== 'run') return;
         const { STANDBY_TOKEN, STANDBY_SLOT, STANDBY_KEY: key = '' } = message.environment ?? {};
@@ -130,7 +130,7 @@ export class RunnerNode extends MemberNode {
           sharesStateFile: () => isShared,
           onWatchdogAtRisk: () => this.disturb(0),
         });
-        if (!guard.alive) program.checks.aborted('guard died');
+        if (!guard.alive) program.aborted('guard died');
         programs.set(guard, program);
         this.#programs.push(program);
         this.#programsByToken.set(STANDBY_TOKEN, program);

@@ -1,6 +1,5 @@
 /** Tracks for how long named conditions have held without interruption. */
 
-/** Reports a violation. */
 export type Fail = (violation: string) => void;
 
 export class Conditions {

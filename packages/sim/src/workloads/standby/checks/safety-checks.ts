@@ -39,7 +39,6 @@ export class SafetyChecks {
     this.#fail = fail;
   }
 
-  /** Registers the instance that a member starts with a token. */
   started(name: string, { slot, token, key }: { slot: number; token: number; key: string }, instance: Instance): void {
     const term = this.#group.terms.get(token);
     if (term?.name !== name || term.slot !== slot || key !== `standby/${this.#group.name}/active/${slot}`)

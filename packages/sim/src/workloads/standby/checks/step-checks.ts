@@ -63,7 +63,7 @@ export class StepChecks {
   }
 
   /** Whether every started step has exited and was undone. */
-  get isCleanedUp(): boolean {
+  get isFinished(): boolean {
     return this.#started.every(isCleanedUp);
   }
 
@@ -84,7 +84,7 @@ export class StepChecks {
     else if (message.kind === 'stopping') this.#stopping(message.reason);
     else if (message.kind === 'running') this.#running();
     else if (message.kind === 'stopped') {
-      if (!this.isCleanedUp) this.#fail('is reported as stopped before its cleanup');
+      if (!this.isFinished) this.#fail('is reported as stopped before its cleanup');
       this.isOver = true;
       this.hasFailed ||= message.reason.why === 'ended';
       this.#isStopping = true;
@@ -192,7 +192,7 @@ export class StepChecks {
         this.#fail(`does not continue after ${last.step.name}`);
     } else if (this.#mustKill && this.isRunning && idleMs > pollSlackMs) {
       this.#fail(this.#isGuardDead ? 'outlives its guard' : 'survives a second signal');
-    } else if (idleMs > this.#plan.stopTimeoutMs + pollSlackMs && !(this.#isStopping && this.isCleanedUp)) {
+    } else if (idleMs > this.#plan.stopTimeoutMs + pollSlackMs && !(this.#isStopping && this.isFinished)) {
       this.#fail(`makes no progress in ${this.#isStopping ? 'stopping' : 'restarting'}`);
     }
   }

@@ -91,7 +91,6 @@ export class OsProcess {
   pausedUntilMs = 0;
   /** Until this time, the process is in uninterruptible I/O, and does not die from a signal. */
   stuckUntilMs = 0;
-  /** Observes each signal when it is sent. */
   onSignal: ((signal: string) => void) | undefined;
   /** Observes the moment at which the parent learns of the exit. */
   onReaped: ((exit: Exit) => void) | undefined;
@@ -111,7 +110,6 @@ export class OsProcess {
     return this.sim.alive;
   }
 
-  /** Runs `fn` in this process after a delay. */
   after(delayMs: number, fn: () => void): void {
     this.sim.after(delayMs, fn);
   }
