@@ -10,7 +10,6 @@
  */
 export type EventSource = 'request' | 'response' | 'timer' | 'write' | 'proposal' | 'commit' | 'read';
 
-/** Identifies a simulated process. */
 export interface ProcessHandle {
   readonly alive: boolean;
 }

@@ -5,7 +5,7 @@
  */
 import { nextTick } from 'node:process';
 import nodeTimers from 'node:timers';
-import { enableDebugAsserts, Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
+import { enableDebugAsserts, Heap, invariant, nextTurn, SimulatedCrash, type Timer } from '@quorate/base';
 import { ProcessEvents } from './process-events.ts';
 
 interface Event {
@@ -20,7 +20,7 @@ interface Event {
 export type Override = () => () => void;
 
 /** Captured before a run replaces it. The global may already be a test runner's fake. */
-const nextLoop = nodeTimers.setImmediate;
+const eventLoop = { soon: nodeTimers.setImmediate };
 
 /** Maximum number of events at one point in time. */
 const instantEventsMax = 200_000;
@@ -104,7 +104,7 @@ export class Scheduler {
     try {
       // Continue in a microtask, which settled() relies on: a tick scheduled from there runs only
       // after all microtasks.
-      await loopTurn();
+      await nextTurn(eventLoop);
       let instantCount = 0;
       while (!this.#failed && !done()) {
         const event = this.#heap.pop();
@@ -124,7 +124,7 @@ export class Scheduler {
         await settled();
       }
       // Node.js reports unhandled rejections only now, and they belong to this run.
-      await loopTurn();
+      await nextTurn(eventLoop);
     } finally {
       for (const restore of this.#restores.reverse()) restore();
       this.#restores = undefined;
@@ -150,12 +150,6 @@ export class Scheduler {
 function settled(): Promise<void> {
   return new Promise((resolve) => {
     nextTick(resolve);
-  });
-}
-
-function loopTurn(): Promise<void> {
-  return new Promise((resolve) => {
-    nextLoop(resolve);
   });
 }
 

@@ -55,7 +55,6 @@ export function drawCallFaultRates(random: Random): CallFaultRates {
   return { percent, rarePercent: pick(random, [0, 30, 100]), lostPercent: pick(random, [0, 0, 10, 25]) };
 }
 
-/** The call faults of one workload. */
 export class CallFaults {
   readonly #options: CallFaultOptions;
   /** Number of calls so far, by kind. */

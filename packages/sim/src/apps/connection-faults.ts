@@ -8,24 +8,16 @@ import { appsOf } from './sim-apps.ts';
 const stallMsMax = 4_000;
 
 export const connectionFaults: readonly FaultType[] = [
-  connectionFault('message-reset', 3, reset),
-  connectionFault('message-stall', 2, stall),
+  { name: 'message-reset', weight: 3, inject: onConnection(reset) },
+  { name: 'message-stall', weight: 2, inject: onConnection(stall) },
 ];
 
-function connectionFault(
-  name: string,
-  weight: number,
-  inject: (connection: FaultyConnection, context: FaultContext) => string,
-): FaultType {
-  return {
-    name,
-    weight,
-    inject: (context) => {
-      const { cluster, origin } = context;
-      if (origin?.connection?.server === undefined) return undefined;
-      const app = appsOf(cluster).all.find(({ process }) => process === origin.process);
-      return app?.isTarget === true ? `a connection of ${app.name} ${inject(origin.connection, context)}` : undefined;
-    },
+function onConnection(inject: (connection: FaultyConnection, context: FaultContext) => string): FaultType['inject'] {
+  return (context) => {
+    const { cluster, origin } = context;
+    if (origin?.connection?.server === undefined) return undefined;
+    const app = appsOf(cluster).all.find(({ process }) => process === origin.process);
+    return app?.isTarget === true ? `a connection of ${app.name} ${inject(origin.connection, context)}` : undefined;
   };
 }
 

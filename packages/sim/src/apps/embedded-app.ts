@@ -54,7 +54,6 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
     return this.alive && this.host.directory.holder === this.process;
   }
 
-  /** Whether it runs a member in a thread now. */
   get hasThread(): boolean {
     return this.#usesThread && this.holdsLock;
   }

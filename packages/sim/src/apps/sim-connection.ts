@@ -34,9 +34,7 @@ export interface Link {
   readonly isLocal?: boolean;
   /** Decides whether the connection is reset around the message that is being sent. */
   isFlaky(): boolean;
-  /** Returns the current faults of single messages. */
   faults(): MessageFaults;
-  /** Called when the connection is reset. */
   onReset(): void;
   /** Called with each decoded request when it reaches the member. */
   onRequest(path: string, request: unknown): void;

@@ -108,12 +108,10 @@ export class SimProcess {
     this.#frozen.setClosed(isPaused);
   }
 
-  /** Calls `fn` when the process dies. */
   onDeath(fn: () => void): void {
     this.#deathListeners.push(fn);
   }
 
-  /** Kills the process immediately. */
   kill(): void {
     this.#alive = false;
     for (const listener of this.#deathListeners.splice(0)) listener();

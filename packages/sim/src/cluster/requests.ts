@@ -19,7 +19,6 @@ export type Result<Response> =
 
 type AnyMethod<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
-/** The metadata of a caller with root permissions. */
 export const rootMetadata: Metadata = new OwnMetadata();
 
 /** A key that does not exist. Deleting it goes through the log, but needs no space. */

@@ -41,7 +41,6 @@ interface Receiver {
 export class SentEntries {
   readonly #receivers = new Map<MemberId, Receiver>();
 
-  /** Records an outgoing message. */
   sent({ type, from, to, term, entries }: Message): void {
     if (type !== MessageType.MSG_APP) return;
     const { sendings, bytes, disturbances } = this.#receiver(to);

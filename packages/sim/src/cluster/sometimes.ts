@@ -5,7 +5,6 @@
 import { invariant } from '@quorate/base';
 import { getOrInsert } from './maps.ts';
 
-/** Marks a path as reached, if `condition` holds. */
 export type MarkReached = (condition?: boolean) => void;
 
 /** The outcome of one assertion in one seed. */

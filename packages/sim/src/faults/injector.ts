@@ -13,7 +13,6 @@ import type { EventSource, ProcessEvent } from '../process-events.ts';
 import { ClientTriggers } from './client-triggers.ts';
 import { type Trigger, TriggerDetector } from './triggers.ts';
 
-/** One kind of fault. */
 export interface FaultType {
   readonly name: string;
   /** Relative frequency among the types that a seed enables. */
@@ -28,9 +27,7 @@ export interface FaultContext {
   readonly cluster: SimCluster;
   /** This fault's own random stream. */
   readonly random: Random;
-  /** The member to disturb. */
   readonly victim: SimMember;
-  /** How long the fault lasts. */
   readonly forMs: number;
   readonly injector: FaultInjector;
   /** The event of a client that triggered the fault, if any. */
@@ -152,7 +149,6 @@ export class FaultInjector {
       this.hold({ members: [from, to], apply: () => network.disturbLink(from.url, to.url, faults) }, forMs);
   }
 
-  /** Sets conditions of a host. */
   impose(member: SimMember, conditions: Partial<HostConditions>, forMs: number): void {
     this.hold({ members: [member], apply: () => Object.assign(member.conditions, conditions) }, forMs);
   }

@@ -67,7 +67,6 @@ export class SeedFailure extends Error {
   }
 }
 
-/** Returns the command that runs a seed with these options. */
 export function replayCommand(options: SeedOptions): string {
   const { seed, kind, workload, localReads, tinyBudget, smallLimits, only } = options;
   const flags = [`--seed ${seed}`];

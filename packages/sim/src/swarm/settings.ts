@@ -6,8 +6,8 @@ import type { Random } from '@quorate/base';
 import { memberDefaults } from '@quorate/server';
 import { connectionFaults } from '../apps/connection-faults.ts';
 import { chance, forkRandom, logUniform, pick } from '../cluster/random.ts';
-import type { SimConfig } from '../cluster/sim-cluster.ts';
-import { drawTinyBudget, type TinyBudget } from '../cluster/tiny-budget.ts';
+import type { SimClusterOptions, SimConfig } from '../cluster/sim-cluster.ts';
+import { drawTinyBudget } from '../cluster/tiny-budget.ts';
 import { faultTypes } from '../faults/fault-types.ts';
 import type { FaultType, PlannedFault } from '../faults/injector.ts';
 import { addClientTriggers, drawFaultTypes, planFaults, planOverlaps, planReactions } from '../faults/plan.ts';
@@ -18,13 +18,8 @@ import { workloadTypes } from '../workloads/workload-types.ts';
 import { drawWorkloads, kindsFor, type SeedKind } from './seed-kinds.ts';
 import { drawSmallLimits, type SmallLimits } from './small-limits.ts';
 
-export interface SeedSettings {
+export interface SeedSettings extends Omit<SimClusterOptions, 'seed'> {
   readonly kind: SeedKind;
-  readonly size: number;
-  readonly config: SimConfig;
-  readonly isLowLatency: boolean;
-  readonly variesDisks: boolean;
-  readonly tinyBudget: TinyBudget | undefined;
   readonly limits: readonly SmallLimits[];
   readonly workloads: readonly WorkloadType[];
   readonly load: LoadShape;

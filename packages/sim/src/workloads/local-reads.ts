@@ -4,17 +4,9 @@
  * it started. The moment after the first member applies a change is the most likely to expose a
  * stale read, so all members then read the changed key.
  */
+import { compare, op } from '@quorate/client';
 import { valuesOnlyHeader } from '@quorate/client/internal';
-import {
-  Compare,
-  DeleteRangeRequest,
-  type KeyValue,
-  PutRequest,
-  RangeRequest,
-  RequestOp,
-  services,
-  TxnRequest,
-} from '@quorate/proto';
+import { type KeyValue, services, type TxnRequest } from '@quorate/proto';
 import { OwnMetadata } from '@quorate/server';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { rootMetadata } from '../cluster/requests.ts';
@@ -131,9 +123,7 @@ export class LocalReaders extends BaseWorkload {
     };
     if (chance(random, 15)) {
       const names = [pick(random, this.#keys), name];
-      const success = names.map((one) =>
-        RequestOp.create({ requestRange: RangeRequest.create({ key: Buffer.from(one) }) }),
-      );
+      const success = names.map((one) => op.get(one));
       cancel = cluster.requests.stream(host, txn, { success }, valuesOnly, ({ response }) => {
         if (response !== undefined)
           check(
@@ -212,8 +202,7 @@ export class LocalReaders extends BaseWorkload {
         const keys = Array.from({ length: 1 + random.below(8) }, (_, i) =>
           i === 0 ? key : Buffer.from(`${key}/${i}`),
         );
-        const puts = keys.map((one) => PutRequest.create({ key: one, value, lease: response.id }));
-        await requests.send(host, txn, { success: puts.map((requestPut) => RequestOp.create({ requestPut })) });
+        await requests.send(host, txn, { success: keys.map((one) => op.put(one, value, { lease: response.id })) });
         await scheduler.sleep(random.below(50));
         // The other leases expire.
         return chance(random, 70) && requests.send(host, leaseRevoke, { id: response.id });
@@ -222,14 +211,11 @@ export class LocalReaders extends BaseWorkload {
   }
 
   /** Changes `key` in either branch, possibly of a nested transaction. */
-  #transaction(key: Buffer, value: Buffer): TxnRequest {
+  #transaction(key: Buffer, value: Buffer): Partial<TxnRequest> {
     const { random } = this.context;
-    const change = pick<Partial<RequestOp>>(random, [
-      { requestPut: PutRequest.create({ key, value }) },
-      { requestDeleteRange: DeleteRangeRequest.create({ key, rangeEnd: endOfAll }) },
-    ]);
-    const ops = [RequestOp.create(chance(random, 30) ? { requestTxn: this.#transaction(key, value) } : change)];
-    const isFalse = [Compare.create({ key, version: -1 })];
-    return TxnRequest.create(chance(random, 50) ? { success: ops } : { compare: isFalse, failure: ops });
+    const change = pick(random, [op.put(key, value), op.delete(key, { end: endOfAll })]);
+    const ops = [chance(random, 30) ? op.txn(this.#transaction(key, value)) : change];
+    const isFalse = [compare.version(key, '=', -1)];
+    return chance(random, 50) ? { success: ops } : { compare: isFalse, failure: ops };
   }
 }

@@ -22,10 +22,10 @@ const close: Strike = (app) => {
 };
 
 export const handleFaults: readonly FaultType[] = [
-  handleFault('kill-owner', 6, kill),
-  handleFault('close-owner', 6, close),
-  handleFault('pause-owner', 2, (app, forMs) => pauseApp(app, { forMs })),
-  handleFault('close-handle', 4, close),
+  { name: 'kill-owner', weight: 6, inject: onApp(kill, { isOwner: true }) },
+  { name: 'close-owner', weight: 6, inject: onApp(close, { isOwner: true }) },
+  { name: 'pause-owner', weight: 2, inject: onApp((app, forMs) => pauseApp(app, { forMs }), { isOwner: true }) },
+  { name: 'close-handle', weight: 4, inject: onApp(close, { isOwner: false }) },
 ];
 
 /**
@@ -51,14 +51,10 @@ export function stopOwner(cluster: SimCluster, random: Random): string | undefin
   return app && pick(random, [kill, close])(app, 0);
 }
 
-function handleFault(name: string, weight: number, strike: Strike): FaultType {
-  return {
-    name,
-    weight,
-    inject: ({ cluster, random, forMs }) => {
-      const app = pickApp(cluster, random, name.endsWith('owner'));
-      return app && strike(app, forMs);
-    },
+function onApp(strike: Strike, { isOwner }: { readonly isOwner: boolean }): FaultType['inject'] {
+  return ({ cluster, random, forMs }) => {
+    const app = pickApp(cluster, random, isOwner);
+    return app && strike(app, forMs);
   };
 }
 

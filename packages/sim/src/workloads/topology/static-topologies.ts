@@ -11,7 +11,6 @@ import { EmbeddedTopology } from './embedded-topology.ts';
 import { handleFaults, interruptWrites, stopOwner } from './handle-faults.ts';
 import { TakeoverDrills } from './takeover-drills.ts';
 
-/** The properties of all embedded topologies. */
 export const embeddedTraits: Omit<WorkloadType, 'name' | 'start'> = {
   testsClient: true,
   // Members stop with their applications, so all of them are healed, and the leader may change.

@@ -4,18 +4,14 @@
  */
 import type { Clock } from '@quorate/base';
 import type { Services } from '@quorate/client/internal';
-import type { SimApp } from '../../apps/sim-app.ts';
-import type { SimProcess } from '../../cluster/process.ts';
+import type { AppContext, SimApp } from '../../apps/sim-app.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
 import type { ProductTimers } from './product-timers.ts';
 
 /** A process and its connection to the cluster. */
-export interface Handle {
+export interface Handle extends Pick<AppContext, 'process' | 'id'> {
   readonly app: SimApp;
-  readonly process: SimProcess;
-  /** The application's name and the number of this process, such as `worker#2`. */
-  readonly id: string;
   readonly db: Services;
   /** The clock for the application's own timers. It has the same time as that of `db`. */
   readonly clock: Clock;
