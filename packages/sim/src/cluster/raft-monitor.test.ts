@@ -8,13 +8,16 @@ import type { SimCluster } from './sim-cluster.ts';
 
 type Listener = (message: Message, url: string) => void;
 
-const { MSG_HEARTBEAT, MSG_HEARTBEAT_RESP, MSG_PRE_VOTE, MSG_PRE_VOTE_RESP } = MessageType;
+const { MSG_HEARTBEAT, MSG_HEARTBEAT_RESP, MSG_HISTORY_REQ, MSG_PRE_VOTE, MSG_PRE_VOTE_RESP } = MessageType;
+
+const logHistory = { runs: [{ index: 1, term: 2, runId: 7 }], lastIndex: 5, commitIndex: 5 };
+const forkedHistory = { ...logHistory, runs: [{ index: 1, term: 2, runId: 8 }] };
 
 /** Monitors member 1 of three, whose log ends at index 5 of term 2. */
 function monitored(leader: bigint) {
   const scheduler = new Scheduler();
   const raftStatus = { id: 1n, term: 2, lastIndex: 5, leader, confState: { voters: [1n, 2n, 3n] } };
-  const running = { identity: { memberId: 1n }, raftStatus, state: { members: new Set([1n, 2n, 3n]) } };
+  const running = { identity: { memberId: 1n }, raftStatus, logHistory, state: { members: new Set([1n, 2n, 3n]) } };
   const host = {
     name: 'm1',
     url: 'm1',
@@ -35,24 +38,39 @@ function monitored(leader: bigint) {
   };
 }
 
-test('names a member that ignores heartbeats, until it responds', async () => {
+test.each([
+  { name: 'responds', type: MSG_HEARTBEAT_RESP },
+  { name: 'requests the history', type: MSG_HISTORY_REQ },
+])('names a member that ignores heartbeats, until it $name', async ({ type }) => {
   const { monitor, run, send, deliver } = monitored(2n);
   deliver({ type: MSG_HEARTBEAT });
   await run(100);
   deliver({ type: MSG_HEARTBEAT });
   expect(monitor.missingResponse).toBe('m1 to respond to a heartbeat');
-  send({ type: MSG_HEARTBEAT_RESP });
+  send({ type });
   expect(monitor.missingResponse).toBeUndefined();
 });
 
-test('reports a rejected pre-vote only if the candidate has a current log', async () => {
+test('lets a member ignore a leader only if their histories conflict', async () => {
+  const { monitor, run, deliver } = monitored(2n);
+  const missing = [];
+  for (const history of [forkedHistory, forkedHistory, logHistory, logHistory]) {
+    deliver({ type: MSG_HEARTBEAT, history });
+    await run(100);
+    missing.push(monitor.missingResponse);
+  }
+  expect(missing).toEqual([undefined, undefined, undefined, 'm1 to respond to a heartbeat']);
+});
+
+test('reports a rejected pre-vote only if the candidate has a current log without a conflict', async () => {
   const { run, send, deliver } = monitored(0n);
-  const reject = (index: number): Promise<void> => {
-    deliver({ type: MSG_PRE_VOTE, term: 3, logTerm: 2, index });
+  const reject = (index: number, history = logHistory): Promise<void> => {
+    deliver({ type: MSG_PRE_VOTE, term: 3, logTerm: 2, index, history });
     send({ type: MSG_PRE_VOTE_RESP, reject: true });
     return run(1);
   };
   await reject(4);
+  await reject(5, forkedHistory);
   await expect(reject(5)).rejects.toThrow('m1 rejected a pre-vote in term 2 from a candidate with a current log');
 });
 

@@ -2,8 +2,9 @@
  * Checks the rules on which Raft's liveness depends, by comparing a member's messages with its
  * state. Breaking one rarely stalls a cluster for good, because the next election hides it.
  */
+import { conflictsWith } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
-import { type Message, MessageType } from '@quorate/proto';
+import { type LogHistory, type Message, MessageType } from '@quorate/proto';
 import type { Member } from '@quorate/server';
 import { getOrInsert } from './maps.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -29,6 +30,9 @@ interface Observation {
   /** The value of `ticks` when the last message from each peer arrived. */
   readonly heardAt: Map<MemberId, number>;
 }
+
+/** A member that has not compared histories with a leader yet responds by requesting that leader's. */
+const responseTypes: number[] = [MessageType.MSG_HEARTBEAT_RESP, MessageType.MSG_APP_RESP, MessageType.MSG_HISTORY_REQ];
 
 export class RaftMonitor {
   readonly #cluster: SimCluster;
@@ -71,23 +75,24 @@ export class RaftMonitor {
     }
     if (host === undefined) return;
     const observation = this.#observationOf(host.running!);
-    if (type === MessageType.MSG_HEARTBEAT_RESP || type === MessageType.MSG_APP_RESP) observation.owed.delete(to);
+    if (responseTypes.includes(type)) observation.owed.delete(to);
     // The responses to different deposed leaders count as duplicates of each other.
     if (type === MessageType.MSG_APP_RESP && message.index === 0 && !reject) observation.owed.clear();
     if (type === MessageType.MSG_HEARTBEAT && term > observation.ledTerm) this.#watchLeader(host, observation, term);
   }
 
   #delivered(message: Message, host: SimMember | undefined): void {
-    const { type, from } = message;
+    const { type, from, history } = message;
     if (type === MessageType.MSG_PRE_VOTE) this.#recordPreVote(message, host);
     if (host === undefined) return;
     const { owed, heardAt, ticks } = this.#observationOf(host.running!);
     heardAt.set(from, ticks);
-    if (type === MessageType.MSG_HEARTBEAT && host.serving?.state.members.has(from) === true)
+    if (type !== MessageType.MSG_HEARTBEAT || host.serving?.state.members.has(from) !== true) return;
+    if (canFollow(host.serving, history))
       owed.set(from, (owed.get(from) ?? new Set<number>()).add(this.#cluster.scheduler.nowMs));
   }
 
-  #recordPreVote({ from, to, term, logTerm, index }: Message, host: SimMember | undefined): void {
+  #recordPreVote({ from, to, term, logTerm, index, history }: Message, host: SimMember | undefined): void {
     const request: PreVote = { term: Number.POSITIVE_INFINITY, mustBeGranted: false, classify: undefined };
     this.#preVotesOf(to, from).push(request);
     const voter = host?.running;
@@ -95,7 +100,8 @@ export class RaftMonitor {
     request.classify = () => {
       const status = voter.raftStatus;
       request.term = status.term;
-      request.mustBeGranted = term > status.term && logTerm >= status.term && index >= status.lastIndex;
+      request.mustBeGranted =
+        term > status.term && logTerm >= status.term && index >= status.lastIndex && canFollow(voter, history);
     };
     const afterTurn = (): void => {
       request.classify!();
@@ -148,4 +154,9 @@ export class RaftMonitor {
   #preVotesOf(voter: MemberId, candidate: MemberId): PreVote[] {
     return getOrInsert(this.#preVotes, `${voter} ${candidate}`, () => []);
   }
+}
+
+/** A member ignores a leader, and rejects a candidate, whose history conflicts with its own. */
+function canFollow(member: Member, history: LogHistory | undefined): boolean {
+  return history === undefined || !conflictsWith(member.logHistory, history);
 }
