@@ -59,7 +59,7 @@ class Scene {
   async fork({ restarts, writes }: { restarts: number; writes: number }): Promise<void> {
     const { members, network, scheduler } = this.cluster;
     // The simulator's own checks assume one history.
-    vi.spyOn(network.branches, 'isSuperseded').mockReturnValue(true);
+    network.isForked = true;
     vi.spyOn(scheduler, 'report').mockReturnValue();
     let leader = await this.start(members);
     await this.write(leader, 'open');

@@ -72,6 +72,18 @@ export class MemoryBackendFactory implements BackendFactory {
     return this.#defaultProcess.remove(name);
   }
 
+  /** The names of all stores. */
+  get names(): string[] {
+    return [...this.#stores.keys()];
+  }
+
+  /** Returns what a snapshot of the volume would hold: the durable commits of all stores, including open ones. */
+  durableCopy(): MemoryBackendFactory {
+    const copy = new MemoryBackendFactory();
+    for (const [name, store] of this.#stores) copy.#stores.set(name, store.durableCopy());
+    return copy;
+  }
+
   /**
    * Simulates a crash, which discards staged changes. `keepUnflushed` is how many of the oldest
    * commits that were done but not durable survive: true keeps all, like a process crash, and false

@@ -82,6 +82,16 @@ export class MemoryStore {
     this.flushAll();
   }
 
+  /** Returns a new store with the durable commits of this one. */
+  durableCopy(): MemoryStore {
+    const copy = new MemoryStore();
+    copy.#rows = this.#rows.map((rows) => rows?.clone());
+    copy.#usedBytes = this.#usedBytes;
+    copy.#unflushed = this.#unflushed;
+    copy.losePower(0);
+    return copy;
+  }
+
   get rowCount(): number {
     return this.#rows.reduce((sum, rows) => sum + (rows?.size ?? 0), 0);
   }

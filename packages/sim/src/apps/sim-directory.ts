@@ -9,7 +9,6 @@ import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
-import type { SimNetwork } from '../cluster/sim-network.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
 
@@ -33,10 +32,10 @@ export class SimDirectory {
   #host: ProgramHost | undefined;
   #socket: ClientPort | undefined;
 
-  constructor(cluster: SimCluster, random: Random, config: SimMember['config'], network: SimNetwork = cluster.network) {
+  constructor(cluster: SimCluster, random: Random, config: SimMember['config']) {
     this.#scheduler = cluster.scheduler;
     this.#random = random;
-    this.sim = cluster.createMember(config, { network, program: (host) => this.#started(host) });
+    this.sim = cluster.createMember(config, { program: (host) => this.#started(host) });
     this.sim.launcher = () => this.#holder?.member;
   }
 

@@ -21,16 +21,15 @@ interface Version {
   readonly record: KeyValue | undefined;
 }
 
-/** Revision of an empty store. */
-const firstRevision = 1;
-
 export class ReferenceHistory implements KnownHistory {
   readonly #steps = new Map<number, Step>();
   readonly #versions = new Map<Key, Version[]>();
   readonly #byValue = new Map<string, number>();
   readonly #listeners: ((changes: readonly Change[]) => void)[] = [];
   readonly #uniquePrefixes = new Set<Key>();
-  #last = firstRevision;
+  /** The revision at which the history starts. At first, it is that of an empty store. */
+  firstRevision = 1;
+  #last = 1;
 
   /** Declares that no value is written twice under `prefix`, which {@link revisionOf} requires. */
   expectUniqueValues(prefix: Key): void {
@@ -49,6 +48,7 @@ export class ReferenceHistory implements KnownHistory {
 
   /** Records that a member applied `revision`. Throws if that contradicts the history so far. */
   record(member: string, revision: number, changes: readonly Change[], nowMs: number): void {
+    if (revision <= this.firstRevision) return;
     const known = this.#steps.get(revision);
     if (known !== undefined) {
       requireSame(member, revision, known.changes, changes);
@@ -63,18 +63,11 @@ export class ReferenceHistory implements KnownHistory {
     for (const listener of this.#listeners) listener(changes);
   }
 
-  /** Forgets the revisions after `revision`, which a forced recovery has given up. */
-  rollBack(revision: number): void {
-    const isKept = (version: Version): boolean => version.revision <= revision;
-    for (const [key, versions] of this.#versions) this.#versions.set(key, versions.filter(isKept));
-    for (const [value, written] of this.#byValue) if (written > revision) this.#byValue.delete(value);
-    for (const step of this.#steps.keys()) if (step > revision) this.#steps.delete(step);
-    this.#last = Math.min(this.#last, revision);
-  }
-
-  /** Continues at `revision`, to which a forced recovery has bumped the store. */
-  skipTo(revision: number): void {
-    this.#last = revision;
+  /** Starts over with the `records` that a store has at `revision`. */
+  restart(revision: number, records: readonly KeyValue[]): void {
+    for (const map of [this.#steps, this.#versions, this.#byValue]) map.clear();
+    for (const record of records) this.#versions.set(record.key.toString('latin1'), [{ revision, record }]);
+    this.firstRevision = this.#last = revision;
   }
 
   /** Returns the time at which `revision` was first applied, or undefined if it never was. */

@@ -14,7 +14,8 @@ export function checkKeys(name: string, { state }: Member, truth: ReferenceHisto
   const { currentRevision, compactRevision } = store;
   if (currentRevision > truth.lastRevision)
     return [`${name} is at revision ${currentRevision}, which was never written`];
-  const oldest = Math.max(compactRevision, 1);
+  if (currentRevision < truth.firstRevision) return [];
+  const oldest = Math.max(compactRevision, truth.firstRevision);
   const step = Math.ceil((currentRevision - oldest + 1) / samplesMax);
   const revisions = [currentRevision];
   for (let revision = oldest; revision < currentRevision; revision += step) revisions.push(revision);

@@ -35,11 +35,13 @@ export interface SimClusterOptions {
   readonly isLowLatency?: boolean;
   /** Shrinks the byte budget of every member. */
   readonly tinyBudget?: TinyBudget | undefined;
+  /** A cluster with which this one shares time, the timeline and the wire. */
+  readonly neighbor?: SimCluster;
 }
 
 export class SimCluster implements MemberCluster {
-  readonly scheduler: Scheduler = new Scheduler();
-  readonly output: OutputChecks = new OutputChecks(this.scheduler);
+  readonly scheduler: Scheduler;
+  readonly output: OutputChecks;
   readonly random: Random;
   readonly trace: Trace;
   readonly truth: ReferenceHistory = new ReferenceHistory();
@@ -67,13 +69,16 @@ export class SimCluster implements MemberCluster {
   #createdCount = 0;
 
   constructor(options: SimClusterOptions) {
+    const { neighbor } = options;
+    this.scheduler = neighbor?.scheduler ?? new Scheduler();
+    this.output = neighbor?.output ?? new OutputChecks(this.scheduler);
     this.#seed = options.seed;
     this.variesDisks = options.variesDisks ?? false;
     this.isLowLatency = options.isLowLatency ?? false;
     this.onBudget = options.tinyBudget && budgetShrinker(options.tinyBudget, this.sometimes);
     this.config = { ...memberDefaults, ...options.config };
     this.random = new SeededRandom(options.seed);
-    this.trace = new Trace(this.scheduler);
+    this.trace = neighbor?.trace ?? new Trace(this.scheduler);
     const names = Array.from({ length: options.size }, (_, i) => `m${i + 1}`);
     const initialCluster = names.map((name) => ({ name, peerUrls: [`http://${name}:2380`] }));
     const configs = names.map((name) => ({
@@ -87,6 +92,7 @@ export class SimCluster implements MemberCluster {
       initialVoters: this.ids,
       preVote: this.config.preVote,
     });
+    if (neighbor !== undefined) [this.network.neighbor, neighbor.network.neighbor] = [neighbor.network, this.network];
     if (this.isLowLatency) this.network.baseline = quickNetwork;
     this.network.calm();
     this.members = configs.map((config) => this.createMember(config));
@@ -105,7 +111,7 @@ export class SimCluster implements MemberCluster {
   /** Creates a host with an empty disk. The caller starts it and adds it to {@link members}. */
   createMember(
     config: MemberConfig,
-    options: Partial<Pick<SimMemberOptions, 'findPeers' | 'program' | 'network'>> = {},
+    options: Partial<Pick<SimMemberOptions, 'findPeers' | 'program'>> = {},
   ): SimMember {
     const { scheduler, network, trace, truth } = this;
     const random = this.fork(`member ${this.#createdCount++}`);

@@ -334,11 +334,13 @@ export class SimMember {
   #checkRecovery(member: Member): void {
     const { network, truth } = this.#options;
     if (this.volume.defect === 'unusable') throw new Error('it started on a corrupt or foreign data directory');
+    if (network.isForked) return;
     const checker = network.raftCheckerOf(member.identity);
     if (this.volume.defect === 'rolledBack') checker.rolledBack(member.identity);
     const forgotten = checker.restarted(member.identity, member.raftStatus);
-    const isComparable = member.isServing && !network.branches.isSuperseded(member.identity.memberId);
-    this.#options.scheduler.report(forgotten ?? (isComparable ? checkKeys(this.name, member, truth)[0] : undefined));
+    this.#options.scheduler.report(
+      forgotten ?? (member.isServing ? checkKeys(this.name, member, truth)[0] : undefined),
+    );
   }
 
   /** Handles an error that ends a process. Unless a fault explains it, the run fails. */
@@ -401,7 +403,6 @@ export class SimMember {
     const storeFactor = vary(50);
     const crash = { hit: (name: CrashPointName) => this.#hit(simProcess, name) };
     const clock = this.clock.forProcess(simProcess.guard);
-    const peers = new SimPeers(network, simProcess, this.url);
     return {
       clock,
       random,
@@ -417,7 +418,7 @@ export class SimMember {
         simProcess,
         this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor) }),
       ),
-      peers,
+      peers: new SimPeers(network, simProcess, this.url),
       findPeers: this.#options.findPeers,
       logger: cluster?.output.logger ?? silentLogger,
       meter: cluster?.output.meterOf(simProcess) ?? silentMeter,
@@ -428,7 +429,7 @@ export class SimMember {
       onFatal: (error) => this.fail(error, simProcess),
       memory,
       onChanges: (revision, changes) => {
-        if (!simProcess.alive || network.branches.isSuperseded(peers.memberId)) return;
+        if (!simProcess.alive || network.isForked) return;
         truth.record(this.name, revision, changes, scheduler.nowMs);
         // All members run the current release, and no workload requests a downgrade.
         if (this.serving?.state.members.hasLegacyHistory === true)

@@ -8,7 +8,6 @@ import { formatId, type MemberId, type Random } from '@quorate/base';
 import { Message, MessageType, type StartingMember } from '@quorate/proto';
 import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
-import { Branches } from './branches.ts';
 import { getOrInsert } from './maps.ts';
 import type { SimProcess } from './process.ts';
 import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts';
@@ -94,10 +93,16 @@ export class SimNetwork {
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
   readonly sentEntries: SentEntries = new SentEntries();
-  readonly branches: Branches = new Branches();
-  /** Checkers by cluster ID, and then by branch. */
-  readonly #checkers = new Map<bigint, RaftChecker[]>();
-
+  /**
+   * Whether an operator may have split the history, so that members reuse terms, indexes and
+   * revisions. The checks that assume one history are suspended until {@link endFork}.
+   */
+  isForked = false;
+  forkCount = 0;
+  /** The other hosts on the same wire, whose members are copies with the same IDs. */
+  neighbor: SimNetwork | undefined;
+  /** Checkers by cluster ID. */
+  readonly #checkers = new Map<bigint, RaftChecker>();
   readonly #raft: RaftFacts;
 
   constructor(scheduler: Scheduler, random: Random, trace: Trace, raft: RaftFacts) {
@@ -107,15 +112,19 @@ export class SimNetwork {
     this.trace = trace;
   }
 
-  raftCheckerOf({ clusterId, memberId }: PeerIdentity): RaftChecker {
-    const checkers = getOrInsert(this.#checkers, clusterId, () => []);
-    const branch = this.branches.of(memberId);
-    checkers[branch] ??= new RaftChecker({
-      ...this.#raft,
-      nameOf: (id) => this.nameOf(id),
-      onLeader: (id, term) => this.trace.add(`${this.nameOf(id)} leads term ${term}`),
-    });
-    return checkers[branch];
+  raftCheckerOf({ clusterId }: PeerIdentity): RaftChecker {
+    const nameOf = (id: MemberId): string => this.nameOf(id);
+    const onLeader = (id: MemberId, term: number): void => this.trace.add(`${nameOf(id)} leads term ${term}`);
+    // A checker that has missed the elections so far cannot count quorums.
+    const facts = this.forkCount === 0 ? this.#raft : { ...this.#raft, initialVoters: [] };
+    return getOrInsert(this.#checkers, clusterId, () => new RaftChecker({ ...facts, nameOf, onLeader }));
+  }
+
+  /** Resumes the checks, once all members have the same history again. */
+  endFork(): void {
+    this.isForked = false;
+    this.forkCount++;
+    this.#checkers.clear();
   }
 
   /** Cuts the links between two groups of hosts. `requests` are the messages that `side` sends. */
@@ -218,8 +227,9 @@ export class SimNetwork {
 
   send(from: MemberId, message: Message, onLost: () => void): void {
     const sender = this.#endpoints.get(from)?.identity;
-    if (sender !== undefined) this.scheduler.report(this.raftCheckerOf(sender).sent(sender, message));
-    this.branches.sent(message);
+    const violation = sender && this.raftCheckerOf(sender).sent(sender, message);
+    if (!this.isForked) this.scheduler.report(violation);
+    this.#sendToNeighbor(from, message);
     this.#announce(message);
     this.sentEntries.sent(message);
     const bytes = Message.encode(message);
@@ -239,6 +249,24 @@ export class SimNetwork {
     this.#deliver(from, message.to, bytes);
   }
 
+  /**
+   * Delivers a message to the receiver's copy, if the sender dials that copy's address instead of
+   * the receiver's. Only a pre-vote is sure to change nothing there.
+   */
+  #sendToNeighbor(from: MemberId, message: Message): void {
+    const { to, type, term } = message;
+    const [sender, own] = [this.#endpoints.get(from), this.#endpoints.get(to)];
+    const copy = this.neighbor === undefined ? undefined : this.neighbor.#endpoints.get(to);
+    if (!sender || !copy?.process.alive || (own?.process.alive && sender.knows(to, own.home))) return;
+    if (!(sender.knows(to, copy.home) || copy.knows(from, sender.home)) || this.#isRejected(sender, copy)) return;
+    if (type !== MessageType.MSG_PRE_VOTE && type !== MessageType.MSG_PRE_VOTE_RESP)
+      this.scheduler.report(`term ${term} crosses between a fleet and its clone, from ${sender.home} to ${copy.home}`);
+    const bytes = Message.encode(message);
+    copy.process.after(this.delayMs(), () => {
+      if (this.liveEndpoints().includes(copy)) copy.handler.receive([Message.decode(bytes)]);
+    });
+  }
+
   /** Returns a snapshot's receiver, and whether the stream must break. Throws if unreachable. */
   openSnapshotStream(from: MemberId, message: Message): { readonly target: Endpoint; readonly breaks: boolean } {
     const target = this.reached(from, message.to);
@@ -254,11 +282,12 @@ export class SimNetwork {
 
   /** Returns the running members in the order in which they started. */
   liveEndpoints(): Endpoint[] {
-    return [...this.#endpoints.values()].filter((one) => one.process.alive);
+    const others = this.neighbor === undefined ? [] : this.neighbor.#endpoints.values();
+    return [...this.#endpoints.values(), ...others].filter((one) => one.process.alive);
   }
 
   newcomerAt(url: string): Newcomer | undefined {
-    const newcomer = this.#newcomers.get(url);
+    const newcomer = this.#newcomers.get(url) ?? (this.neighbor ?? this).#newcomers.get(url);
     return newcomer?.process.alive === true ? newcomer : undefined;
   }
 
@@ -279,7 +308,7 @@ export class SimNetwork {
         if (this.#endpoints.get(to) !== target || this.#isRejected(sender, target)) lost();
         else {
           const message = Message.decode(bytes);
-          if (sender !== undefined)
+          if (sender !== undefined && !this.isForked)
             this.scheduler.report(this.raftCheckerOf(sender.identity).delivered(sender.identity, message));
           this.sentEntries.delivered(message);
           target.handler.receive([message]);

@@ -69,11 +69,6 @@ export class SimPeers implements PeerTransport {
     };
   }
 
-  /** The ID of the member, once it has started the transport. */
-  get memberId(): MemberId | undefined {
-    return this.#identity?.memberId;
-  }
-
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void> {
     this.#identity = identity;
     this.#handler = handler;

@@ -20,7 +20,7 @@ const restoresMax = 4;
 export class StateMonitor {
   readonly #cluster: SimCluster;
   readonly #random: Random;
-  /** The state of the first member that reached each index, by cluster ID, branch and index. */
+  /** The state of the first member that reached each index, by cluster ID, number of forks and index. */
   readonly #reference = new Map<string, { readonly name: string; readonly parts: StateParts }>();
   /** The states that have been rebuilt, or that started empty. */
   readonly #trusted = new WeakSet<StateMachine>();
@@ -62,12 +62,13 @@ export class StateMonitor {
 
   #compareWithOthers(host: SimMember): void {
     const member = inspectable(host);
-    if (member === undefined) return;
+    const { isForked, forkCount } = this.#cluster.network;
+    if (member === undefined || isForked) return;
     const { state, identity } = member;
     const index = state.applyLoop.appliedIndex;
     if (state.store.currentRevision === 1) this.#trusted.add(state);
     const parts = index % fullComparisonInterval === 0 ? memoryParts(state) : summaryParts(state);
-    const key = `${identity.clusterId} ${this.#cluster.network.branches.of(identity.memberId)} ${index}`;
+    const key = `${identity.clusterId} ${forkCount} ${index}`;
     const first = getOrInsert(this.#reference, key, () => ({ name: host.name, parts }));
     const [part] = differingParts(parts, first.parts);
     if (part === undefined) return;

@@ -1,11 +1,11 @@
 /** A simulated data directory, and what faults did to it. */
-import { buckets, MemoryBackendFactory } from '@quorate/backend';
+import { MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, MemoryDisk, UnsupportedError } from '@quorate/base';
-import { storeName, walDirectory } from '@quorate/server';
+import { walDirectory } from '@quorate/server';
 
 export class Volume {
   readonly disk: MemoryDisk = new MemoryDisk();
-  readonly backends: MemoryBackendFactory = new MemoryBackendFactory();
+  readonly backends: MemoryBackendFactory;
   /**
    * What a fault did to it. A member must refuse to start on an `unusable` one. When it reports a
    * `corruptStore`, it is restarted with `--rebuild-store`. A replica of a fleet must deal with a
@@ -17,26 +17,23 @@ export class Volume {
   /** A log index by which this directory knew the incarnations of all members. */
   joinedIndex: number | undefined;
 
+  constructor(backends: MemoryBackendFactory = new MemoryBackendFactory()) {
+    this.backends = backends;
+  }
+
   async hasLog(): Promise<boolean> {
     return (await this.disk.list(walDirectory)).length > 0;
   }
 
-  /** Returns a copy, such as a machine image contains. No member may be running. */
+  /** Returns a crash-consistent copy, as a volume snapshot or a machine image is. A member may be running. */
   async clone(): Promise<Volume> {
-    const copy = new Volume();
+    const copy = new Volume(this.backends.durableCopy());
     for (const [path, bytes] of this.disk.contents()) {
       const directory = path.includes('/') ? path.slice(0, path.lastIndexOf('/')) : '.';
       await copy.disk.makeDirectory(directory);
       await (await copy.disk.create(path)).writeAndSync(0, [Buffer.from(bytes)]);
       await copy.disk.syncDirectory(directory);
     }
-    if (!(await this.backends.exists(storeName))) return copy;
-    const [from, to] = [await this.backends.open(storeName), await copy.backends.open(storeName)];
-    for (const bucket of Object.values(buckets)) {
-      for (const { key, value } of from.range(bucket, { from: '' })) to.put(bucket, key, value);
-    }
-    await to.commit().durable;
-    await Promise.all([from.close(), to.close()]);
     return copy;
   }
 

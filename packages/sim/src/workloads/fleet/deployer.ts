@@ -15,12 +15,12 @@ import type { WorkloadType } from '../workload.ts';
 import { deployments } from './deployments.ts';
 import { Fleet } from './fleet.ts';
 import { fleetFaults, fleets } from './fleet-faults.ts';
-import { forcedRecoveries } from './forced-recoveries.ts';
 import { incidents } from './incidents.ts';
 import { type Operation, perform } from './operation.ts';
 import { checkSettled, expectStatus, settled } from './settled.ts';
+import { volumeOperations } from './volumes.ts';
 
-export const operations: readonly Operation[] = [...deployments, ...incidents, ...forcedRecoveries];
+export const operations: readonly Operation[] = [...deployments, ...incidents, ...volumeOperations];
 
 /** An application that is paused alongside a running member would handle SIGTERM late, which no fleet can notice. */
 const hostFaults = [...fleetFaults, ...handleFaults.filter(({ name }) => name !== 'pause-owner')];
@@ -39,6 +39,7 @@ export const deployerWorkload: WorkloadType = {
     fleet.roughStartPercent = pick(random, [0, 50, 100]);
     if (chance(random, 25)) threadPercents.set(cluster, 60);
     const finished = operate(fleet);
+    cluster.spawn(takeSnapshots(fleet));
     cluster.spawn(finished);
     return Object.assign(fleet.site, { finished });
   },
@@ -65,6 +66,13 @@ async function operate(fleet: Fleet): Promise<void> {
   await expectStatus(fleet);
 }
 
+/** Takes snapshots of any volumes at any time, each at its own. */
+async function takeSnapshots(fleet: Fleet): Promise<void> {
+  const { scheduler, random } = fleet.context;
+  for (; fleet.isDisturbed; await scheduler.sleep(logUniform(random, 100, 8_000)))
+    if (fleet.replicas.length > 0) await fleet.snapshot(pick(random, fleet.replicas));
+}
+
 async function install(fleet: Fleet): Promise<void> {
   const length = fleet.options.voters + pick(fleet.random, [0, 1, 1, 2]);
   await fleet.ready(Array.from({ length }, () => fleet.create()));
@@ -78,7 +86,7 @@ async function grow(fleet: Fleet): Promise<void> {
   await scheduler.sleep(random.below(2_000));
   await fleet.stop(single);
   const { volume, zone } = single.spec;
-  fleet.beforeGrowth = { of: volume, snapshot: await volume.clone() };
+  await fleet.snapshot(single);
   fleet.create({ volume, zone });
   for (let count = fleet.options.voters + random.below(2); count > 1; count--) {
     if (chance(random, 30)) await fleet.ready(fleet.replicas);
@@ -121,6 +129,7 @@ async function recover(fleet: Fleet, healing: Timer): Promise<void> {
   await settled(fleet);
   await fleet.expectService('after an operation');
   assertNoViolations(await checkSettled(fleet));
+  assertNoViolations(await fleet.history.lostWrites());
   for (const { spec } of fleet.replicas) spec.volume.defect = undefined;
   for (const spare of fleet.spares.slice(sparesMax)) fleet.discard(spare);
   if (chance(random, 40)) {

@@ -87,8 +87,7 @@ async function scaleUp(fleet: Fleet): Promise<void> {
 
 /** Takes an image of any replica, which then keeps running, and starts copies of it. */
 async function scaleUpWithClones(fleet: Fleet): Promise<void> {
-  const { snapshot, restarted } = await fleet.snapshot(pick(fleet.random, fleet.replicas));
-  await fleet.ready([restarted]);
+  const snapshot = await pick(fleet.random, fleet.replicas).spec.volume.clone();
   await fleet.ready([snapshot, await snapshot.clone()].map((volume) => fleet.create({ volume })));
 }
 
@@ -137,7 +136,7 @@ async function addLeftover(fleet: Fleet): Promise<void> {
   await script.terminate(fleet.code);
   const added = fleet.create({ ...spec, isForeign: true });
   await fleet.waitFor(() =>
-    added.startError?.includes('standalone') ? undefined : `${added.name} to reject its directory`,
+    added.exitError?.includes('standalone') ? undefined : `${added.name} to reject its directory`,
   );
   await fleet.stop(added);
 }

@@ -1,5 +1,3 @@
-import type { Change } from '@quorate/mvcc';
-import { KeyValue, Message } from '@quorate/proto';
 import type { Member } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
 import { Volume } from '../../cluster/volume.ts';
@@ -103,26 +101,4 @@ test('reports a voter that keeps its seat although a spare is known', () => {
   spare.openedMs = -2_000;
   checks.keptSeat(replicas[0]!);
   expect(violations).toEqual(['leave() resolved on a without a handover, although d is a spare']);
-});
-
-test('a forced recovery gives up only the writes and the members that its survivor lacks', () => {
-  const { context, checks } = fakeFleet();
-  const { truth, network } = context.cluster;
-  const creationOf = (key: string): Change[] => [
-    { type: 'put', key, record: KeyValue.encode(KeyValue.create({ key: Buffer.from(key) })) } as Change,
-  ];
-  const send = (from: bigint, to: bigint): void => network.branches.sent(Message.create({ from, to }));
-  for (const key of ['kept', 'lost', 'also lost']) truth.record('a', truth.lastRevision + 1, creationOf(key), 0);
-  send(2n, 1n);
-  send(1n, 2n);
-
-  const state = { store: { currentRevision: 3 }, members: { records: () => [] } };
-  const survivor = { ...memberWith({}), state, appliedIndex: 5 } as unknown as Member;
-  checks.recovered(survivor, new Map([[3, creationOf('tail')]]));
-  send(1n, 4n);
-  send(2n, 5n);
-  send(2n, 1n);
-
-  expect(truth.under('', truth.lastRevision).map(([key]) => key)).toEqual(['kept', 'tail']);
-  expect([1n, 2n, 4n, 5n].filter((id) => network.branches.isSuperseded(id))).toEqual([2n, 5n]);
 });

@@ -1,5 +1,5 @@
 /**
- * The invariants of a fleet:
+ * The invariants of a fleet while it has one history:
  *
  * - There is one cluster, and each of its members runs on one data directory.
  * - The number of voters stays within one of the target, apart from those that have lost their data.
@@ -10,7 +10,6 @@
  * - A replica discards intact data only after its removal is committed.
  */
 import { formatId, type MemberId } from '@quorate/base';
-import type { Change } from '@quorate/mvcc';
 import { type MemberRecord, type Message, MessageType } from '@quorate/proto';
 import type { Member } from '@quorate/server';
 import type { MarkReached } from '../../cluster/sometimes.ts';
@@ -36,7 +35,7 @@ const quorumMessages: ReadonlySet<number> = new Set([
 ]);
 
 export class FleetChecks {
-  /** Whether the voters have reached their target since the bootstrap or the last forced recovery. */
+  /** Whether the voters have reached their target since the bootstrap. */
   isFormed = false;
   readonly #context: WorkloadContext;
   readonly #target: number;
@@ -80,10 +79,13 @@ export class FleetChecks {
 
   /** The most recent member list. */
   get members(): readonly MemberRecord[] {
-    for (const { sim } of this.#replicas) {
+    const { isForked } = this.#context.cluster.network;
+    for (const { sim, isAway } of this.#replicas) {
       const member = sim.running;
-      if (member?.isServing !== true || member.appliedIndex <= this.#latest.index) continue;
-      if (this.#context.cluster.network.branches.isSuperseded(member.identity.memberId)) continue;
+      // The indexes of two histories are not comparable, so any leader's list counts.
+      if (isForked && !isAway && member?.isServing === true && member.leadership.isLeader)
+        this.#latest = { index: member.appliedIndex, members: member.state.members.records() };
+      if (isForked || member?.isServing !== true || member.appliedIndex <= this.#latest.index) continue;
       for (const id of member.state.members.removedIds()) this.#removed.add(id);
       this.#advance(member.appliedIndex, member.state.members.records());
     }
@@ -154,27 +156,16 @@ export class FleetChecks {
     for (const home of this.#homes.values()) if (home.volume === volume) home.volume = snapshot;
   }
 
-  /**
-   * Continues with the history of a member that has been forced to be the only one. The revisions
-   * that it `replayed` from its log include those that were never committed.
-   */
-  recovered({ identity, state, appliedIndex }: Member, replayed: ReadonlyMap<number, readonly Change[]>): void {
-    const { truth, network, scheduler } = this.#context.cluster;
-    network.branches.fork(identity.memberId);
-    const bumped = state.store.compactRevision;
-    truth.rollBack(Math.min(bumped - 1_000_000_000, ...[...replayed.keys()].map((revision) => revision - 1)));
-    for (const [revision, changes] of replayed) {
-      if (revision === bumped + 1) truth.skipTo(bumped);
-      truth.record('the survivor', revision, changes, scheduler.nowMs);
-    }
-    truth.skipTo(state.store.currentRevision);
-    this.#latest = { index: appliedIndex, members: state.members.records() };
-    this.isFormed = false;
+  /** Continues with the history that has prevailed after a fork. Its leader may remember any absence. */
+  reunited({ identity }: Member): void {
+    this.#clusterId = identity.clusterId;
+    for (const { id } of this.members) this.#absences.replaceable.add(id);
   }
 
   started({ name, sim, spec: { volume } }: Replica, { identity: { clusterId, memberId, incarnation } }: Member): void {
     this.#clusterId ??= clusterId;
     this.#expect(clusterId === this.#clusterId, `${name} is in a second cluster`);
+    if (this.#context.cluster.network.isForked) this.#homes.delete(memberId);
     const home = this.#homes.get(memberId) ?? { volume, incarnation };
     this.#homes.set(memberId, home);
     // A copy of a removed member is harmless, because it only finds out that it was removed.
@@ -266,7 +257,7 @@ export class FleetChecks {
   }
 
   #expect(condition: boolean, violation: string): void {
-    if (!condition) this.#context.scheduler.report(violation);
+    if (!condition && !this.#context.cluster.network.isForked) this.#context.scheduler.report(violation);
   }
 }
 

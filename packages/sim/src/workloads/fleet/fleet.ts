@@ -1,7 +1,7 @@
 /**
  * Creates, stops and deletes the replicas of one application, as Kubernetes or ECS would, and takes
  * their hosts away in outages. A replica runs at any address on any volume, so a restore or a clone
- * passes a {@link Fleet.snapshot} to {@link Fleet.create}.
+ * passes one of {@link Fleet.snapshots} to {@link Fleet.create}.
  */
 import type { Random } from '@quorate/base';
 import type { ClusterOptions } from 'quorate/internal';
@@ -13,9 +13,22 @@ import { EmbeddedTopology } from '../topology/embedded-topology.ts';
 import { ServiceCheck, serviceMsMax } from '../topology/service-check.ts';
 import type { WorkloadContext } from '../workload.ts';
 import { FleetChecks } from './fleet-checks.ts';
+import { HistoryChecks } from './history-checks.ts';
 import { Replica, type ReplicaSpec, type ShutdownCode } from './replica.ts';
 
+/** A copy of a volume at some instant. */
+export interface Snapshot {
+  /** The volume, or the one that has since been restored in its place. */
+  of: Volume;
+  readonly copy: Volume;
+  /** The number of forks before it, or undefined if it was taken during one. */
+  readonly forkCount: number | undefined;
+  /** Whether the fleet had all its voters and the replica had opened, so that the volume knows its cluster. */
+  readonly isFormed: boolean;
+}
+
 const pollMs = 50;
+const snapshotsMax = 24;
 /** Faults can leave a snapshot transfer, a learner and a bootstrap to time out, one after another. */
 const afterFaultsMsMax = 90_000;
 
@@ -25,6 +38,8 @@ export class Fleet {
   readonly random: Random;
   readonly site: EmbeddedTopology<Replica>;
   readonly checks: FleetChecks;
+  readonly history: HistoryChecks;
+  readonly snapshots: Snapshot[] = [];
   /** The application's `cluster` option. */
   readonly options: ClusterOptions & { readonly voters: number; readonly voterGraceMs: number };
   /** The application's shutdown code. */
@@ -41,8 +56,9 @@ export class Fleet {
   isDisturbed = true;
   /** Returns the replicas that the name in `join` resolves to. */
   listed: () => readonly Replica[] = () => this.site.hosts;
-  /** A snapshot of a volume from when it held the only member, if the fleet grew from one. */
-  beforeGrowth: { readonly of: Volume; readonly snapshot: Volume } | undefined;
+  /** Whether new replicas may join a history that will be given up. */
+  isStale = false;
+  readonly #addressPrefix: string;
   /** Share of the hosts on which two processes share the directory. */
   readonly #sharedPercent: number;
   /** Whether a new replica can get the address of an earlier one. */
@@ -50,7 +66,7 @@ export class Fleet {
   readonly #usedAddresses: string[] = [];
   #service: ServiceCheck | undefined;
 
-  constructor(context: WorkloadContext, zones: readonly string[] = []) {
+  constructor(context: WorkloadContext, zones: readonly string[] = [], name: 'fleet' | 'clone' = 'fleet') {
     const { cluster, random } = context;
     const [voters, voterGraceMs] = [cluster.members.length, logUniform(random, 2_000, 6_000)];
     this.context = context;
@@ -61,7 +77,9 @@ export class Fleet {
     this.code = { leaves: chance(random, 60), drainMs: logUniform(random, 1, 2_000), graceMs: 30_000 };
     this.#sharedPercent = pick(random, [0, 0, 50]);
     this.#reusesAddresses = chance(random, 50);
-    this.site = new EmbeddedTopology(context, 'fleet');
+    this.#addressPrefix = name === 'clone' ? 'clone-' : '';
+    this.site = new EmbeddedTopology(context, name);
+    this.history = new HistoryChecks(cluster, this.site.hosts);
     this.checks = new FleetChecks(context, this.options, this.site.hosts);
     this.#poll();
   }
@@ -90,7 +108,7 @@ export class Fleet {
     const free = used.filter((one) => !this.site.hosts.some(({ name }) => name === one) && !reserved.includes(one));
     if (this.#reusesAddresses && free.length > 0) return pick(this.random, free);
     // Names sort in no relation to their age.
-    used.push(`${'mzafrc'[used.length % 6]}${used.length + 1}`);
+    used.push(`${this.#addressPrefix}${'mzafrc'[used.length % 6]}${used.length + 1}`);
     return used.at(-1)!;
   }
 
@@ -98,13 +116,15 @@ export class Fleet {
    * Creates a replica, which starts once its image has been pulled. By default it has a new address
    * and an empty disk, in the zone with the fewest replicas.
    */
-  create(spec: Partial<ReplicaSpec> = {}, pullMs = 0): Replica {
+  create({ isStale = this.isStale, ...spec }: Partial<ReplicaSpec> & { isStale?: boolean } = {}, pullMs = 0): Replica {
     const { address = this.freeAddress(), volume = new Volume(), zone = this.#emptiestZone() } = spec;
     const defaults = { cluster: this.options, processCount: chance(this.random, this.#sharedPercent) ? 2 : 1 };
     const replica = new Replica(this, { ...defaults, ...spec, address, volume, zone });
     replica.isStopped = pullMs > 0;
     if (pullMs > 0) this.cluster.scheduler.after(pullMs, () => replica.resume());
+    replica.isStale = isStale;
     this.checks.created(replica);
+    this.history.created(replica);
     this.site.add(replica);
     this.#exposeMembers();
     this.context.injector.refresh();
@@ -119,10 +139,14 @@ export class Fleet {
     this.#exposeMembers();
   }
 
-  /** Copies the volume of a replica, which is stopped for that and starts again after `downMs`. */
-  async snapshot(replica: Replica, downMs = 0): Promise<{ snapshot: Volume; restarted: Replica }> {
-    await this.stop(replica, { leaves: false });
-    return { snapshot: await replica.spec.volume.clone(), restarted: this.create(replica.spec, downMs) };
+  /** Takes a snapshot of a replica's volume, whatever it is doing. A random earlier one may expire. */
+  async snapshot({ spec: { volume }, openedMs }: Replica): Promise<void> {
+    if (volume.defect !== undefined) return;
+    const { snapshots, random, cluster } = this;
+    const forkCount = cluster.network.isForked ? undefined : cluster.network.forkCount;
+    if (snapshots.length >= snapshotsMax) snapshots.splice(random.below(snapshots.length), 1);
+    const isFormed = this.checks.isFormed && openedMs !== undefined;
+    snapshots.push({ of: volume, copy: await volume.clone(), forkCount, isFormed });
   }
 
   /** Terminates a replica, and deletes its disk. */
@@ -135,6 +159,7 @@ export class Fleet {
   discard(replica: Replica): void {
     this.cluster.trace.addFault(`the disk of ${replica.name} is deleted`);
     this.checks.deleted(replica);
+    this.cluster.spawn(this.history.destroyed(replica.spec.volume));
     if (!replica.isRemoved) this.site.remove(replica);
     this.#exposeMembers();
   }

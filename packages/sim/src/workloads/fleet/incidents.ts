@@ -7,7 +7,7 @@ import { ProgressState } from '@quorate/raft';
 import { storeName, walDirectory } from '@quorate/server';
 import { verifyWal } from '@quorate/wal';
 import { chance, logUniform, pick, pickByWeight, shuffled } from '../../cluster/random.ts';
-import { Volume } from '../../cluster/volume.ts';
+import type { Volume } from '../../cluster/volume.ts';
 import { corruptRow, crashWithCorruptLog } from '../../faults/data-faults.ts';
 import { namesOf } from '../../faults/network-faults.ts';
 import { deployments } from './deployments.ts';
@@ -22,7 +22,6 @@ export const incidents: readonly Operation[] = [
   { name: 'new replicas during an outage of the quorum', weight: 3, needsHealth: true, run: startDuringOutage },
   { name: 'a voter with bad data', weight: 5, run: corruptVoter },
   { name: 'a corrupt quorum', weight: 1, run: corruptQuorum },
-  { name: 'a restored volume', weight: 3, needsHealth: true, run: restoreVolume },
   { name: 'a crash loop', weight: 2, run: crashLoop },
   { name: 'a hung disk', weight: 1, needsHealth: true, run: hangDisk },
 ];
@@ -158,45 +157,6 @@ async function corruptQuorum({ cluster, random, options, voters }: Fleet): Promi
 async function canReplayLog({ spec: { volume } }: Replica): Promise<boolean> {
   const { snapshotIndex } = await verifyWal({ disk: volume.disk, directory: walDirectory, logger: silentLogger });
   return snapshotIndex === 0 && !(await volume.backends.exists('db.damaged'));
-}
-
-/** Only running peers can tell that a directory was rolled back, so they must have a leader. */
-async function restoreVolume(fleet: Fleet): Promise<void> {
-  const { cluster, random, beforeGrowth } = fleet;
-  const isFromBeforeGrowth = beforeGrowth !== undefined && chance(random, 70);
-  const { of, snapshot } = isFromBeforeGrowth ? beforeGrowth : await takeSnapshot(fleet);
-  await fleet.expectService('after a snapshot');
-  const victim = fleet.replicas.find(({ spec }) => spec.volume === of) ?? pick(random, fleet.voters);
-  await fleet.stop(victim, { leaves: false });
-  await fleet.expectService('before a restore');
-  await cluster.scheduler.sleep(logUniform(random, 100, 3_000));
-  cluster.trace.addFault(`the volume of ${victim.name} is restored from a snapshot`);
-  const volume = await snapshot.clone();
-  volume.defect = 'rolledBack';
-  fleet.checks.restored(victim.spec.volume, volume);
-  const restored = fleet.create({ ...victim.spec, volume });
-  // A standalone store may have been written to since, so the operator may be asked to move it.
-  const isRejected = (): boolean => isFromBeforeGrowth && /\bdataDir\b/.test(restored.startError ?? '');
-  await fleet.waitFor(() =>
-    restored.db || isRejected() ? undefined : `${restored.name} to open on its restored volume`,
-  );
-  if (restored.db !== undefined) return;
-  await fleet.destroy(restored);
-  await fleet.ready([fleet.create({ ...victim.spec, volume: new Volume() })]);
-}
-
-/** Takes a snapshot of any replica's volume, after which a seat may move. */
-async function takeSnapshot(fleet: Fleet): Promise<{ of: Volume; snapshot: Volume }> {
-  const { random } = fleet;
-  const { snapshot, restarted } = await fleet.snapshot(pick(random, fleet.replicas));
-  await settled(fleet);
-  if (fleet.spares.includes(restarted) || chance(random, 20)) {
-    const others = fleet.voters.filter((voter) => voter !== restarted);
-    await fleet.destroy(pick(random, others), { leaves: true });
-    fleet.create();
-    await settled(fleet);
-  }
-  return { of: restarted.spec.volume, snapshot };
 }
 
 /** The supervisor restarts the voter before its grace period has expired. */

@@ -1,12 +1,15 @@
 /** Feeds violations to the checks of the deployer's operations and of a settled fleet. */
+import { LiveMap } from '@quorate/client';
 import { Startup } from '@quorate/formation';
 import { afterEach, expect, test, vi } from 'vitest';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import { contextOf } from '../testing/sabotage.ts';
 import { operations } from './deployer.ts';
 import { Fleet } from './fleet.ts';
+import { followEverywhere, fork, reunite } from './forks.ts';
 import { Replica } from './replica.ts';
 import { checkSettled, expectStatus, settled } from './settled.ts';
+import { expectIsolation } from './volumes.ts';
 
 type Sabotage = (fleet: Fleet) => unknown;
 
@@ -38,6 +41,22 @@ function reportStatus(changes: object): Sabotage {
   });
 }
 
+/** Lets the history fork without stale replicas, breaks something, and waits for one history. */
+function duringFork(sabotage: Sabotage): Sabotage {
+  return async (fleet) => {
+    fork(fleet, []);
+    await sabotage(fleet);
+    await reunite(fleet);
+  };
+}
+
+const staleMaps: Sabotage = async (fleet) => {
+  vi.spyOn(LiveMap.prototype, 'keys').mockImplementation(() => new Set(['fleet/0']).keys());
+  const expectMaps = followEverywhere(fleet);
+  await fleet.cluster.scheduler.sleep(500);
+  await expectMaps();
+};
+
 /** Runs an operation in a healthy fleet with one spare, checks the result, and returns the violation. */
 async function violationOf(seed: number, sabotage: Sabotage, name: string | undefined): Promise<string> {
   const context = contextOf({ seed, size: 3, config: {} }, 0);
@@ -52,7 +71,7 @@ async function violationOf(seed: number, sabotage: Sabotage, name: string | unde
     // Saves the CPU time of waiting for the real time limits.
     const waitFor = cluster.waitFor.bind(cluster);
     cluster.waitFor = (missing) => waitFor(missing, name === undefined ? 1_000 : fleet.options.voterGraceMs + 4_000);
-    sabotage(fleet);
+    await sabotage(fleet);
     await operations.find((operation) => operation.name === name)?.run(fleet);
     assertNoViolations(await checkSettled(fleet));
     await expectStatus(fleet);
@@ -80,9 +99,16 @@ test.for<[violation: string, sabotage: Sabotage, operation?: string]>([
   ['a spare to replace', keepMembers, 'a hung disk'],
   ['quarantines intact data', () => vi.spyOn(Replica.prototype, 'quarantined').mockReturnValue(false), 'a voter with bad data'],
   ['opened while the quorum was down', newReplicas('openedMs', 1), 'new replicas during an outage of the quorum'],
+  ['a recovery serves revision', duringFork(({ site }) => (site.revisionFloor = 1_000))],
+  ['does not find', duringFork(eachDb(({ kv }) => vi.spyOn(kv, 'get').mockResolvedValue({ kvs: [] } as never)))],
+  ['to fail or be right about', staleMaps],
+  ['no error names a procedure', duringFork(neverReady)],
+  ['quarantines intact data', duringFork(({ voters }) => (voters[0]!.apps[0] as never as { quarantined(reason: string): void }).quarantined('a guess'))],
+  ['of a clone reached the original', (fleet) => { expectIsolation(fleet); return fleet.replicas[0]!.db!.kv.put('clone/1', ''); }],
+  ['is a member of the original', (fleet) => { expectIsolation(fleet); vi.spyOn(fleet.checks, 'members', 'get').mockReturnValue([{ id: 1n, peerUrls: ['http://clone-a:2380'] }] as never); }],
   ['to become ready', neverReady, 'scaling up'],
   ['the script to open', stallStartups, leftover],
-  ['to reject its directory', newReplicas('startError', undefined), leftover],
+  ['to reject its directory', newReplicas('exitError', undefined), leftover],
   ['leave() to resolve on', (fleet) => vi.spyOn(fleet.checks, 'opened').mockImplementation((_, { db }) => void vi.spyOn(db, 'leave').mockImplementation(never)), 'a reload after leave()'],
 ])('reports "%s" (%#)', async ([expected, sabotage, operation]) => {
   let violation = '';

@@ -7,7 +7,6 @@ import { ClosedError } from '@quorate/client';
 import { type Member, StartError, storeName } from '@quorate/server';
 import type { ClusterOptions } from 'quorate/internal';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
-import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { AppHost, type Site } from '../topology/app-host.ts';
 import type { EmbeddedHandle, HostedApp } from '../topology/hosted-app.ts';
@@ -23,6 +22,7 @@ export interface ReplicaFleet {
     keptSeat(replica: Replica): void;
     retiring(replica: Replica, member: Member): void;
   };
+  readonly history: { readonly mayDiffer: boolean };
   resolve(): readonly string[];
   left(replica: Replica, isClosing: () => boolean): Promise<void>;
 }
@@ -42,7 +42,6 @@ export interface ReplicaSpec {
   /** Whether the volume has the data of another cluster, which `open` must reject. */
   readonly isForeign?: boolean;
   readonly timeoutMs?: number;
-  readonly network?: SimNetwork;
 }
 
 export interface ShutdownCode {
@@ -64,8 +63,8 @@ export class Replica extends AppHost {
   isLeaving = false;
   /** When `open` last resolved. */
   openedMs: number | undefined;
-  /** Why the cluster or the data directory last rejected an attempt to open. */
-  startError: string | undefined;
+  /** The error with which a process last exited. */
+  exitError: string | undefined;
   readonly #fleet: ReplicaFleet;
   /** The number of attempts to open that may still be cut short. */
   #roughStarts: number;
@@ -75,10 +74,10 @@ export class Replica extends AppHost {
   #leaver: EmbeddedHandle | undefined;
 
   constructor(fleet: ReplicaFleet, spec: ReplicaSpec) {
-    const { address, name = address, zone, processCount = 1, network } = spec;
+    const { address, name = address, zone, processCount = 1 } = spec;
     const cluster = spec.cluster?.voters === undefined ? spec.cluster : { ...spec.cluster, zone };
     const options = { shared: processCount > 1, name, ...(cluster && { cluster }) };
-    super(fleet.site, { config: fleet.site.context.cluster.configOf(address), options, processCount, network });
+    super(fleet.site, { config: fleet.site.context.cluster.configOf(address), options, processCount });
     this.spec = spec;
     this.sim.volume = spec.volume;
     this.started = spec.isScript === true ? undefined : (member, isClosing) => this.#started(member, isClosing);
@@ -160,9 +159,8 @@ export class Replica extends AppHost {
   }
 
   failed(error: unknown): boolean {
-    if (!(error instanceof StartError)) return this.spec.volume.explains(error);
-    this.startError = error.message;
-    return this.#mayGiveUp;
+    this.exitError = String(error);
+    return error instanceof StartError ? this.#mayGiveUp : this.spec.volume.explains(error);
   }
 
   quarantined(): boolean {
@@ -171,14 +169,12 @@ export class Replica extends AppHost {
 
   get #hasBadData(): boolean {
     const { volume, isScript = false, isForeign = false } = this.spec;
-    return (
-      volume.defect !== undefined || isScript || isForeign || this.cluster.network.branches.isSuperseded(this.sim.id)
-    );
+    return volume.defect !== undefined || isScript || isForeign || (this.isStale && this.#fleet.history.mayDiffer);
   }
 
   /** Whether it has a reason to stop its member or to exit. */
   get #mayGiveUp(): boolean {
-    return this.#hasBadData || this.isStale || this.#timeoutMs !== undefined;
+    return this.#hasBadData || this.#timeoutMs !== undefined;
   }
 
   #started(member: Member, isClosing: () => boolean): void {

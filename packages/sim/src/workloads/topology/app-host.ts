@@ -6,7 +6,6 @@ import type { Direction } from '../../apps/sim-app.ts';
 import { SimDirectory } from '../../apps/sim-directory.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
-import type { SimNetwork } from '../../cluster/sim-network.ts';
 import type { WorkloadContext } from '../workload.ts';
 import { type EmbeddedHandle, HostedApp, type TopologyHost } from './hosted-app.ts';
 
@@ -22,8 +21,6 @@ export interface HostSpec {
   readonly config: MemberConfig;
   readonly options: TopologyHost['options'];
   readonly processCount: number;
-  /** The network of its member, if not that of the cluster. */
-  readonly network?: SimNetwork | undefined;
 }
 
 export class AppHost implements TopologyHost {
@@ -39,13 +36,13 @@ export class AppHost implements TopologyHost {
   isStale = false;
   readonly #site: Site;
 
-  constructor(site: Site, { config, options, processCount, network }: HostSpec) {
+  constructor(site: Site, { config, options, processCount }: HostSpec) {
     this.#site = site;
     this.cluster = site.context.cluster;
     this.random = site.context.random;
     this.options = options;
     this.ports = site.ports;
-    this.directory = new SimDirectory(this.cluster, this.random, config, network);
+    this.directory = new SimDirectory(this.cluster, this.random, config);
     const nameOf = (i: number): string => (options.shared ? `${config.name}/p${i + 1}` : config.name);
     this.apps = Array.from({ length: processCount }, (_, i) => new HostedApp(this, nameOf(i)));
   }

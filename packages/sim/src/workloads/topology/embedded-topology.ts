@@ -38,8 +38,14 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
   readonly context: WorkloadContext;
   /** The hosts that exist, oldest first. */
   readonly hosts: Host[] = [];
-  readonly ports: Map<string, ClientPort> = new Map();
+  ports: Map<string, ClientPort> = new Map();
   downtimeMs = 0;
+  /** The highest revision that a write has returned. */
+  highestRevision = 0;
+  /** The revision above which the writes of hosts that are not stale must be. */
+  revisionFloor = 0;
+  /** The last key that each handle has written. */
+  readonly lastWrites: WeakMap<EmbeddedHandle, string> = new WeakMap();
   readonly #name: string;
   readonly #placements = new Map<Role, HostedApp | undefined>();
   #acknowledged: string[] = [];
@@ -136,9 +142,9 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
     if (isMissing && this.#acknowledged.includes(last)) throw new Error(`${id} does not find ${last}`);
   }
 
-  /** Gives up the acknowledged writes that a forced recovery has removed from the history. */
-  rolledBack(): void {
-    this.#acknowledged = this.#acknowledged.filter((key) => this.#exists(key));
+  /** Gives up the acknowledged writes that a restore or a forced recovery may lose. */
+  keepOnly(isKept: (key: string) => boolean): void {
+    this.#acknowledged = this.#acknowledged.filter(isKept);
   }
 
   /** Replaces the faults of all applications. */
@@ -234,8 +240,15 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
     const wasStale = host.isStale;
     if (!wasStale) await this.expectLastWrite(handle);
     const key = `${this.#name}/${++this.#writeCount}`;
-    await db.kv.put(key, 'written');
-    if (!wasStale && !host.isStale) this.#acknowledged.push(key);
+    const floor = this.revisionFloor;
+    const { revision } = (await db.kv.put(key, 'written')).header;
+    this.highestRevision = Math.max(this.highestRevision, revision);
+    this.lastWrites.set(handle, key);
+    if (!wasStale && !host.isStale) {
+      if (revision <= floor)
+        throw new Error(`a recovery serves revision ${revision}, but its predecessor reached ${floor}`);
+      this.#acknowledged.push(key);
+    }
     tally('calls through replicas', 2);
     if (this.#phase === 'faults' && chance(random, 3)) await db.compact();
   }

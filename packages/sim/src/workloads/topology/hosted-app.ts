@@ -26,7 +26,7 @@ export interface TopologyHost extends Host {
   readonly isRemoved: boolean;
   /** Whether the supervisor leaves its processes down. */
   readonly isStopped: boolean;
-  /** Whether it may serve a cluster that a forced recovery has superseded. */
+  /** Whether it may serve a history that will be given up. */
   readonly isStale: boolean;
   /** Blocks the traffic between this host and the named ones, or all others. */
   partition(durationMs: number, names: readonly string[] | undefined, direction: Direction): void;
