@@ -21,7 +21,7 @@ test.each([
     spare.suspend();
     fleet.takeAway([spare], 'are cut off');
     await fleet.ready([restarted]);
-    expect(restarted.startError).toBeUndefined();
+    expect(restarted.exitError).toBeUndefined();
     expect(restarted.openedMs! - startMs - row.pollMs).toSatisfy((ms: number) => ms >= 0 && ms < 500);
 
     let polls = 0;
