@@ -14,7 +14,8 @@ import { settled } from './settled.ts';
 
 export const volumeOperations: readonly Operation[] = [
   { name: 'a restored volume', weight: 3, needsHealth: true, run: restoreOne },
-  { name: 'restored volumes', weight: 10, run: restoreSubset },
+  { name: 'restored volumes', weight: 10, needsHealth: true, run: restoreSubset },
+  { name: 'restored volumes under faults', weight: 3, run: restoreSubset },
   { name: 'a clone', weight: 4, needsHealth: true, run: runClone },
   { name: 'a recovery from one voter', weight: 4, needsHealth: true, run: recoverFromOneVoter },
   { name: 'an abandoned recovery', weight: 3, needsHealth: true, run: abandonRecovery },
@@ -57,7 +58,7 @@ async function restoreSubset(fleet: Fleet): Promise<void> {
   const quorum = shuffled(random, fleet.voters).slice(0, Math.ceil(fleet.options.voters / 2));
   const subset = chance(random, 60) ? quorum : subsetOf(fleet, fleet.replicas);
   const victims = subset.filter((replica) => snapshotsOf(fleet, replica).length > 0);
-  const depth = pick(random, [1, 2, Number.POSITIVE_INFINITY]);
+  const depth = pick(random, [1, 1, 1, 2, Number.POSITIVE_INFINITY]);
   const snapshots = victims.map((victim) => pick(random, snapshotsOf(fleet, victim).slice(-depth)));
   const stopPercent = pick(random, [0, 50, 100, 100, 100, 100]);
   const stopped = [
