@@ -58,8 +58,8 @@ export class RaftChecker {
   highestTerm = 0;
   readonly #options: RaftCheckerOptions;
   readonly #terms = new Map<number, Term>();
-  /** Promises by incarnation. */
-  readonly #promises = new Map<bigint, Promises>();
+  /** Promises by member and incarnation, because a restored spare can get a second member ID. */
+  readonly #promises = new Map<string, Promises>();
   /** The incarnation whose votes and acknowledgments were accepted under each ID. */
   readonly #incarnations = new Map<MemberId, bigint>();
   /** Forwarded reads by context, numbered from 0 in order of arrival. */
@@ -144,8 +144,8 @@ export class RaftChecker {
   }
 
   /** Releases a data directory from its promises, because a fault has rolled it back. */
-  rolledBack({ incarnation }: PeerIdentity): void {
-    this.#promises.delete(incarnation);
+  rolledBack({ memberId, incarnation }: PeerIdentity): void {
+    this.#promises.delete(`${memberId} ${incarnation}`);
   }
 
   #confirmedRead({ from, to, term, index, context }: Message): string | undefined {
@@ -264,8 +264,8 @@ export class RaftChecker {
     }));
   }
 
-  #promisesOf({ incarnation }: PeerIdentity): Promises {
-    return getOrInsert(this.#promises, incarnation, () => ({
+  #promisesOf({ memberId, incarnation }: PeerIdentity): Promises {
+    return getOrInsert(this.#promises, `${memberId} ${incarnation}`, () => ({
       vote: { term: 0, candidate: 0n },
       ack: { term: 0, index: 0 },
     }));
