@@ -100,9 +100,8 @@ class Scenario {
 
   /** Stops `survivor`, and tells the checks of Raft that its history is about to fork. */
   async choose(survivor: Replica): Promise<void> {
-    const { memberId } = survivor.db!;
     await this.stop(survivor);
-    this.fleet.cluster.network.branches.fork(memberId);
+    this.fleet.cluster.network.isForked = true;
   }
 }
 
@@ -188,8 +187,8 @@ test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a ser
       expect(await s.call(abandoned, (db) => db.text.get('expires'))).toBeUndefined();
       resolve.mockRestore();
     }
-    await s.fleet.waitFor(() => (abandoned.startError === undefined ? 'the survivor to refuse to start' : undefined));
-    expect(abandoned.startError).toContain(abandonText);
+    await s.fleet.waitFor(() => (abandoned.exitError === undefined ? 'the survivor to refuse to start' : undefined));
+    expect(abandoned.exitError).toContain(abandonText);
     await s.stop(abandoned);
     for (const voter of others) expect(await s.call(voter, (db) => db.text.get('order'))).toBe('paid');
   }),

@@ -138,7 +138,11 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
     while (fleet.replicas.length < options.voters) fleet.create();
     await settled(fleet);
   }
-  await haveReported(fleet);
+  // Only a recovery that has served must prevail.
+  const known = new Set([...kept, undefined, ...site.apps.map(({ handle }) => handle && site.lastWrites.get(handle))]);
+  const isIdle = ({ apps }: Replica): boolean =>
+    apps.some(({ handle }) => known.has(handle && site.lastWrites.get(handle)));
+  await fleet.waitFor(() => fleet.replicas.find(isIdle)?.name.concat(' to write after a forced recovery'));
   const stopped = chance(random, 40) ? shuffled(random, fleet.replicas) : [];
   const restarts = stopped.map((replica) => fleet.takeAway([replica], 'lose power'));
   repair();
@@ -188,18 +192,6 @@ async function loseQuorum(fleet: Fleet, how: 'are cut off' | 'lose power', areGi
   if (areGivenUp) fork(fleet, lost);
   await cluster.scheduler.sleep(logUniform(random, 500, 2 * options.voterGraceMs));
   return { survivor: survivor!, repair };
-}
-
-/** A spare learns of a recovery from the response to its report, which can come after its first calls. */
-async function haveReported({ cluster, replicas }: Fleet): Promise<void> {
-  await cluster.retry('the reports of the recovered replicas', async () => {
-    const status = await replicas[0]!.db?.cluster.fleetStatus().catch(() => undefined);
-    const isListed = ({ sim }: Replica): boolean =>
-      status?.replicas.some(({ peerURLs }) => peerURLs.includes(sim.url)) === true;
-    return replicas.every(isListed) ? { response: status } : { error: 'timeout' };
-  });
-  // A spare records the response only after a search in progress, which waits for the lost hosts.
-  await cluster.scheduler.sleep(5_000);
 }
 
 /** Gives each volume a snapshot, and lets the fleet move on from it. */
