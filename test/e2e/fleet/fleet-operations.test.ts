@@ -68,6 +68,9 @@ test('status, kvctl, metrics and health checks agree on every replica, through a
       'quorate_fleet_spares 0',
       'quorate_fleet_handover 0',
       'quorate_fleet_can_lose_voter 1',
+      'quorate_fleet_set_aside 0',
+      'quorate_fleet_diverged 0',
+      'quorate_fleet_second_cluster 0',
     ]);
     expect(await get(metricsPort!, '/health')).toEqual([200, '{"health":"true","reason":""}']);
     expect(await get(metricsPort!, '/readyz')).toEqual([200, 'ok']);
