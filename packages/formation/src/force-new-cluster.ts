@@ -36,7 +36,7 @@ const revisionBump = 1_000_000_000;
 export async function forceNewCluster(
   options: ForceNewClusterOptions,
 ): Promise<{ readonly entries: Entry[]; readonly hardState: HardState }> {
-  const { memberId, wal, logger, entries, hardState, appliedIndex } = options;
+  const { memberId, wal, logger, entries, hardState, appliedIndex, logStart } = options;
   const lastIndex = entries.at(-1)?.index ?? appliedIndex;
   const changes = changesToBeAlone(options);
   const others = changes.map(({ nodeId }) => nodeId).filter((id) => id !== memberId);
@@ -50,7 +50,8 @@ export async function forceNewCluster(
     ConfChange.create({ type, nodeId }),
   );
   // The entries are a run of their own, because the last leader may have appended others in their place.
-  const term = hardState.term + 1;
+  // A rebuild by 0.12.0 can leave the member's term below that of its log.
+  const term = Math.max(hardState.term, (entries.at(-1) ?? logStart).term) + 1;
   const appended = [
     { type: EntryType.ENTRY_NORMAL, data: encodeRunStart(randomRunId(options.random)) },
     ...[...changes, ...newEpoch].map((change) => ({

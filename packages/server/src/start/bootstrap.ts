@@ -78,7 +78,7 @@ export interface StoredMember {
 }
 
 /** An open log, and how far the store has applied it. */
-export interface OpenLog extends Pick<RecoveredLog, 'hardState' | 'confState' | 'appliedIndex'> {
+export interface OpenLog extends Pick<RecoveredLog, 'hardState' | 'confState' | 'appliedIndex' | 'logStart'> {
   readonly wal: Wal;
   /** All entries that the log retains. */
   readonly entries: readonly Entry[];
@@ -359,7 +359,7 @@ async function restartOn(
   const proposal = await resumeBootstrap(config, wal, recovery, clusterId);
   const before = { ...(proposal ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
-    ? await guard.forceNewCluster({ ...before, wal }, data)
+    ? await guard.forceNewCluster({ ...before, wal, logStart }, data)
     : before;
   const lastIndex = entries.at(-1)?.index ?? logStart.index;
   runtime.logger.info('restarting a member', {
