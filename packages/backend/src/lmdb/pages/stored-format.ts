@@ -9,7 +9,17 @@ import { assertKnownFormat, formatBucket, formatKey } from '../../format.ts';
 import { valueIn } from '../../row-checksum.ts';
 import { assertSupportedPlatform } from '../platform.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
-import { childAt, compareBytes, compareKey, findFault, isLarge, keyAt, nodeCount, nodeOffset } from './page.ts';
+import {
+  childAt,
+  compareBytes,
+  compareKey,
+  findFault,
+  headerBytes,
+  isLarge,
+  keyAt,
+  nodeCount,
+  nodeOffset,
+} from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
 /**
@@ -22,16 +32,20 @@ export async function assertKnownFileFormat(file: ReadableFile): Promise<void> {
   else assertKnownFormat((await readRowInFile(file, formatBucket, formatKey))?.toString('latin1'));
 }
 
-/** Returns a small row outside the key bucket, or undefined if it is missing, or it or the path to it is corrupt. */
+/** Returns a row outside the key bucket, or undefined if it is missing, or it or the path to it is corrupt. */
 export async function readRowInFile(file: ReadableFile, bucket: Bucket, key: Key): Promise<Buffer | undefined> {
   const meta = await readNewestMeta(file);
   const stored = Buffer.from(String.fromCharCode(bucket.id) + key, 'latin1');
   const leaf = meta && (await readLeafOf(file, meta, stored));
   const node = leaf && nodeFor(leaf, stored);
-  if (leaf === undefined || node === undefined || compareKey(leaf, node, stored) !== 0 || isLarge(leaf, node))
+  if (meta === undefined || leaf === undefined || node === undefined || compareKey(leaf, node, stored) !== 0)
     return undefined;
   const { end } = keyAt(leaf, node);
-  return valueIn(bucket.id, key, leaf.subarray(end, end + leaf.readUInt32LE(node)));
+  const sizeBytes = leaf.readUInt32LE(node);
+  if (!isLarge(leaf, node)) return valueIn(bucket.id, key, leaf.subarray(end, end + sizeBytes));
+  const position = leaf.readUIntLE(end, 6) * meta.pageSize + headerBytes;
+  const isInFile = position + sizeBytes <= (meta.lastPage + 1) * meta.pageSize;
+  return isInFile ? valueIn(bucket.id, key, await file.read(position, sizeBytes)) : undefined;
 }
 
 async function readNewestMeta(file: ReadableFile): Promise<LmdbMeta | undefined> {
