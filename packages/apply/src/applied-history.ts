@@ -7,7 +7,7 @@ import { type Entry, LogHistory, type LogPosition } from '@quorate/proto';
 import type { StoredIndex } from './consistent-index.ts';
 import { runsKnownFrom, withRun } from './log-history.ts';
 
-const historyKey = 'log_history';
+export const historyKey = 'log_history';
 
 /** Invariant: the last run has the term of the last applied entry. */
 export class AppliedHistory {

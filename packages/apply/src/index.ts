@@ -1,3 +1,4 @@
+export { historyKey } from './applied-history.ts';
 export type { AlarmTable, LeaseLookup, LeaseTable, ReplicatedStore } from './applier.ts';
 export { type ApplyHooks, ApplyLoop, type ApplyLoopOptions } from './apply-loop.ts';
 export type { AuthListener } from './auth-applier.ts';

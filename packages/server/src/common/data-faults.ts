@@ -1,5 +1,5 @@
 /** The errors that condemn a member's data, but not its process. Its host may survive them. */
-import { CorruptionError, type LogFields } from '@quorate/base';
+import { CorruptionError, FatalError, type LogFields } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
 import { StartError } from './start-error.ts';
 
@@ -57,6 +57,8 @@ export class DivergedError extends CorruptionError {
       "this member's log has diverged from the leader's, as if other members were restored from an older copy",
       { ...facts, advice: DivergedError.advice },
     );
+    // The files are intact, so the message omits the "cannot verify" of other corruption.
+    this.message = new FatalError(this.reason, this.context).message;
   }
 }
 

@@ -124,8 +124,8 @@ export class PeerEvents implements PeerHandler {
   async state(): Promise<SnapshotStream> {
     const { memberId, consensus, live } = this.#options;
     const { message, chunks } = await live.transfer.open(Message.create({ from: memberId }), live.state.backend);
-    // The term is read last, so that no entry of the snapshot was committed in a later one.
-    return { message: { ...message, term: consensus.rawNode.term }, chunks };
+    // The term and the history are read last, so that they cover every entry of the snapshot.
+    return { message: { ...message, term: consensus.rawNode.term, history: live.appliedHistory }, chunks };
   }
 
   hash(query: HashQuery): Promise<PeerHashResponse> {

@@ -1,8 +1,15 @@
 /** What the files of a member with a corrupt store still say about its history and its cluster. */
-import { consistentIndexKey, parseConsistentIndex, readConsistentIndex } from '@quorate/apply';
-import { buckets, readRowInFile } from '@quorate/backend';
-import { CorruptionError, type Disk, type MemberId } from '@quorate/base';
-import { ConfChange, ConfChangeType, ConfState, EntryType } from '@quorate/proto';
+import {
+  consistentIndexKey,
+  historyKey,
+  parseConsistentIndex,
+  readConsistentIndex,
+  runsKnownFrom,
+  withRun,
+} from '@quorate/apply';
+import { type Bucket, buckets, readRowInFile } from '@quorate/backend';
+import { CorruptionError, type Disk, formatId, type MemberId } from '@quorate/base';
+import { ConfChange, ConfChangeType, ConfState, EntryType, LogHistory, MemberRecord } from '@quorate/proto';
 import type { WalRecovery } from '@quorate/wal';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
@@ -23,6 +30,25 @@ export async function storedIndexOf({ backends, disk }: Runtime): Promise<number
   } finally {
     await store.close();
   }
+}
+
+/**
+ * Returns the history of the log. The store adds the runs before the start of the log, and a later commit
+ * index, as far as it is readable and agrees with the log.
+ */
+export async function historyOf(recovery: WalRecovery, runtime: Runtime): Promise<LogHistory> {
+  const { metadata, snapshot, entries, hardState } = recovery;
+  const start = snapshot ?? { index: 0, term: 0 };
+  const stored = await storedHistoryOf(metadata, runtime).catch(() => undefined);
+  const compacted = stored?.runs.filter(({ index }) => index <= start.index) ?? [];
+  // Versions up to 0.12.0 keep the row, but do not update it.
+  let runs = compacted.at(-1)?.term === start.term ? compacted : runsKnownFrom(start);
+  for (const entry of entries) {
+    if (entry.term !== runs.at(-1)?.term) runs = withRun(runs, entry);
+  }
+  const applied = entries.find(({ index, term }) => index === stored?.index && term === stored.term);
+  const commitIndex = Math.max(start.index, hardState.commit, applied?.index ?? 0);
+  return { runs, lastIndex: entries.at(-1)?.index ?? start.index, commitIndex };
 }
 
 /** Returns whether the cluster has no other member at the end of this member's log. */
@@ -57,7 +83,34 @@ export function ignoreCorruption(error: unknown): undefined {
 }
 
 async function indexInFile(disk: Disk): Promise<number | undefined> {
-  const file = await disk.open(storeName, { write: false });
-  const row = await readRowInFile(file, buckets.meta, consistentIndexKey).finally(() => file.close());
+  const row = await rowInFile(disk, buckets.meta, consistentIndexKey);
   return row && parseConsistentIndex(row).index;
+}
+
+/** Returns the store's runs and last entry. Those of another cluster's store could pass for a fork, and are ignored. */
+async function storedHistoryOf(
+  { memberId, incarnation }: WalRecovery['metadata'],
+  runtime: Runtime,
+): Promise<(Pick<LogHistory, 'runs'> & { index: number; term: number }) | undefined> {
+  const member = await storedRow(runtime, buckets.members, formatId(memberId));
+  if (member === undefined || MemberRecord.decode(member).incarnation !== incarnation) return undefined;
+  const applied = await storedRow(runtime, buckets.meta, consistentIndexKey);
+  const history = await storedRow(runtime, buckets.meta, historyKey);
+  return applied && { ...parseConsistentIndex(applied), runs: history ? LogHistory.decode(history).runs : [] };
+}
+
+async function storedRow({ backends, disk }: Runtime, bucket: Bucket, key: string): Promise<Buffer | undefined> {
+  if (!(await backends.exists(storeName))) return undefined;
+  if (await disk.exists(storeName)) return rowInFile(disk, bucket, key);
+  const store = await backends.open(storeName);
+  try {
+    return store.get(bucket, key);
+  } finally {
+    await store.close();
+  }
+}
+
+async function rowInFile(disk: Disk, bucket: Bucket, key: string): Promise<Buffer | undefined> {
+  const file = await disk.open(storeName, { write: false });
+  return readRowInFile(file, bucket, key).finally(() => file.close());
 }

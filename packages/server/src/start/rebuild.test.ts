@@ -1,4 +1,4 @@
-import { ConsistentIndex, readConsistentIndex } from '@quorate/apply';
+import { ConsistentIndex, encodeRunStart, historyKey, readConsistentIndex } from '@quorate/apply';
 import { type Backend, type BackendFactory, buckets, MemoryBackendFactory } from '@quorate/backend';
 import {
   type Clock,
@@ -18,6 +18,9 @@ import {
   Entry,
   EntryType,
   type HardState,
+  LogHistory,
+  type LogPosition,
+  MemberRecord,
   Message,
   PeerMember,
   SnapshotMark,
@@ -25,6 +28,7 @@ import {
 import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
+import { DivergedError } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { PeerTransport, RemoteInfo, SnapshotStream } from '../peers/peer-transport.ts';
@@ -51,6 +55,8 @@ interface Other {
   readonly leads?: boolean;
   /** The term that it sends with its snapshot. Earlier releases send none. */
   readonly term?: number;
+  /** The runs of its applied history. Earlier releases send none. */
+  readonly runs?: LogPosition[];
   readonly clusterId?: bigint;
   /** An error to throw instead of returning a snapshot. */
   readonly failure?: unknown;
@@ -97,7 +103,7 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
   }
 
   async fetchState(url: string): Promise<SnapshotStream> {
-    const { id, index, term = 0, failure } = this.#at(url)!;
+    const { id, index, term = 0, runs, failure } = this.#at(url)!;
     this.asked.push(`m${id}`);
     if (failure !== undefined) throw failure;
     const theirs = await new MemoryBackendFactory().open('db');
@@ -113,7 +119,8 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
       pause: () => Promise.resolve(),
       onFatal: () => expect.unreachable(),
     });
-    return snapshotter.prepare(Message.create({ from: id, term }), theirs);
+    const history = runs && { runs, lastIndex: index, commitIndex: index };
+    return snapshotter.prepare({ ...Message.create({ from: id, term }), history }, theirs);
   }
 
   #at(url: string): Other | undefined {
@@ -144,6 +151,12 @@ async function world(
     readonly storedIndex?: number | undefined;
     readonly voters?: bigint[];
     readonly term?: number;
+    readonly commit?: number;
+    /** The ID of the run of term 2, which starts at index 16. */
+    readonly runId?: number;
+    /** The store's history row, and the incarnation that the store has for this member. */
+    readonly row?: LogPosition[];
+    readonly incarnation?: bigint;
     /** Configuration changes at the start of the log. */
     readonly changes?: readonly Partial<ConfChange>[];
   } = {},
@@ -151,6 +164,9 @@ async function world(
   const disk = new MemoryDisk();
   const backends = new MemoryBackendFactory();
   const own = await backends.open(storeName);
+  const record = MemberRecord.create({ id: 1n, incarnation: more.incarnation ?? 5n });
+  own.put(buckets.members, '1', MemberRecord.encode(record));
+  if (more.row) own.put(buckets.meta, historyKey, LogHistory.encode(LogHistory.create({ runs: more.row })));
   await fill(own, 20, 'own');
   await own.close();
   let crashAt: CrashPointName | undefined;
@@ -181,14 +197,15 @@ async function world(
   } as unknown as Wal;
   const recovery: WalRecovery = {
     metadata: { clusterId, memberId: 1n, incarnation: 5n },
-    hardState: { term: more.term ?? 2, vote: 1n, commit: 30 },
+    hardState: { term: more.term ?? 2, vote: 1n, commit: more.commit ?? 30 },
     entries: Array.from({ length: 20 }, (_, i) => {
       const change = more.changes?.[i];
       const content = change && {
         type: EntryType.ENTRY_CONF_CHANGE,
         data: ConfChange.encode(ConfChange.create(change)),
       };
-      return Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2, ...content });
+      const runStart = i === 5 && more.runId !== undefined && { data: encodeRunStart(more.runId) };
+      return Entry.create({ index: 11 + i, term: i < 5 ? 1 : 2, ...runStart, ...content });
     }),
     snapshot:
       more.cut === false
@@ -327,6 +344,59 @@ test.each([20, 35, undefined])(
     expect(w.asked).toEqual([]);
   },
 );
+
+test('names the members that it skips as removed, and the replay of a complete and verified log', async () => {
+  const changes = [{ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 2n }];
+  const messageOf = async (more: Parameters<typeof world>[1]): Promise<string> =>
+    (await world([{ id: 2n, index: 50 }], { changes, ...more })).rebuild().then(String, String);
+  const message = await messageOf({ cut: false });
+  expect(message).toMatch(/skipped as removed from the cluster: 2 at http:..m2.*"Replay the WAL"/);
+  expect(message).not.toContain('start the other members');
+  expect(await messageOf({ cut: false, storedIndex: undefined })).not.toContain('Replay the WAL');
+  expect(await messageOf({ cut: true })).not.toContain('Replay the WAL');
+});
+
+const run = (index: number, term: number, runId: number): LogPosition => ({ index, term, runId });
+const [first, second] = [run(1, 1, 11), run(16, 2, 22)];
+
+test.each([
+  { fork: 'reused a term of the WAL', index: 18, runs: [first, run(16, 2, 99)], more: { runId: 22 } },
+  { fork: 'reused a compacted term', index: 50, runs: [run(1, 1, 99), run(16, 2, 0)], more: { row: [first] } },
+  { fork: 'replaced committed entries', index: 50, runs: [first, second, run(25, 3, 33)], more: {} },
+  { fork: 'replaced applied entries', index: 50, runs: [first, second, run(19, 3, 33)], more: { commit: 17 } },
+  { fork: 'has a member that is down', index: 50, runs: [first, run(16, 3, 33)], more: { urls: ['http://m2', 'x'] } },
+])('changes nothing if the only peer is on a fork that $fork', async ({ index, runs, more }) => {
+  const w = await world([{ id: 2n, index, runs }], more);
+  const error = await w.rebuild().catch((thrown: unknown) => thrown);
+  expect(error).toBeInstanceOf(DivergedError);
+  expect((error as Error).message).toMatch(/^this member's log has diverged/);
+  expect([await w.stored(storeName), w.marks, w.asked]).toEqual(['own at 20', [], ['m2']]);
+  expect(await hasCorruptionMarker(w.disk)).toBe(false);
+});
+
+test('passes over a leader on a fork for a peer with the same history', async () => {
+  const forked = { id: 2n, index: 50, leads: true, runs: [first, run(16, 2, 99)] };
+  const w = await world([forked, { id: 3n, index: 30, runs: [first, second] }], { runId: 22 });
+  await w.rebuild();
+  expect(await w.stored(storeName)).toBe('m3 at 30');
+});
+
+test.each([
+  { name: 'an intact store', index: 50, runs: [first, second], more: { row: [first, second] } },
+  { name: 'a lagging peer', index: 16, runs: [first, second], more: { row: [first, second] } },
+  { name: 'an uncommitted tail', index: 50, runs: [first, second, run(25, 3, 33)], more: { commit: 24 } },
+  {
+    name: "another cluster's store",
+    index: 50,
+    runs: [first, second, run(19, 3, 33)],
+    more: { row: [run(1, 1, 99)], incarnation: 6n, commit: 17 },
+  },
+  { name: 'an outdated row', index: 50, runs: [first, second], more: { row: [run(1, 0, 7)], commit: 10 } },
+])('finds no fork with $name', async ({ index, runs, more }) => {
+  const w = await world([{ id: 2n, index, runs }], { runId: 22, ...more });
+  await w.rebuild();
+  expect(await w.stored(storeName)).toBe(`m2 at ${index}`);
+});
 
 test('copies from a peer whose addition the log may have lost', async () => {
   const w = await world([{ id: 2n, index: 50 }], { voters: [1n], storedIndex: undefined });

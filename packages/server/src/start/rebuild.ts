@@ -14,20 +14,22 @@
  * 6. Remove the marker.
  *
  * The snapshot must be part of the local log, or beyond its commit index. Later log entries are kept
- * and applied as usual. Entries that conflict with the snapshot were never committed.
+ * and applied as usual. Entries that conflict with the snapshot were never committed. A peer whose history
+ * conflicts with the log's is no source (docs/internals/histories.md).
  */
+import { conflictsWith } from '@quorate/apply';
 import { type ClusterId, CorruptionError, FatalError, formatId, type MemberId, nextTurn } from '@quorate/base';
-import { ConfState, type SnapshotMetadata } from '@quorate/proto';
+import { ConfState, type LogHistory, type SnapshotMetadata } from '@quorate/proto';
 import type { Wal, WalRecovery } from '@quorate/wal';
 import { removeCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
-import { recoveryGuide } from '../common/data-faults.ts';
+import { DivergedError, recoveryGuide } from '../common/data-faults.ts';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
-import { isOnlyMember, removedMembers } from './evidence.ts';
+import { historyOf, isOnlyMember, removedMembers } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -54,7 +56,7 @@ export interface RebuildOptions {
 
 /**
  * Replaces the store with a peer's snapshot, or has the log replayed if there is no peer to ask. Rejects
- * with StartError, leaving the store untouched, if neither is possible.
+ * with StartError or DivergedError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { config, runtime, wal, recovery, storedIndex } = parts;
@@ -78,7 +80,14 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const followerFloor = isLogVerified ? floor : Math.max(floor, storedIndex ?? 0);
-  const received = await new Search(parts, urls, snapshotter, { floor, followerFloor }).receive();
+  const history = await historyOf(recovery, runtime);
+  const isReplayable = isLogVerified && snapshot === undefined;
+  const received = await new Search(parts, urls, snapshotter, {
+    floor,
+    followerFloor,
+    history,
+    isReplayable,
+  }).receive();
   const { index, term, confState } = received.metadata;
   await writeCorruptionMarker(disk, markerText);
   const damaged = await moveAside(runtime);
@@ -123,8 +132,12 @@ function assertReplayable({ recovery, storedIndex = 0 }: RebuildOptions, lastInd
   );
 }
 
-/** The lowest acceptable index of a snapshot. */
-interface Floors {
+/** What a search needs to know about the local log. */
+interface LocalLog {
+  readonly history: LogHistory;
+  /** Whether it is complete and verified. */
+  readonly isReplayable: boolean;
+  /** The lowest acceptable index of a snapshot. */
   readonly floor: number;
   /** Unlike a leader, a follower may lack committed entries that only the corrupt store knows of. */
   readonly followerFloor: number;
@@ -146,15 +159,19 @@ class Search {
   readonly #parts: RebuildOptions;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
-  readonly #floors: Floors;
+  readonly #log: LocalLog;
   /** A former member may have gone on with another history. */
   readonly #removed: ReadonlySet<MemberId>;
+  /** The removed members that have responded, by URL. */
+  readonly #skipped = new Map<string, MemberId>();
+  /** The members whose history conflicts with the local one, by URL. */
+  readonly #forked = new Map<string, MemberId>();
 
-  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter, floors: Floors) {
+  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter, log: LocalLog) {
     this.#parts = parts;
     this.#urls = new Set(urls);
     this.#snapshotter = snapshotter;
-    this.#floors = floors;
+    this.#log = log;
     this.#removed = removedMembers(parts.recovery);
   }
 
@@ -166,7 +183,9 @@ class Search {
         const received = await this.#receiveFrom(candidate);
         if (received !== undefined) return received;
       }
-      if (clock.nowMs() >= deadlineMs) throw this.#noSnapshotError();
+      if (clock.nowMs() >= deadlineMs || this.#forked.size === this.#urls.size) {
+        throw this.#forked.size > 0 ? this.#divergedError() : this.#noSnapshotError();
+      }
       await new Promise<void>((resolve) => void clock.after(searchPauseMs, resolve));
     }
   }
@@ -174,9 +193,11 @@ class Search {
   /** Returns the peers that are sufficiently caught up: the leader first, then by applied index. */
   async #candidates(): Promise<Candidate[]> {
     const { clusterId, memberId } = this.#parts.recovery.metadata;
-    const { floor, followerFloor } = this.#floors;
-    const responses = await Promise.all([...this.#urls].map((url) => this.#probe(url)));
-    const known = responses.filter((one) => one !== undefined).filter(({ info }) => !this.#removed.has(info.memberId));
+    const { floor, followerFloor } = this.#log;
+    const urls = [...this.#urls].filter((url) => !this.#forked.has(url));
+    const responses = (await Promise.all(urls.map((url) => this.#probe(url)))).filter((one) => one !== undefined);
+    for (const { url, info } of responses) if (this.#removed.has(info.memberId)) this.#skipped.set(url, info.memberId);
+    const known = responses.filter(({ info }) => !this.#removed.has(info.memberId));
     for (const { info } of known) this.#learn(info, clusterId);
     const rank = ({ info }: Candidate): number => (info.leader === info.memberId ? Infinity : info.appliedIndex);
     return known
@@ -211,8 +232,16 @@ class Search {
     try {
       const { message, chunks } = await runtime.peers.fetchState(url, { own, peer: info.memberId });
       const metadata = message.snapshot?.metadata;
-      if (metadata === undefined || !this.#fitsLog(metadata))
-        throw new Error('its snapshot does not fit the local log');
+      // The sender's history has only applied entries, so a deposed or lagging sender causes no conflict.
+      const isForked = message.history !== undefined && conflictsWith(this.#log.history, message.history);
+      if (isForked) this.#forked.set(url, info.memberId);
+      if (isForked || metadata === undefined || !this.#fitsLog(metadata)) {
+        // Leaving the loop closes the stream, which releases the sender's view of its store.
+        for await (const _ of chunks) break;
+        throw new Error(
+          isForked ? 'its history conflicts with the local log' : 'its snapshot does not fit the local log',
+        );
+      }
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
       // Members of earlier releases do not send their term.
       return { metadata, term: Math.max(message.term, metadata.term) };
@@ -231,16 +260,29 @@ class Search {
   /** Whether installing the snapshot keeps every committed entry. */
   #fitsLog({ index, term }: SnapshotMetadata): boolean {
     const { hardState, snapshot, entries } = this.#parts.recovery;
-    if (index < this.#floors.floor) return false;
+    if (index < this.#log.floor) return false;
     const own = index === snapshot?.index ? snapshot : entries.find((entry) => entry.index === index);
     return index > hardState.commit || own?.term === term;
   }
 
+  #divergedError(): DivergedError {
+    const { commitIndex, lastIndex } = this.#log.history;
+    const peers = [...new Set(this.#forked.values())].map(formatId).join(' ');
+    return new DivergedError({ peers, committed: commitIndex, last: lastIndex });
+  }
+
   #noSnapshotError(): StartError {
+    const { followerFloor, isReplayable } = this.#log;
+    const skipped = [...this.#skipped].map(([url, id]) => `${formatId(id)} at ${url}`).join(', ');
+    const removed = skipped === '' ? '' : ` (skipped as removed from the cluster: ${skipped})`;
+    const start = this.#skipped.size < this.#urls.size ? 'start the other members first, or ' : '';
+    const otherwise = isReplayable
+      ? 'The WAL is complete, so the procedure "Replay the WAL" needs no other member:'
+      : 'If no member has an intact store,';
     return new StartError(
-      `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floors.followerFloor} or ` +
-        'later; start the other members first, or add running members to --initial-cluster. The store was not changed. If no ' +
-        `member has an intact store, ${recoveryGuide}`,
+      `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${followerFloor} or ` +
+        `later${removed}; ${start}add running members to --initial-cluster. The store was not changed. ` +
+        `${otherwise} ${recoveryGuide}`,
     );
   }
 }
