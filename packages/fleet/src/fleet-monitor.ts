@@ -82,6 +82,13 @@ export class FleetMonitor {
     report('too much set aside', paths.length >= setAsideMax, full);
   }
 
+  /** Takes the reason why the only leader that responds rejects this replica's member, if it does. */
+  updateRejection(reason: string | undefined): void {
+    const message = 'this replica cannot follow the leader that it found; keep its data directory';
+    const facts = { reason, advice: 'see "When a replica cannot heal" in docs/fleet.md' };
+    this.#problems.report('foreign leader', reason === undefined ? undefined : { level: 'warn', message, facts });
+  }
+
   /** Takes the leader's confirmed response to the latest report, or undefined if there was none. */
   update(response: PeerSeatResponse | undefined): void {
     this.#response = response;

@@ -587,6 +587,8 @@ export class FleetReplica implements Replica, ReportedCluster {
     const response = await this.#finder.report(request, this.#clusterId, memberIn(phase), this.#closed.signal);
     if (this.#closed.signal.aborted || this.#state.phase.at === 'retiring') return false;
     this.#monitor.update(typeof response === 'string' ? undefined : response);
+    // Discovery reports the same for a replica without data.
+    this.#monitor.updateRejection(response === foreignReason && phase.at === 'member' ? response : undefined);
     if (typeof response === 'string') this.#unconfirmed(response);
     else this.#confirmed(response, request, phase);
     if (request.leaving && holdsNoSeat(this.#state.phase)) this.#departure.hasNoSeat();

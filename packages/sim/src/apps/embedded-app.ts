@@ -29,6 +29,8 @@ export type EmbeddedOptions = Omit<DurableOptions, 'dataDir'>;
 const socketKeepalive = { intervalMs: 3_600_000, timeoutMs: 3_600_000 };
 
 export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
+  /** Whether it has warned that it can only follow the running leader with an empty directory. */
+  hasFoundForeignLeader = false;
   readonly host: OwnHost;
   #current: { readonly closing: AbortController; db?: Quorate } = { closing: new AbortController() };
   /** The end of the latest pause whose duration was known. */
@@ -231,6 +233,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       const reason = fields?.['reason'];
       check(message, fields);
       this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
+      this.hasFoundForeignLeader ||= String(reason).includes('start it with an empty data directory');
       const isBadData = /^the (data|store) of this replica (must not serve|is corrupt)/.test(message);
       if (isBadData && !String(reason).includes('is a copy of')) this.quarantined(reason);
     };

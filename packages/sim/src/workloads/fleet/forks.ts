@@ -138,7 +138,8 @@ async function followManual(fleet: Fleet): Promise<boolean> {
   const leaders = replicas.filter(({ sim }) => sim.running?.leadership.isLeader === true);
   // Only a fork of which neither side must prevail can cost the quorum, or leave two that serve.
   if (fleet.isStale && leaders.length === 0 && (await recoverFromBest(fleet))) return true;
-  const isDispensable = ({ sim, exitError = '' }: Replica): boolean => {
+  const isDispensable = ({ sim, apps, exitError = '' }: Replica): boolean => {
+    if (fleet.isStale && !sim.running?.leadership.leader && apps.some((app) => app.hasFoundForeignLeader)) return true;
     const leader = sim.running?.leadership.leader;
     const followsRival = leaders.slice(1).some((rival) => rival.sim.id === leader);
     return procedureText.test(exitError) || (fleet.isStale && (leaders.length === 0 || followsRival));
