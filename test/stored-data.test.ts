@@ -46,6 +46,8 @@ test('data from 0.1.0 opens completely, and only a stale alarm is disarmed', asy
   before.delete(alarm[0]!);
   // Alone in its cluster, the member raises the cluster version and marks the legacy history.
   before.set('4 clusterVersion', Buffer.from('3.7.0-history').toString('hex'));
+  // The new leader's run has a random ID.
+  expect(after.delete('1 log_history')).toBe(true);
   expect(after).toEqual(before);
   expect(readdirSync(join(directory, 'wal')).filter((name) => name.endsWith('.wal'))).toEqual([segment.slice(4)]);
   const log = readFileSync(join(directory, segment));

@@ -284,6 +284,7 @@ test('a started member returns cluster information to a peer without an identity
     members: [PeerMember.create({ id: 2n, peerUrls: [b.url], incarnation: 3n })],
     removedIds: [],
     epoch: 0,
+    advertisedUrls: [],
   });
 });
 
