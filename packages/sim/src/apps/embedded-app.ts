@@ -10,7 +10,6 @@ import {
   openOn,
   type Platform,
   type Quorate,
-  type SharedDirectory,
   type Storage,
 } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
@@ -172,7 +171,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
         return { ...simStorage(options), release, abandon: release };
       },
       shareStorage: (_options, _logs, start) =>
-        Promise.resolve<SharedDirectory>({
+        Promise.resolve({
           dial: () => systemCall(() => this.#dial(simProcess, clock)),
           tryLock: () =>
             systemCall(() => {

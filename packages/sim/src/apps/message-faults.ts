@@ -5,26 +5,19 @@
 import type { Random } from '@quorate/base';
 import { pick } from '../cluster/random.ts';
 
-export interface MessageFaults {
-  /** Share of the messages that reset their connection. */
-  readonly resetPerMille: number;
-  /** Share of the unary requests that reset their connection, and arrive late. */
-  readonly latePerMille: number;
-  /** Share of the resets after which no member is reachable for a while. */
-  readonly outagePercent: number;
-  /** Share of the messages that are delayed, each by up to `delayMsMax`. */
-  readonly delayPerMille: number;
-  readonly delayMsMax: number;
-  /** Share of the unary calls that take effect, but for which the member reports a timeout. */
-  readonly timeoutPerMille: number;
-}
+export type MessageFaults = Readonly<typeof noMessageFaults>;
 
-export const noMessageFaults: MessageFaults = {
+export const noMessageFaults = {
+  /** Share of the messages that reset their connection. */
   resetPerMille: 0,
+  /** Share of the unary requests that reset their connection, and arrive late. */
   latePerMille: 0,
+  /** Share of the resets after which no member is reachable for a while. */
   outagePercent: 0,
+  /** Share of the messages that are delayed, each by up to `delayMsMax`. */
   delayPerMille: 0,
   delayMsMax: 1,
+  /** Share of the unary calls that take effect, but for which the member reports a timeout. */
   timeoutPerMille: 0,
 };
 

@@ -10,11 +10,11 @@ import type { PeerIdentity } from '@quorate/server';
 import { getOrInsert } from './maps.ts';
 
 /** What a data directory has told its peers is durable. */
-interface Promises {
+class Promises {
   /** Its latest vote for another member. */
-  vote: { readonly term: number; readonly candidate: MemberId };
+  vote: { readonly term: number; readonly candidate: MemberId } = { term: 0, candidate: 0n };
   /** Its highest acknowledgment in the latest term in which it sent one. */
-  ack: { readonly term: number; readonly index: number };
+  ack = { term: 0, index: 0 };
 }
 
 /** What is known about the leader of a term. */
@@ -29,20 +29,20 @@ interface Leadership {
   changeIndex: number;
 }
 
-interface Term {
+class Term {
   leadership: Leadership | undefined;
   /** The last entry of each candidate. */
-  readonly candidates: Map<MemberId, { readonly term: number; readonly index: number }>;
+  readonly candidates = new Map<MemberId, { readonly term: number; readonly index: number }>();
   /** Candidates by voter. */
-  readonly votes: Map<MemberId, MemberId>;
+  readonly votes = new Map<MemberId, MemberId>();
   /**
    * Members that may campaign in this term, because they got a pre-vote or a leadership transfer.
    */
-  readonly admitted: Set<MemberId>;
+  readonly admitted = new Set<MemberId>();
   /** By heartbeat context, the number of reads that had arrived when the leader first sent it. */
-  readonly rounds: Map<string, number>;
+  readonly rounds = new Map<string, number>();
   /** By follower, the highest of these numbers for which the leader has received a response. */
-  readonly confirmations: Map<MemberId, number>;
+  readonly confirmations = new Map<MemberId, number>();
 }
 
 export interface RaftCheckerOptions {
@@ -254,20 +254,10 @@ export class RaftChecker {
   }
 
   #term(number: number): Term {
-    return getOrInsert(this.#terms, number, () => ({
-      leadership: undefined,
-      candidates: new Map(),
-      votes: new Map(),
-      admitted: new Set<MemberId>(),
-      rounds: new Map(),
-      confirmations: new Map(),
-    }));
+    return getOrInsert(this.#terms, number, () => new Term());
   }
 
   #promisesOf({ memberId, incarnation }: PeerIdentity): Promises {
-    return getOrInsert(this.#promises, `${memberId} ${incarnation}`, () => ({
-      vote: { term: 0, candidate: 0n },
-      ack: { term: 0, index: 0 },
-    }));
+    return getOrInsert(this.#promises, `${memberId} ${incarnation}`, () => new Promises());
   }
 }

@@ -20,15 +20,15 @@ interface PreVote {
 }
 
 /** What is tracked for one run of a member. */
-interface Observation {
+class Observation {
   /** Arrival times of the heartbeats since the last response, by leader. */
-  readonly owed: Map<MemberId, Set<number>>;
+  readonly owed = new Map<MemberId, Set<number>>();
   /** The latest term in which it was seen to lead. */
-  ledTerm: number;
+  ledTerm = 0;
   /** Ticks that it has spent as a leader. */
-  ticks: number;
+  ticks = 0;
   /** The value of `ticks` when the last message from each peer arrived. */
-  readonly heardAt: Map<MemberId, number>;
+  readonly heardAt = new Map<MemberId, number>();
 }
 
 /** A member that has not compared histories with a leader yet responds by requesting that leader's. */
@@ -143,12 +143,7 @@ export class RaftMonitor {
   }
 
   #observationOf(member: Member): Observation {
-    return getOrInsert(this.#observations, member, () => ({
-      owed: new Map(),
-      ledTerm: 0,
-      ticks: 0,
-      heardAt: new Map(),
-    }));
+    return getOrInsert(this.#observations, member, () => new Observation());
   }
 
   #preVotesOf(voter: MemberId, candidate: MemberId): PreVote[] {

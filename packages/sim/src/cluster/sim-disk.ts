@@ -3,14 +3,7 @@
  * Writes reach the cache first and become durable when the sync completes, so a crash in between
  * can tear them.
  */
-import {
-  type Disk,
-  type DiskFile,
-  type MemoryDisk,
-  type Random,
-  StorageError,
-  type StorageSubject,
-} from '@quorate/base';
+import { type Disk, type DiskFile, type Random, StorageError, type StorageSubject } from '@quorate/base';
 import { pick } from './random.ts';
 
 /** The latency of a file's sync and of any other access, as a share of the disk's sync latency. */
@@ -40,10 +33,10 @@ export function drawAtomicBytes(random: Random): number {
 }
 
 export class SimDisk implements Disk {
-  readonly #disk: MemoryDisk;
+  readonly #disk: Disk;
   readonly #device: Device;
 
-  constructor(disk: MemoryDisk, device: Device) {
+  constructor(disk: Disk, device: Device) {
     this.#disk = disk;
     this.#device = device;
   }

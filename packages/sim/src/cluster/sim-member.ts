@@ -14,14 +14,7 @@ import {
   silentMeter,
 } from '@quorate/base';
 import { startMember } from '@quorate/formation';
-import {
-  type Member,
-  type MemberConfig,
-  MemberMemory,
-  type PasswordHasher,
-  type Runtime,
-  StartError,
-} from '@quorate/server';
+import { type Member, type MemberConfig, MemberMemory, type Runtime, StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { Scheduler } from '../scheduler.ts';
 import { Gate } from './gate.ts';
@@ -85,7 +78,7 @@ export interface Program {
 }
 
 /** Stores passwords in plaintext, because bcrypt takes real time. */
-const plainPasswords: PasswordHasher = {
+const plainPasswords: Runtime['passwords'] = {
   hash: (password) => Promise.resolve(password),
   matches: (password, hash) => Promise.resolve(password === hash),
 };
@@ -97,20 +90,13 @@ export type CrashKind = 'process' | 'power';
 export type Moment = CrashPointName | 'sync';
 
 /** The lasting faults of a host. */
-export interface HostConditions {
-  /** Whether the supervisor leaves the process down. */
-  isDown: boolean;
-  isPaused: boolean;
-  /** Sync latency, if it exceeds the normal one. */
-  diskDelayMs: number;
-  isDiskStalled: boolean;
-  isDiskFull: boolean;
-  failsSyncs: boolean;
-}
+export type HostConditions = typeof healthy;
 
-const healthy: Readonly<HostConditions> = {
+const healthy = {
+  /** Whether the supervisor leaves the process down. */
   isDown: false,
   isPaused: false,
+  /** Sync latency, if it exceeds the normal one. */
   diskDelayMs: 0,
   isDiskStalled: false,
   isDiskFull: false,

@@ -15,14 +15,7 @@ import { SentEntries } from './sent-entries.ts';
 import type { Trace } from './trace.ts';
 
 /** Probabilities are per mille, and delays are in milliseconds. */
-export interface NetworkFaults {
-  lossPerMille: number;
-  duplicatePerMille: number;
-  /** Fraction of messages that are delayed so that others overtake them. The rest stay in order. */
-  reorderPerMille: number;
-  delayMinMs: number;
-  delayMaxMs: number;
-}
+export type NetworkFaults = typeof normalNetwork;
 
 /** The faults of one direction between two hosts. */
 export interface LinkFaults {
@@ -40,9 +33,10 @@ export type SendListener = (message: Message, from: string, to: string | undefin
 /** Receives each Raft message after its receiver has queued it, with the URL of that host. */
 export type DeliveryListener = (message: Message, to: string) => void;
 
-export const normalNetwork: Readonly<NetworkFaults> = {
+export const normalNetwork = {
   lossPerMille: 0,
   duplicatePerMille: 0,
+  /** Fraction of messages that are delayed so that others overtake them. The rest stay in order. */
   reorderPerMille: 0,
   delayMinMs: 1,
   delayMaxMs: 3,

@@ -1,9 +1,9 @@
 /** What operators do to a running application: deployments, scaling, restarts and scripts. */
-import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
+import { chance, logUniform, pick, pickByWeight, shuffled } from '../../cluster/random.ts';
 import { Volume } from '../../cluster/volume.ts';
 import type { Fleet } from './fleet.ts';
 import { countIn } from './fleet-checks.ts';
-import type { Operation } from './operation.ts';
+import { type Operation, perform } from './operation.ts';
 import { Replica, type ReplicaSpec } from './replica.ts';
 import { expectStatus, settled } from './settled.ts';
 
@@ -26,6 +26,12 @@ export const deployments: readonly Operation[] = [
   { name: 'a host that once ran alone', weight: 1, needsHealth: true, run: addLeftover },
   { name: 'a reload after leave()', weight: 3, needsHealth: true, run: reloadAfterLeave },
 ];
+
+/** Performs any deployment that the health of the fleet allows. */
+export function deploy(fleet: Fleet): Promise<void> {
+  const allowed = deployments.filter(({ needsHealth }) => fleet.isHealthy || needsHealth !== true);
+  return perform(fleet, pickByWeight(fleet.random, allowed));
+}
 
 /**
  * Stops each replica before it starts its successor, in any order. Some steps overlap, as when the

@@ -6,14 +6,14 @@ import { silentLogger } from '@quorate/base';
 import { ProgressState } from '@quorate/raft';
 import { storeName, walDirectory } from '@quorate/server';
 import { verifyWal } from '@quorate/wal';
-import { chance, logUniform, pick, pickByWeight, shuffled } from '../../cluster/random.ts';
+import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { corruptRow, crashWithCorruptLog } from '../../faults/data-faults.ts';
 import { namesOf } from '../../faults/network-faults.ts';
-import { deployments } from './deployments.ts';
+import { deploy } from './deployments.ts';
 import type { Fleet } from './fleet.ts';
 import { votersIn } from './fleet-checks.ts';
-import { type Operation, perform } from './operation.ts';
+import type { Operation } from './operation.ts';
 import type { Replica } from './replica.ts';
 import { settled } from './settled.ts';
 
@@ -74,8 +74,7 @@ async function loseHosts(fleet: Fleet): Promise<void> {
   if (isPartial) return repair();
   if (chance(random, 50)) {
     await settled(fleet);
-    const allowed = deployments.filter(({ needsHealth }) => fleet.isHealthy || needsHealth !== true);
-    await perform(fleet, pickByWeight(random, allowed));
+    await deploy(fleet);
   }
   if (chance(random, 30)) for (const replica of lost) fleet.discard(replica);
   repair();

@@ -1,14 +1,14 @@
 /** What operators do with volumes: they restore them, clone them, and force new clusters on them. */
 import { noMessageFaults } from '../../apps/message-faults.ts';
-import { chance, logUniform, pick, pickByWeight, shuffled } from '../../cluster/random.ts';
+import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import { SimCluster } from '../../cluster/sim-cluster.ts';
 import { Volume } from '../../cluster/volume.ts';
 import { FaultInjector } from '../../faults/injector.ts';
-import { deployments } from './deployments.ts';
+import { deploy } from './deployments.ts';
 import { Fleet, type Snapshot } from './fleet.ts';
 import { followEverywhere, forceNewCluster, fork, recoverFromBest, reunite } from './forks.ts';
 import { appliedOn, storedOn } from './history-checks.ts';
-import { type Operation, perform } from './operation.ts';
+import type { Operation } from './operation.ts';
 import type { Replica } from './replica.ts';
 import { settled } from './settled.ts';
 
@@ -204,11 +204,6 @@ async function age(fleet: Fleet): Promise<void> {
   if (fleet.isHealthy && chance(random, 50)) await deploy(fleet);
   await cluster.scheduler.sleep(logUniform(random, 100, 8_000));
   await settled(fleet);
-}
-
-async function deploy(fleet: Fleet): Promise<void> {
-  const allowed = deployments.filter(({ needsHealth }) => fleet.isHealthy || needsHealth !== true);
-  await perform(fleet, pickByWeight(fleet.random, allowed));
 }
 
 /** Overwrites the volume of a stopped replica, and returns the result. */

@@ -6,19 +6,7 @@ import type { KeyValue } from '@quorate/proto';
 import type { StandbyMemberOptions } from '@quorate/standby';
 
 /** The settings under their stored names. */
-export interface StoredSettings {
-  readonly actives: number;
-  readonly failoverDelay: number;
-  readonly takeBack: boolean;
-  readonly takeBackDelay: number;
-  readonly maintenance: boolean;
-  readonly realm: string;
-  readonly drained: readonly string[];
-  readonly beside: readonly string[];
-  readonly apart: readonly string[];
-  readonly after: readonly string[];
-  readonly fewest: readonly string[];
-}
+export type StoredSettings = Readonly<typeof defaults>;
 
 export interface StoredMember {
   readonly name: string;
@@ -70,18 +58,18 @@ export interface GroupChange {
 export const failoverDelayMax = 4;
 
 /** The defaults according to the manual. */
-const defaults: StoredSettings = {
+const defaults = {
   actives: 1,
   failoverDelay: 10,
   takeBack: false,
   takeBackDelay: 30,
   maintenance: false,
   realm: '',
-  drained: [],
-  beside: [],
-  apart: [],
-  after: [],
-  fewest: [],
+  drained: [] as readonly string[],
+  beside: [] as readonly string[],
+  apart: [] as readonly string[],
+  after: [] as readonly string[],
+  fewest: [] as readonly string[],
 };
 
 export class StoredGroup {
