@@ -24,6 +24,7 @@ import {
   type KnownCluster,
   ownPeerOf,
   ownUrlsOf,
+  RecoveryYieldedError,
   readSeatFile,
   recoverSeat,
   type SeatRecord,
@@ -301,6 +302,7 @@ export class FleetReplica implements Replica, ReportedCluster {
       published = await this.#startMember(context);
     } catch (error) {
       if (error === stop.reason) return;
+      if (error instanceof RecoveryYieldedError) await this.#seat.markYielded(this.#runtime.disk);
       const fault = dataFaultOf(error);
       if (fault === undefined) throw error;
       this.#dispatch({ type: 'faulted', fault });
@@ -481,8 +483,10 @@ export class FleetReplica implements Replica, ReportedCluster {
       },
       onFatal: (error) => {
         const fault = dataFaultOf(error);
-        if (fault === undefined) this.#options.onFatal(error);
-        else this.#dispatch({ type: 'faulted', fault });
+        const fail = (): void => this.#options.onFatal(error);
+        if (fault !== undefined) this.#dispatch({ type: 'faulted', fault });
+        else if (error instanceof RecoveryYieldedError) void this.#seat.markYielded(this.#runtime.disk).then(fail);
+        else fail();
       },
       peerMethods: peerMethodsOf({
         channel: this.#local,

@@ -1,6 +1,13 @@
 import { MemoryBackendFactory } from '@quorate/backend';
-import { type Disk, MemoryDisk, SeededRandom } from '@quorate/base';
-import { readDiscoveryFile, readSeatFile, readText, replaceFile, writeSeatFile } from '@quorate/formation';
+import { type Disk, MemoryDisk, parseId, SeededRandom } from '@quorate/base';
+import {
+  readDiscoveryFile,
+  readSeatFile,
+  readText,
+  replaceFile,
+  writeDiscoveryFile,
+  writeSeatFile,
+} from '@quorate/formation';
 import type { LogHistory } from '@quorate/proto';
 import type { FaultKind, Runtime } from '@quorate/server';
 import { expect, test } from 'vitest';
@@ -93,10 +100,21 @@ test('never overwrites data that is set aside, even within one second', async ()
     await addMember(runtime, `log ${i}`);
     await retire(runtime, disposal, cluster);
   }
+  for (const name of ['lost+found/1', '20300102T030400Z.tar']) await replaceFile(runtime.disk, `set-aside/${name}`, '');
   const paths = await listSetAside(runtime);
   expect(paths).toEqual([`${firstPath}-diverged`, 'set-aside/20300102T030406Z', 'set-aside/20300102T030407Z']);
   const logs = await Promise.all(paths.map((path) => readText(runtime.disk, `${path}/wal/1.wal`)));
   expect(logs).toEqual(['log 0', 'log 1', 'log 3']);
+});
+
+test('versions up to 0.12.0, which need a valid incarnation, can read the record only after the move', async () => {
+  const runtime = emptyRuntime();
+  const { disk } = runtime;
+  const storedId = async (): Promise<unknown> => parseId(JSON.parse((await readText(disk, 'forming'))!).incarnation);
+  await writeDiscoveryFile(disk, { ...cluster, incarnation: 12n, retiredData: 'keep', keptIn: firstPath });
+  expect(await storedId()).toBeUndefined();
+  await finishRetirement(runtime);
+  expect(await storedId()).toBe(12n);
 });
 
 test.each([

@@ -33,6 +33,8 @@ export const setAsideMax = 5;
 
 const parentName = 'set-aside';
 const divergedSuffix = '-diverged';
+/** Matches the names that {@link unusedPath} gives, but not others such as `lost+found`. */
+const namePattern = new RegExp(`^\\d{8}T\\d{6}Z(${divergedSuffix})?$`);
 /** Versions up to 0.12.0 set data aside by adding these suffixes to `db` and `wal`. */
 const legacySuffixes = { keep: '.replaced', superseded: '.superseded' } as const;
 const copyChunkBytes = 1024 * 1024;
@@ -89,7 +91,8 @@ export async function finishRetirement(runtime: Runtime): Promise<void> {
 
 /** Returns the paths of the data that any version has set aside. */
 export async function listSetAside({ disk, backends }: Files): Promise<string[]> {
-  const paths = (await disk.list(parentName)).map((name) => joinPath(parentName, name));
+  const names = (await disk.list(parentName)).filter((name) => namePattern.test(name));
+  const paths = names.map((name) => joinPath(parentName, name));
   for (const suffix of Object.values(legacySuffixes)) {
     if (await backends.exists(storeName + suffix)) paths.push(storeName + suffix);
   }

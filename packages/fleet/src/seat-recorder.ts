@@ -8,6 +8,7 @@ export class SeatRecorder {
   readonly #logger: Logger;
   #last: SeatRecord | undefined;
   #writing: Promise<void> | undefined;
+  #hasYielded = false;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -15,18 +16,23 @@ export class SeatRecorder {
 
   /** Writes `record` if it is new. During another write it does nothing, so call it repeatedly. */
   update(disk: Disk, record: SeatRecord): void {
+    if (this.#hasYielded) return;
     // Only a list that has the member shows at which address it was written.
     if (!record.members.some(({ id }) => id === record.memberId)) return;
     const last = this.#last;
     if (this.#writing !== undefined || (last?.incarnation === record.incarnation && isSameCluster(last, record)))
       return;
     this.#last = record;
-    this.#writing = writeSeatFile(disk, record)
-      // The member does not depend on the file, and reports a failing disk itself.
-      .catch((error: unknown) => this.#logger.warn('cannot write the seat file', { reason: String(error) }))
-      .finally(() => {
-        this.#writing = undefined;
-      });
+    this.#track(writeSeatFile(disk, record));
+  }
+
+  /** Durably records that a pending recovery has yielded, and ignores later updates. Never rejects. */
+  async markYielded(disk: Disk): Promise<void> {
+    this.#hasYielded = true;
+    await this.#writing;
+    const recovered = recoverSeat(disk, walDirectory);
+    this.#track(recovered.then((seat) => seat && writeSeatFile(disk, { ...seat, members: [], hasYielded: true })));
+    await this.#writing;
   }
 
   /** Resolves when no write is in progress. */
@@ -40,6 +46,15 @@ export class SeatRecorder {
     const seat = await recoverSeat(disk, walDirectory);
     if (seat === undefined || seat.divergence !== undefined) return;
     await writeSeatFile(disk, { ...seat, ...successor, divergence: error.message });
+  }
+
+  #track(write: Promise<void>): void {
+    this.#writing = write
+      // The member does not depend on the file, and reports a failing disk itself.
+      .catch((error: unknown) => this.#logger.warn('cannot write the seat file', { reason: String(error) }))
+      .finally(() => {
+        this.#writing = undefined;
+      });
   }
 }
 

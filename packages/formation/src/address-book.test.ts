@@ -1,6 +1,6 @@
 import { memberDefaults } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
-import { AddressBook, type AddressBookOptions, placeholderUrls } from './address-book.ts';
+import { AddressBook, type AddressBookOptions, placeholderUrls, trustedMembersOf } from './address-book.ts';
 import type { FoundReplica } from './peer-search.ts';
 
 const urlsOf = (host: string): string[] => [`http://${host}:2380`];
@@ -37,6 +37,12 @@ test('a moved replica uses the list once join leads to a member at its listed ad
   }
   book.update([second('prod2')]);
   expect([book.usableUrls(third.peerUrls), connectPeers.mock.calls.length]).toEqual([third.peerUrls, 1]);
+});
+
+test("a peer's list is used only if join leads to that peer, at its listed address", () => {
+  const members = [production[0]!, production[1]!, { ...third, peerUrls: placeholderUrls(third) }];
+  const peers = [second('prod2'), second('prod2', false), second('staging2')];
+  expect(peers.map((peer) => trustedMembersOf({ ...peer, members } as never))).toEqual([members.slice(0, 2), [], []]);
 });
 
 test('a member of a fixed cluster uses its list anywhere, except for the members that it is forced to remove', () => {

@@ -55,12 +55,15 @@ export class AddressBook {
     const wasTrusted = this.isTrusted;
     const listed = members.filter(({ isListed }) => isListed);
     if (listed.length === 0) return;
-    this.#found = listed.map(({ memberId: id, url, advertisedUrls = [] }) => ({
-      id,
-      peerUrls: [url, ...advertisedUrls],
-    }));
+    this.#found = listed.map(locationOf);
     if (this.isTrusted && !wasTrusted) this.#options.connectPeers();
   }
+}
+
+/** Returns the members with an address in the list of `peer`, if `join` led to it and the list has it where it is. */
+export function trustedMembersOf(peer: FoundReplica): ListedMember[] {
+  if (!peer.isListed || !isListedAt(locationOf(peer), peer.members)) return [];
+  return peer.members.filter(({ peerUrls }) => !peerUrls.every(isPlaceholder));
 }
 
 /** Whether `members` has `member` at one of its addresses. */
@@ -76,4 +79,8 @@ export function placeholderUrls({ id, peerUrls }: ListedMember): string[] {
 
 export function isPlaceholder(url: string): boolean {
   return url.includes('/moved-', originOf(url).length);
+}
+
+function locationOf({ memberId: id, url, advertisedUrls = [] }: FoundReplica): ListedMember {
+  return { id, peerUrls: [url, ...advertisedUrls] };
 }

@@ -2,7 +2,7 @@
 
 import { memberOf, membershipChangeOf } from '@quorate/apply';
 import { randomId } from '@quorate/base';
-import { BootstrapPeer, EntryType, PeerMember } from '@quorate/proto';
+import { BootstrapPeer, type Entry, EntryType, PeerMember } from '@quorate/proto';
 import {
   type Consensus,
   epochOf,
@@ -40,6 +40,9 @@ export interface CheckedMember {
   readonly live: LiveState;
 }
 
+/** A pending recovery has found a serving quorum. Its replica must record that before it fails. */
+export class RecoveryYieldedError extends StartError {}
+
 /** How often a sole voter polls addresses that time out, since nothing else holds it back. */
 const attemptsMax = 3;
 /** The share of the caller's timeout that a poll takes at most, if it may be shortened. */
@@ -60,12 +63,15 @@ export async function checkMemberDirectory(
 ): Promise<void> {
   const { identity, appliedIndex } = stored;
   const own = latestLineage(stored);
-  const divergence = (await readSeatFile(runtime.disk, identity))?.divergence;
+  const seat = await readSeatFile(runtime.disk, identity);
+  const pending = isSoleVoter(own) ? pendingEpochEntry(stored.entries) : undefined;
   const directory = {
     kind: 'member',
     ...own,
-    divergence,
-    isRecoveryPending: isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined,
+    divergence: seat?.divergence,
+    isRecoveryPending: pending !== undefined,
+    // A restore may start once the old voters are stopped.
+    isAbandoned: seat?.hasYielded === true && pending !== undefined && !isWrittenByRestore(pending, stored.entries),
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
   // A directory that is rejected anyway must not announce an identity that another process may own.
@@ -96,9 +102,15 @@ export function checkRunningMember(
   if (error !== undefined) runtime.onFatal(error);
 }
 
+/** A restore appends another entry in the same term. After a forced recovery, the next entry is a new leader's. */
+function isWrittenByRestore(epochEntry: Entry, entries: readonly Entry[]): boolean {
+  return entries.some(({ index, term }) => index === epochEntry.index + 1 && term === epochEntry.term);
+}
+
 function errorOf(decision: StartDecision): StartError | undefined {
   if (decision.at === 'quarantine') return new StaleDataError(decision.reason, decision.kind, decision.successor);
-  return decision.at === 'reject' ? new StartError(decision.reason) : undefined;
+  if (decision.at === 'start') return undefined;
+  return decision.yields ? new RecoveryYieldedError(decision.reason) : new StartError(decision.reason);
 }
 
 function enforce(directory: Directory, config: MemberConfig, neighbors: Neighbors, runtime: Runtime): void {

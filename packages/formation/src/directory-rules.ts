@@ -51,6 +51,8 @@ export interface MemberDirectory extends Lineage {
   readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
   /** Why the data has diverged, if an earlier process has found that. */
   readonly divergence?: string | undefined;
+  /** Whether it is a pending forced recovery that has yielded to a serving quorum before. */
+  readonly isAbandoned?: boolean;
 }
 
 /** A running member. Its `members` are those at its applied index. */
@@ -72,12 +74,14 @@ export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
 
 export type StartDecision =
   | { readonly at: 'start'; readonly warning?: string }
-  | { readonly at: 'reject'; readonly reason: string }
+  /** If `yields`, the member is a pending recovery that has found a serving quorum. */
+  | { readonly at: 'reject'; readonly reason: string; readonly yields?: true }
   | Quarantine;
 
 export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 
 const start: StartDecision = { at: 'start' };
+const abandonAdvice = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
 
 /** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
 export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
@@ -146,10 +150,16 @@ export function decideToContinue(
 
 /** A forced recovery makes this data the cluster's, whatever has happened since. */
 function checkRecordedFault(
-  { divergence: reason }: MemberDirectory,
+  { divergence: reason, isAbandoned = false }: MemberDirectory,
   settings: StartSettings,
 ): StartDecision | undefined {
-  return reason === undefined || settings.forceNewCluster ? undefined : { at: 'quarantine', kind: 'diverged', reason };
+  if (settings.forceNewCluster) return undefined;
+  if (reason !== undefined) return { at: 'quarantine', kind: 'diverged', reason };
+  if (!isAbandoned) return undefined;
+  return reject(
+    'the data directory holds a forced recovery that has accepted no write, and an earlier process found that the cluster ' +
+      `that it would replace had a quorum. That cluster may have newer writes. Nothing was changed: ${abandonAdvice}`,
+  );
 }
 
 /** A pending recovery yields to a quorum of its predecessor, and a fleet yields to its restored backup. */
@@ -173,10 +183,10 @@ function checkRecoveries(
     return !isForeign(own, one) && !isLater && hasQuorum(one) && one.leader !== own.memberId;
   });
   if (own.isRecoveryPending !== true || serving === undefined) return undefined;
-  return reject(
+  const reason =
     'the data directory holds a forced recovery or a restore that has accepted no write, but the cluster that it would ' +
-      `replace has a quorum and runs at ${serving.url}. Nothing was changed: see "Abandon a recovery, or insist on it" in docs/fleet.md`,
-  );
+    `replace has a quorum and runs at ${serving.url}. No data was changed: ${abandonAdvice}`;
+  return { at: 'reject', reason, yields: true };
 }
 
 /** Only a voter forgets a leader that has gone silent. */

@@ -40,6 +40,11 @@ export interface StoredMember extends Partial<Pick<PeerMember, 'name' | 'peerUrl
 const fileName = 'forming';
 /** Marker file for a replica of a fleet that started without data and has not opened yet. */
 const newReplicaName = 'never-opened';
+/**
+ * Versions up to 0.12.0 would ignore `keptIn`, and overwrite data. They reject a file with this in place
+ * of its incarnation before they change anything, and quote it in their error.
+ */
+const unfinishedMove = 'start a version after 0.12.0 first, to finish setting data aside';
 
 export async function readDiscoveryFile(disk: Disk): Promise<DiscoveryRecord | undefined> {
   const text = await readText(disk, fileName);
@@ -135,11 +140,14 @@ function format(record: DiscoveryRecord): string {
   };
   const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), epoch, peerUrls, met };
   const knownMembers = record.knownMembers && formatMembers(record.knownMembers);
-  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, retiredData, keptIn, knownMembers }, undefined, 2)}\n`;
+  const id = formatId(incarnation);
+  const identity = keptIn === undefined ? { incarnation: id } : { incarnation: unfinishedMove, nextIncarnation: id };
+  return `${JSON.stringify({ ...identity, promise, wasVoter, ...fleet, retiredData, keptIn, knownMembers }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
   readonly incarnation: string;
+  readonly nextIncarnation?: string;
   readonly promise?: {
     readonly round: number;
     readonly founders: readonly { readonly name: string; readonly peerUrls: string[]; readonly incarnation: string }[];
@@ -160,7 +168,8 @@ interface StoredRecord {
 function parse(text: string): DiscoveryRecord {
   try {
     const stored = JSON.parse(text) as StoredRecord;
-    const { incarnation, promise, wasVoter, clusterId, epoch, peerUrls, met, keptIn } = stored;
+    const { promise, wasVoter, clusterId, epoch, peerUrls, met, keptIn } = stored;
+    const incarnation = stored.nextIncarnation ?? stored.incarnation;
     const retiredData: DiscoveryRecord['retiredData'] =
       stored.isSuperseded === true ? 'superseded' : stored.retiredData;
     const knownMembers = stored.knownMembers && parseMembers(stored.knownMembers);

@@ -7,7 +7,7 @@ import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
 import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
-import type { AddressBook } from './address-book.ts';
+import { type AddressBook, trustedMembersOf } from './address-book.ts';
 import { checkRunningMember } from './directory-check.ts';
 import { ownUrlsOf } from './discover.ts';
 import {
@@ -107,7 +107,10 @@ export class PeerLocator {
     const own = BootstrapPeer.create({ peerUrls: ownUrlsOf(config), incarnation: this.#identity.incarnation });
     const others = config.initialCluster.filter(({ name }) => name !== config.name);
     const copyOf = live.isServing && isMovedReplica(this.#lineage(), config) ? memberId : undefined;
-    const { running } = await new PeerSearch({ own, peers: peers.discovery, findPeers, copyOf }).look(others);
+    // If `join` names only this member, it knows no address except those of its callers.
+    const callers = copyOf === undefined ? [] : [{ peerUrls: peers.announcedUrls?.() ?? [] }];
+    const search = new PeerSearch({ own, peers: peers.discovery, findPeers, copyOf });
+    const { running } = await search.look(others, callers);
     if (!live.isServing || live.stopping) return [];
     const lineage = this.#lineage();
     checkRunningMember(lineage, running, this.#options);
@@ -123,9 +126,20 @@ export class PeerLocator {
     this.#reportSuperseded(superseded);
     this.secondCluster = (foreign[0] ?? superseded[0])?.url;
     const found = those('peer').filter((member) => member.memberId !== memberId);
-    this.#options.addresses.update(found);
-    for (const member of found) peers.found?.(member.memberId, member.url);
+    this.#dial(found);
     return found;
+  }
+
+  /** Dials the members that were found. Without a usable list of its own, this member also uses theirs. */
+  #dial(found: readonly FoundReplica[]): void {
+    const { addresses, live, memberId, runtime } = this.#options;
+    addresses.update(found);
+    const listed = addresses.isTrusted ? [] : found.flatMap(trustedMembersOf);
+    const urls = new Map(listed.map(({ id, peerUrls }) => [id, peerUrls[0]!]));
+    for (const member of found) urls.set(member.memberId, member.url);
+    for (const [id, url] of urls) {
+      if (id !== memberId && !live.state.members.wasRemoved(id)) runtime.peers.found?.(id, url);
+    }
   }
 
   #lineage(): Lineage {

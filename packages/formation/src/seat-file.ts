@@ -21,9 +21,11 @@ import type { KnownCluster } from './lineage.ts';
 export interface SeatRecord extends PeerIdentity, KnownCluster {
   /** Why the data has diverged from its cluster, if it has. */
   readonly divergence?: string | undefined;
+  /** Whether the data is a pending recovery that has yielded to a serving quorum. */
+  readonly hasYielded?: boolean | undefined;
 }
 
-interface StoredSeat extends Pick<SeatRecord, 'epoch'>, Record<keyof PeerIdentity, string> {
+interface StoredSeat extends Pick<SeatRecord, 'epoch' | 'hasYielded'>, Record<keyof PeerIdentity, string> {
   readonly members: readonly StoredMember[];
   /** Only 0.12.0 reads the kind. */
   readonly fault?: { readonly kind: string; readonly reason: string } | undefined;
@@ -55,6 +57,7 @@ export function writeSeatFile(disk: Disk, record: SeatRecord): Promise<void> {
     epoch: record.epoch,
     members: formatMembers(record.members),
     fault: record.divergence === undefined ? undefined : { kind: 'superseded', reason: record.divergence },
+    hasYielded: record.hasYielded,
   };
   return replaceFile(disk, fileName, `${JSON.stringify(stored, undefined, 2)}\n`);
 }
@@ -77,6 +80,7 @@ function parse(text: string): SeatRecord | undefined {
       epoch: stored.epoch,
       members: parseMembers(stored.members),
       divergence: stored.fault?.reason,
+      hasYielded: stored.hasYielded,
     };
   } catch {
     return undefined;

@@ -252,7 +252,8 @@ export class Member implements MemberServices {
     this.elections = new ElectionServer(this.#recipes);
     this.#changes = new MembershipChanges(layers);
     consensus.node.changes.setGate(this.#changes);
-    this.cluster = new ClusterServer(layers, this.#changes);
+    const usableUrls = (listed: readonly string[]): string[] => this.#automation!.usableUrls(listed);
+    this.cluster = new ClusterServer({ ...layers, usableUrls }, this.#changes);
     this.maintenance = new MaintenanceServer(layers, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });

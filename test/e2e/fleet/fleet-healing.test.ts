@@ -1,5 +1,5 @@
 /** Replicas whose data is corrupt, rolled back or superseded, and the repairs that the manual gives. */
-import { exec, spawn } from 'node:child_process';
+import { exec, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
   closeSync,
@@ -20,7 +20,7 @@ import { type LogTarget, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
 import { freePorts } from '../../support/ports.ts';
-import { kvdProgram } from '../../support/servers/kvd-process.ts';
+import { kvctlProgram, kvdProgram } from '../../support/servers/kvd-process.ts';
 
 const marker = 'MARKER'.repeat(20);
 
@@ -111,6 +111,7 @@ test('voters that return after a forced recovery stop, keep their data and join 
   await runKvd(fleet.dataDir(2), '--force-new-cluster');
   await expect(fleet.start(2)).rejects.toThrow('"Abandon a recovery, or insist on it"');
   await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  await runKvd(fleet.dataDir(2), '--force-new-cluster');
   await (await fleet.start(2)).text.put('order', 'paid');
   await fleet.stop(2);
   const [old, recovered] = [recordingLogger(), recordingLogger()];
@@ -127,6 +128,36 @@ test('voters that return after a forced recovery stop, keep their data and join 
   expect(await failure).toMatchObject({ name: 'StoreReplacedError' });
   await fleet.settled(3);
   for (const i of [0, 1]) expect(fleet.setAside(i)).toEqual([expect.stringMatching(/Z-diverged$/)]);
+});
+
+test('a restore that has yielded to the old voters starts once they are stopped', async () => {
+  const fleet = await fleetOf(4);
+  const kvctl = (...args: string[]): Promise<unknown> => promisify(execFile)(process.execPath, [kvctlProgram, ...args]);
+  // A fleet that has grown from a standalone store has the cluster ID of its restore.
+  await (await open({ dataDir: fleet.dataDir(0), logger: silent })).close();
+  const [first] = await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
+  await fleet.settled(3);
+  const listenClientUrls = (await freePorts(1)).map((port) => `http://127.0.0.1:${port}`);
+  await fleet.start(3, { listenClientUrls });
+  await first!.text.put('order', 'open');
+  await first!.leave({ timeoutMs: eventually.timeout });
+  await fleet.destroy(0);
+  await fleet.settled(3);
+  const backup = join(fleet.directory, 'backup');
+  await kvctl('--endpoints', listenClientUrls[0]!, 'snapshot', 'save', backup);
+  await kvctl('snapshot', 'restore', backup, '--data-dir', fleet.dataDir(0));
+
+  await expect(fleet.start(0)).rejects.toThrow('lead to another cluster');
+  await Promise.all([1, 2, 3].map((i) => fleet.stop(i)));
+  // Once it has run in a fleet, it yields as a forced recovery does.
+  const restored = await fleet.start(0);
+  const listedUrls = async (): Promise<unknown> => (await restored.cluster.memberList()).members[0]!.peerURLs;
+  await vi.waitFor(async () => expect(await listedUrls()).toEqual([fleet.urls[0]]), eventually);
+  await fleet.stop(0);
+  await startAll(fleet, [1, 2, 3]);
+  await expect(fleet.start(0)).rejects.toThrow('"Abandon a recovery, or insist on it"');
+  await Promise.all([1, 2, 3].map((i) => fleet.stop(i)));
+  expect(await (await fleet.start(0)).text.get('order')).toBe('open');
 });
 
 test('a voter with writes that a restored quorum lacks sets them aside, and the manual reads them', async () => {
@@ -155,13 +186,18 @@ test('a voter with writes that a restored quorum lacks sets them aside, and the 
 
 test('a clone whose join lists only itself never contacts the original, even with a new learner', async () => {
   const fleet = await fleetOf(6, 3);
-  await (await startAll(fleet, [0, 1, 2]))[0]!.text.put('order', 'open');
+  const clientUrls = async (db: Quorate): Promise<string[]> =>
+    (await db.cluster.memberList()).members.flatMap(({ clientURLs }) => clientURLs);
+  const listenClientUrls = (await freePorts(1)).map((port) => `http://127.0.0.1:${port}`);
+  const [, original] = await Promise.all([startAll(fleet, [0, 1]), fleet.start(2, { listenClientUrls })]);
+  await original.text.put('order', 'open');
+  expect(await clientUrls(original)).toEqual(listenClientUrls);
   await Promise.all([0, 1, 2].map((i) => fleet.stop(i)));
   for (const i of [0, 1]) cpSync(fleet.dataDir(i), fleet.dataDir(3 + i), { recursive: true });
   const connections = await countConnections(fleet.urls.slice(0, 3));
 
   const staging = { cluster: { join: fleet.urls.slice(3), voterGraceMs: 2_000 } };
-  await startAll(fleet, [3, 4], staging);
+  for (const db of await startAll(fleet, [3, 4], staging)) expect(await clientUrls(db)).toEqual([]);
   const added = await fleet.start(5, staging);
   await fleet.settled(3);
   expect([await added.text.get('order'), connections()]).toEqual(['open', 0]);
@@ -170,7 +206,7 @@ test('a clone whose join lists only itself never contacts the original, even wit
 test('a replica with five set-aside directories takes no seat until one is deleted', async () => {
   const fleet = await fleetOf(4);
   const [first] = await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
-  for (const name of 'abcde') mkdirSync(join(fleet.dataDir(3), 'set-aside', name), { recursive: true });
+  for (const i of '12345') mkdirSync(join(fleet.dataDir(3), 'set-aside', `20300102T03040${i}Z`), { recursive: true });
   const { logger, logged } = recordingLogger();
   await fleet.start(3, { logger });
   await logged('takes no seat until');

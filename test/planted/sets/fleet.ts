@@ -75,7 +75,7 @@ export const bugs: readonly PlantedBug[] = [
     origin: deployments,
     fault: 'Voters are dialed only at their listed addresses, so they never meet after all of them have moved.',
     file: 'packages/formation/src/peer-locator.ts',
-    from: 'peers.found?.(member.memberId, member.url)',
-    to: 'void member',
+    from: 'runtime.peers.found?.(id, url)',
+    to: 'void url',
   },
 ];

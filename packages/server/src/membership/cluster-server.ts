@@ -36,6 +36,7 @@ import { caughtUp } from '../consensus/read-index.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
+import type { MembershipAutomation } from './automation.ts';
 import { checkLearnerReady } from './cluster-rules.ts';
 import { computeAddedMemberId } from './member-ids.ts';
 import type { CheckedChange, MembershipChanges } from './membership-changes.ts';
@@ -53,6 +54,7 @@ export interface ClusterServerOptions {
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  readonly usableUrls: MembershipAutomation['usableUrls'];
 }
 
 export class ClusterServer {
@@ -249,8 +251,12 @@ export class ClusterServer {
     }
   }
 
+  /** If a member's peer URLs may be those of a clone's original, so may its client URLs, which tools would call. */
   #members(): Member[] {
-    return this.#options.live.state.members.list();
+    const { live, usableUrls } = this.#options;
+    return live.state.members
+      .list()
+      .map((one) => (usableUrls(one.peerURLs).length > 0 ? one : { ...one, clientURLs: [] }));
   }
 
   #sendList(reply: Reply<MemberListResponse>): void {

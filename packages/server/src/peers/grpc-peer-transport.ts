@@ -188,6 +188,10 @@ export class GrpcPeerTransport implements PeerTransport {
     if (!isDialed && !this.#isStopped) this.#alsoDial(id, [url]);
   }
 
+  announcedUrls(): string[] {
+    return [...this.#announced].flatMap(([id, urls]) => (this.connectedSinceMs(id) === undefined ? [] : urls));
+  }
+
   send(messages: readonly Message[]): void {
     if (messages.length === 1) {
       this.#sendTo(messages[0]!.to, [messages[0]!]);

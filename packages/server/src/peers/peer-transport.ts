@@ -190,6 +190,8 @@ export interface PeerTransport {
   setPeers(peers: readonly PeerAddress[]): void;
   /** Also dials the member `id` at `url`, where discovery has found it, unless it is connected. */
   found?(id: MemberId, url: string): void;
+  /** Returns the URLs, listed or not, that connected members announced when they called, or were found at. */
+  announcedUrls?(): string[];
   /**
    * Sends messages without waiting, as one batch per peer. Dropped messages are reported through
    * `unreachable`.

@@ -87,6 +87,11 @@ export class SimPeers implements PeerTransport {
     this.#addresses.set(id, (this.#addresses.get(id) ?? new Set<string>()).add(originOf(url)));
   }
 
+  announcedUrls(): string[] {
+    const callers = this.#network.liveEndpoints().filter(({ knows }) => knows(this.#id, this.#home));
+    return callers.filter(({ identity }) => this.takesRequests(identity.memberId)).map(({ home }) => home);
+  }
+
   send(messages: readonly Message[]): void {
     if (!this.#process.alive) return;
     for (const message of messages) {

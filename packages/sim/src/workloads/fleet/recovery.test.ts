@@ -191,6 +191,33 @@ test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a ser
     expect(abandoned.exitError).toContain(abandonText);
     await s.stop(abandoned);
     for (const voter of others) expect(await s.call(voter, (db) => db.text.get('order'))).toBe('paid');
+
+    // It remembers that, even if it boots first, until it is forced again.
+    await s.stop(...others);
+    const early = s.start(survivor.spec);
+    await s.fleet.waitFor(() => (early.exitError === undefined ? 'the survivor to refuse again' : undefined));
+    expect(early.exitError).toContain(abandonText);
+    await s.stop(early);
+    await s.force(survivor);
+    expect(await s.stored(s.start(survivor.spec))).toEqual(['open', expect.any(Number)]);
+  }),
+);
+
+test.for([1, 3])('a fleet whose join names one seed heals after %i of its voters have moved', (count) =>
+  simulate(8, async (s) => {
+    const voters = await s.bootstrap();
+    // The seed misses a write, so it cannot become the leader.
+    await s.stop(voters[0]);
+    await s.put(voters[1], 'paid');
+    await s.stop(...voters.slice(1, count));
+    const moved = voters.slice(0, count).map(({ spec }) => s.start({ ...spec, address: s.fleet.freeAddress() }));
+    s.fleet.listed = () => moved.slice(0, 1);
+    await s.fleet.ready(moved);
+    await s.sleep(10_000);
+
+    const { replicas } = await s.call(moved[0]!, (db) => db.cluster.fleetStatus());
+    const urls = [...moved, ...voters.slice(count)].map(({ sim }) => sim.url);
+    expect(replicas.flatMap(({ peerURLs }) => peerURLs).sort()).toEqual(urls.sort());
   }),
 );
 
