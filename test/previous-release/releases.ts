@@ -36,6 +36,9 @@ const publicValues = {
   'new Values(client, jsonCodec)': 'client.json',
   'new Values(client, bytesCodec)': 'client.bytes',
 };
+const memberStartup = {
+  "vi.spyOn(Member, 'start')": "vi.spyOn((await import('@quorate/formation')).Startup.prototype, 'recover')",
+};
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
@@ -75,7 +78,7 @@ export const releases: readonly Release[] = [
       'retries reports a client-side error such as an invalid certificate',
       'keeps only the strings of a trace context',
     ],
-    renamed: { ...publicValues, ...ttlMessage },
+    renamed: { ...publicValues, ...ttlMessage, ...memberStartup },
     exceptions: [
       {
         test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
