@@ -51,6 +51,13 @@ export async function historyOf(recovery: WalRecovery, runtime: Runtime): Promis
   return { runs, lastIndex: entries.at(-1)?.index ?? start.index, commitIndex };
 }
 
+/** Returns whether the store is known to belong to the cluster of this WAL, because it has the WAL's incarnation. */
+export function isOwnStore({ memberId, incarnation }: WalRecovery['metadata'], runtime: Runtime): Promise<boolean> {
+  return storedRow(runtime, buckets.members, formatId(memberId))
+    .then((member) => member !== undefined && MemberRecord.decode(member).incarnation === incarnation)
+    .catch(() => false);
+}
+
 /** Returns whether the cluster has no other member at the end of this member's log. */
 export function isOnlyMember({
   metadata,
@@ -89,11 +96,10 @@ async function indexInFile(disk: Disk): Promise<number | undefined> {
 
 /** Returns the store's runs and last entry. Those of another cluster's store could pass for a fork, and are ignored. */
 async function storedHistoryOf(
-  { memberId, incarnation }: WalRecovery['metadata'],
+  metadata: WalRecovery['metadata'],
   runtime: Runtime,
 ): Promise<(Pick<LogHistory, 'runs'> & { index: number; term: number }) | undefined> {
-  const member = await storedRow(runtime, buckets.members, formatId(memberId));
-  if (member === undefined || MemberRecord.decode(member).incarnation !== incarnation) return undefined;
+  if (!(await isOwnStore(metadata, runtime))) return undefined;
   const applied = await storedRow(runtime, buckets.meta, consistentIndexKey);
   const history = await storedRow(runtime, buckets.meta, historyKey);
   return applied && { ...parseConsistentIndex(applied), runs: history ? LogHistory.decode(history).runs : [] };

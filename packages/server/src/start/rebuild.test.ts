@@ -398,6 +398,24 @@ test.each([
   expect(await w.stored(storeName)).toBe(`m2 at ${index}`);
 });
 
+test('copies from the only peer if its removal is not committed', async () => {
+  const changes = [
+    ...Array.from<Partial<ConfChange>>({ length: 19 }),
+    { type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 2n },
+  ];
+  const w = await world([{ id: 2n, index: 29 }], { voters: [1n, 2n], changes, commit: 29 });
+  await w.rebuild();
+  expect(await w.stored(storeName)).toBe('m2 at 29');
+});
+
+test("ignores the index of another cluster's store", async () => {
+  const foreign = { storedIndex: 99, incarnation: 6n, cut: false };
+  const [member, standalone] = [await world([{ id: 2n, index: 30 }], foreign), await world([], foreign)];
+  await member.rebuild();
+  await standalone.rebuild();
+  expect([await member.stored(storeName), await standalone.stored(storeName)]).toEqual(['m2 at 30', undefined]);
+});
+
 test('copies from a peer whose addition the log may have lost', async () => {
   const w = await world([{ id: 2n, index: 50 }], { voters: [1n], storedIndex: undefined });
   await w.rebuild();

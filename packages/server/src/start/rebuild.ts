@@ -29,7 +29,7 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
-import { historyOf, isOnlyMember, removedMembers } from './evidence.ts';
+import { historyOf, isOnlyMember, isOwnStore, removedMembers } from './evidence.ts';
 
 /** File name under which a corrupt store is kept until the operator deletes it. */
 export const corruptStoreName = 'db.damaged';
@@ -59,16 +59,20 @@ export interface RebuildOptions {
  * with StartError or DivergedError, leaving the store untouched, if neither is possible.
  */
 export async function rebuildStore(parts: RebuildOptions): Promise<void> {
-  const { config, runtime, wal, recovery, storedIndex } = parts;
+  const { config, runtime, wal, recovery } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
   const { snapshot, hardState, entries } = recovery;
   const lastIndex = entries.at(-1)?.index ?? snapshot?.index ?? 0;
+  // The index of another cluster's store says nothing about this log.
+  const storedIndex = (await isOwnStore(recovery.metadata, runtime)) ? parts.storedIndex : undefined;
   const isLogVerified = storedIndex !== undefined && storedIndex <= lastIndex;
+  const committed = entries.filter(({ index }) => index <= Math.max(hardState.commit, storedIndex ?? 0));
+  const isAlone = isOnlyMember(recovery) && isOnlyMember({ ...recovery, entries: committed });
   const named = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   // After --force-new-cluster, the settings may still name the former members, which have another history.
-  const urls = isLogVerified && isOnlyMember(recovery) ? [] : named;
-  if (urls.length === 0) assertReplayable(parts, lastIndex);
+  const urls = isLogVerified && isAlone ? [] : named;
+  if (urls.length === 0) assertReplayable({ ...parts, storedIndex }, lastIndex);
   if (!isLogVerified) logger.warn(unverifiedMessage, { storedIndex, lastIndex, advice: recoveryGuide });
   if (urls.length === 0) {
     const movedTo = await prepareReplay(runtime);
@@ -124,7 +128,7 @@ function assertReplayable({ recovery, storedIndex = 0 }: RebuildOptions, lastInd
   if (recovery.snapshot === undefined && storedIndex <= lastIndex) return;
   const problem =
     recovery.snapshot === undefined
-      ? `it ends at index ${lastIndex}, before the store's index ${storedIndex} (if the store is another member's, move it aside)`
+      ? `it ends at index ${lastIndex}, before the store's index ${storedIndex}`
       : 'it is compacted';
   throw new StartError(
     `--rebuild-store: the WAL cannot be replayed, because ${problem}, and the cluster has no other member, or ` +
