@@ -250,7 +250,9 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
       this.#acknowledged.push(key);
     }
     tally('calls through replicas', 2);
-    if (this.#phase === 'faults' && chance(random, 3)) await db.compact();
+    // A tiny budget may admit one call per connection, so a long call would exceed a calm seed's latency bounds.
+    const mayBlock = calmOf(this.context.cluster) === undefined || this.context.cluster.onBudget === undefined;
+    if (this.#phase === 'faults' && chance(random, 3) && mayBlock) await db.compact();
   }
 
   #checkOwner(host: AppHost): void {
