@@ -43,7 +43,7 @@ export class FleetChecks {
   readonly #absences: Absences;
   readonly #replaced: MarkReached;
   readonly #handedOver: MarkReached;
-  /** When one of `quorumMessages` was last sent or delivered. A quorum of several voters needs one. */
+  /** When there was last a quorum: a sole voter, or one of `quorumMessages` was sent or delivered. */
   #followedAtMs = Number.NEGATIVE_INFINITY;
   #clusterId: bigint | undefined;
   /** The data directory on which each member first started. */
@@ -221,6 +221,8 @@ export class FleetChecks {
   }
 
   #advance(index: number, members: readonly MemberRecord[]): void {
+    // A sole voter was its own quorum until this list.
+    if (votersIn(this.#latest.members).length === 1) this.#followedAtMs = this.#context.scheduler.nowMs;
     const target = this.#target;
     const { isFormed } = this;
     const previous = this.#latest.members;
