@@ -3,6 +3,9 @@ import type { Clock, Logger } from '@quorate/base';
 import { parkedPaths, services } from '@quorate/proto';
 import { type ByteBudget, CallGroup, callOverheadBytes, RequestQueue, ServedCall } from '@quorate/rpc';
 
+/** The key of the requests that test whether a member serves. They never wait for the request budget. */
+export const probeKey: Buffer = Buffer.from('probe');
+
 export class MemberCalls {
   readonly #budget: ByteBudget;
   readonly #logger: Logger;
@@ -70,7 +73,9 @@ export abstract class SimCall extends ServedCall {
   protected submit(request: unknown, sizeBytes: number): void {
     this.#requestBytes = sizeBytes;
     // A leadership transfer is a fault, which must not strike after the faults have ended.
-    if (this.path === services.maintenance.methods.moveLeader.path) this.run(request);
+    const isTransfer = this.path === services.maintenance.methods.moveLeader.path;
+    // Workloads do not wait for their responses, so a slow member's queue can outgrow any time limit of a probe.
+    if (isTransfer || (request as { readonly key?: unknown }).key === probeKey) this.run(request);
     else this.admit(sizeBytes, sizeBytes, () => this.run(request));
   }
 }

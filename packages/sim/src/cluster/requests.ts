@@ -8,6 +8,7 @@ import type { CallGroup, Metadata, ServiceMethod } from '@quorate/rpc';
 import { guardedMethods, type Member, memberServices, OwnMetadata } from '@quorate/server';
 import { type Caller, DirectCall } from './direct-call.ts';
 import { getOrInsert } from './maps.ts';
+import { probeKey } from './member-calls.ts';
 import type { SimMember } from './sim-member.ts';
 
 /** `down`: the request was not sent. `crashed`: the member died before it responded. */
@@ -22,7 +23,7 @@ type AnyMethod<Request, Response> = MethodInfo<Request, Response, boolean, boole
 export const rootMetadata: Metadata = new OwnMetadata();
 
 /** A key that does not exist. Deleting it goes through the log, but needs no space. */
-export const probe: { readonly key: Buffer } = { key: Buffer.from('probe') };
+export const probe: { readonly key: Buffer } = { key: probeKey };
 
 /** Errors after which a request may still have taken effect, or may yet do so. */
 const ambiguous = /^(timeout|leaderChanged$|stopped$|crashed$|other$)/;
