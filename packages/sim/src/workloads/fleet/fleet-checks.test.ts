@@ -90,17 +90,18 @@ test('lets a new replica open if the cluster can lose another voter, or lost one
   expect(violations).toEqual([]);
 });
 
-test('lets a sole voter open just as it gains a second voter, but not after a later restart', () => {
+test('lets the first voter open alone after the promotion of a second one, but not of a third', () => {
   const { checks, replicas, list, violations } = fakeFleet();
-  checks.isFormed = false;
+  const violationsAfter = (voters: bigint[]): string[] => {
+    list(voters);
+    violations.length = 0;
+    checks.opened(replicas[0]!, { db: { isOwner: true }, startedMs: 0 } as EmbeddedHandle);
+    return violations;
+  };
   list([1n]);
-  list([1n, 2n]);
-  violations.length = 0;
 
-  for (const startedMs of [0, 10_000])
-    checks.opened(replicas[0]!, { db: { isOwner: true }, startedMs } as EmbeddedHandle);
-
-  expect(violations).toEqual(['a opened although the cluster had no quorum']);
+  expect(violationsAfter([1n, 2n])).toEqual([]);
+  expect(violationsAfter([1n, 2n, 3n])).toEqual(['a opened although the cluster had no quorum']);
 });
 
 test('reports a voter that keeps its seat although a spare is known', () => {

@@ -43,8 +43,10 @@ export class FleetChecks {
   readonly #absences: Absences;
   readonly #replaced: MarkReached;
   readonly #handedOver: MarkReached;
-  /** When there was last a quorum: a sole voter, or one of `quorumMessages` was sent or delivered. */
+  /** When one of `quorumMessages` was last sent or delivered. A quorum of several voters needs one. */
   #followedAtMs = Number.NEGATIVE_INFINITY;
+  /** A restarted member may not have applied the latest change. Raft lets it use the previous quorum. */
+  #previousVoterCount = 0;
   #clusterId: bigint | undefined;
   /** The data directory on which each member first started. */
   readonly #homes = new Map<MemberId, { volume: Volume; readonly incarnation: bigint }>();
@@ -184,7 +186,8 @@ export class FleetChecks {
     this.#createdMs.set(volume, undefined);
     // A read lease, which ends within an election timeout, confirms a read without a message.
     const { localReads, electionMs } = this.#context.cluster.config;
-    const hasQuorum = all === 1 || this.#followedAtMs >= startedMs - (localReads ? electionMs : 0);
+    const isAlone = all === 1 || this.#previousVoterCount === 1;
+    const hasQuorum = isAlone || this.#followedAtMs >= startedMs - (localReads ? electionMs : 0);
     this.#expect(hasQuorum || !db.isOwner, `${name} opened although the cluster had no quorum`);
   }
 
@@ -221,8 +224,8 @@ export class FleetChecks {
   }
 
   #advance(index: number, members: readonly MemberRecord[]): void {
-    // A sole voter was its own quorum until this list.
-    if (votersIn(this.#latest.members).length === 1) this.#followedAtMs = this.#context.scheduler.nowMs;
+    const voterCount = votersIn(this.#latest.members).length;
+    if (voterCount !== votersIn(members).length) this.#previousVoterCount = voterCount;
     const target = this.#target;
     const { isFormed } = this;
     const previous = this.#latest.members;
