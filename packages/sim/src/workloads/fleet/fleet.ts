@@ -160,7 +160,7 @@ export class Fleet {
     this.cluster.trace.addFault(`the disk of ${replica.name} is deleted`);
     this.checks.deleted(replica);
     this.cluster.spawn(this.history.destroyed(replica.spec.volume));
-    if (!replica.isRemoved) this.site.remove(replica);
+    this.site.remove(replica);
     this.#exposeMembers();
   }
 

@@ -93,6 +93,7 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
 
   /** Takes a host away for good. The code of the workloads moves to other hosts. */
   remove(host: Host): void {
+    if (host.isRemoved) return;
     host.isRemoved = true;
     host.losePower();
     this.hosts.splice(this.hosts.indexOf(host), 1);
