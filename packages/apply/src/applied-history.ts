@@ -5,7 +5,7 @@
 import { type Backend, buckets } from '@quorate/backend';
 import { type Entry, LogHistory, type LogPosition } from '@quorate/proto';
 import type { StoredIndex } from './consistent-index.ts';
-import { runsKnownFrom, withRun } from './log-history.ts';
+import { currentRuns, withRun } from './log-history.ts';
 
 export const historyKey = 'log_history';
 
@@ -16,12 +16,8 @@ export class AppliedHistory {
 
   constructor(backend: Backend, applied: StoredIndex) {
     const row = backend.get(buckets.meta, historyKey);
-    const runs = row === undefined ? [] : LogHistory.decode(row).runs;
-    const last = runs.at(-1);
-    // Versions up to 0.12.0 keep the row, but do not update it.
-    const isCurrent = last !== undefined && last.term === applied.term && last.index <= applied.index;
     this.#backend = backend;
-    this.#runs = isCurrent ? runs : runsKnownFrom(applied);
+    this.#runs = currentRuns(row === undefined ? [] : LogHistory.decode(row).runs, applied);
   }
 
   get runs(): readonly LogPosition[] {

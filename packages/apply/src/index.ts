@@ -24,12 +24,14 @@ export { type Feature, firstVersion, isAtLeast, type Release, release, versionFo
 export {
   type Containment,
   conflictsWith,
+  currentRuns,
   encodeRunStart,
   historyContains,
   positionAt,
   randomRunId,
   runsKnownFrom,
   unknownRunId,
+  withEntries,
   withRun,
 } from './log-history.ts';
 export { type ChangeOrigin, changeOriginOf, type MembershipChange, membershipChangeOf } from './membership-change.ts';

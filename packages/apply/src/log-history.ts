@@ -45,6 +45,17 @@ export function withRun(runs: readonly LogPosition[], first: Entry): LogPosition
   return [...runs.slice(1 - runsMax), { index: first.index, term: first.term, runId: runIdOf(first) }];
 }
 
+/** Returns `runs` and those that start in `entries`, which continue the same log. */
+export function withEntries(runs: LogPosition[], entries: readonly Entry[]): LogPosition[] {
+  return entries.reduce((known, entry) => (entry.term === known.at(-1)?.term ? known : withRun(known, entry)), runs);
+}
+
+/** Returns the stored runs of a log that ends with `last`, unless they are outdated. Versions up to 0.12.0 do not update them. */
+export function currentRuns(stored: LogPosition[], last: Pick<Entry, 'index' | 'term'>): LogPosition[] {
+  const run = stored.at(-1);
+  return run?.term === last.term && run.index <= last.index ? stored : runsKnownFrom(last);
+}
+
 /** Returns the position of the entry at `index`, or undefined if the history does not cover it. */
 export function positionAt({ runs, lastIndex }: LogHistory, index: number): LogPosition | undefined {
   if (index === 0) return { index, term: 0, runId: unknownRunId };

@@ -12,6 +12,7 @@ import {
   randomRunId,
   runsKnownFrom,
   unknownRunId,
+  withEntries,
   withRun,
 } from '@quorate/apply';
 import { type Clock, type Counter, formatId, type Logger, type MemberId, type Meter, type Random } from '@quorate/base';
@@ -74,10 +75,8 @@ export class HistoryGuard {
     const applied = state.appliedHistory;
     // The log restarts at a received snapshot before the store does.
     const isReplaced = applied.lastIndex < logStart.index;
-    let runs = isReplaced ? runsKnownFrom(logStart) : applied.runs;
-    for (const entry of rawNode.entries(Math.max(applied.lastIndex, logStart.index) + 1, lastIndex + 1)) {
-      if (entry.term !== runs.at(-1)?.term) runs = withRun(runs, entry);
-    }
+    const unapplied = rawNode.entries(Math.max(applied.lastIndex, logStart.index) + 1, lastIndex + 1);
+    const runs = withEntries(isReplaced ? runsKnownFrom(logStart) : applied.runs, unapplied);
     return { runs, lastIndex, commitIndex: committedIndex };
   }
 
@@ -131,6 +130,11 @@ export class HistoryGuard {
     const isLeading = rawNode.role === Role.leader && term <= rawNode.term;
     if (isLeading && !this.#admitsFollower(message, this.#ownRun!)) return false;
     return type !== MessageType.MSG_HISTORY_REQ && type !== MessageType.MSG_DIVERGED;
+  }
+
+  /** Whether `member` has responded to this member's latest run, and so has no history that conflicts with it. */
+  isFollowedBy(member: MemberId): boolean {
+    return this.#ownRun?.informed.has(member) === true;
   }
 
   /** Forgets what is known about `peer`, which may have restarted with other data. */

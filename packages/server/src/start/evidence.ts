@@ -1,11 +1,11 @@
 /** What the files of a member with a corrupt store still say about its history and its cluster. */
 import {
   consistentIndexKey,
+  currentRuns,
   historyKey,
   parseConsistentIndex,
   readConsistentIndex,
-  runsKnownFrom,
-  withRun,
+  withEntries,
 } from '@quorate/apply';
 import { type Bucket, buckets, readRowInFile } from '@quorate/backend';
 import { CorruptionError, type Disk, formatId, type MemberId } from '@quorate/base';
@@ -41,11 +41,7 @@ export async function historyOf(recovery: WalRecovery, runtime: Runtime): Promis
   const start = snapshot ?? { index: 0, term: 0 };
   const stored = await storedHistoryOf(metadata, runtime).catch(() => undefined);
   const compacted = stored?.runs.filter(({ index }) => index <= start.index) ?? [];
-  // Versions up to 0.12.0 keep the row, but do not update it.
-  let runs = compacted.at(-1)?.term === start.term ? compacted : runsKnownFrom(start);
-  for (const entry of entries) {
-    if (entry.term !== runs.at(-1)?.term) runs = withRun(runs, entry);
-  }
+  const runs = withEntries(currentRuns(compacted, start), entries);
   const applied = entries.find(({ index, term }) => index === stored?.index && term === stored.term);
   const commitIndex = Math.max(start.index, hardState.commit, applied?.index ?? 0);
   return { runs, lastIndex: entries.at(-1)?.index ?? start.index, commitIndex };
