@@ -13,7 +13,7 @@ const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compact
 type Responses = Readonly<Record<string, PeerHashResponse | Error>>;
 
 /** Sets up member 1 of 3, the leader by default. Peers respond with the configured hashes. */
-function world(responses: Responses, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
+function world(responses: Responses, more: { leads?: boolean; confirms?: boolean; diverged?: bigint } = {}) {
   const clock = new ManualClock();
   const alarms: string[] = [];
   const asked: HashQuery[] = [];
@@ -21,6 +21,7 @@ function world(responses: Responses, more: { readonly leads?: boolean; readonly 
   const options = {
     config: { ...memberDefaults, name: 'm1', corruptCheckMs: 1_000, compactHashCheck: true, compactHashCheckMs: 1_000 },
     memberId: 1n,
+    consensus: { historyGuard: { isFollowedBy: (member: bigint) => member !== more.diverged } },
     leadership: { isLeader: more.leads ?? true },
     reads: {
       confirm: (done: (error?: KvError) => void) => done(more.confirms === false ? new KvError('timeout') : undefined),
@@ -81,6 +82,13 @@ test('does not flag a member that is unreachable, lagging or has compacted the r
     3: PeerHashResponse.create({ error: 'etcdserver: mvcc: required revision has been compacted' }),
   });
   await monitor.checkNow();
+  expect(alarms).toEqual([]);
+});
+
+test('raises no alarm for a member that has not followed this leader', async () => {
+  const { monitor, alarms } = world({ 2: alike, 3: other }, { diverged: 3n });
+  await monitor.checkNow();
+  await monitor.checkCompactions();
   expect(alarms).toEqual([]);
 });
 

@@ -11,6 +11,7 @@ import type { HashResult } from '@quorate/mvcc';
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
+import type { HistoryGuard } from '../consensus/history-guard.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
@@ -26,6 +27,7 @@ export interface CorruptionMonitorOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly memberId: MemberId;
+  readonly consensus: { readonly historyGuard: Pick<HistoryGuard, 'isFollowedBy'> };
   readonly leadership: Leadership;
   readonly reads: ReadIndex;
   readonly live: LiveState;
@@ -82,7 +84,7 @@ export class CorruptionMonitor {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const before = await state.store.hashKv(0);
-    const peers = await this.#fetchHashes({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
+    const peers = await this.#fetchFollowerHashes({ revision: before.hashRevision, ofCompaction: false });
     await this.#confirmLead();
     const after = await this.#options.live.state.store.hashKv(0);
     const wrong = findCorruptMember({ member: memberId, before, after }, peers);
@@ -95,7 +97,7 @@ export class CorruptionMonitor {
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
-      const peers = await this.#fetchHashes({ revision, ofCompaction: true }, hashTimeoutMs);
+      const peers = await this.#fetchFollowerHashes({ revision, ofCompaction: true });
       const { agreed, wrong } = compareCompactionHashes({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
@@ -120,6 +122,13 @@ export class CorruptionMonitor {
         .finally(() => this.#every(name, intervalMs, check));
     });
     this.#timers.set(name, timer);
+  }
+
+  /** Ignores a member that has not followed this leader. It may have diverged, and then stops without an alarm. */
+  async #fetchFollowerHashes(request: HashQuery): Promise<PeerHash[]> {
+    const { historyGuard } = this.#options.consensus;
+    const peers = await this.#fetchHashes(request, hashTimeoutMs);
+    return peers.map(({ member, found }) => ({ member, found: historyGuard.isFollowedBy(member) ? found : undefined }));
   }
 
   #fetchHashes(request: HashQuery, timeoutMs: number): Promise<PeerHash[]> {
