@@ -3,7 +3,7 @@
  * URLs are outdated, even if all of them have moved, and notices a second cluster.
  */
 
-import { type Backoff, backoffDelayMs, Problems } from '@quorate/base';
+import { type Backoff, backoffDelayMs, noMember, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
 import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
@@ -35,9 +35,15 @@ const intervalMs = 10_000;
 /** Interval while a second cluster could appear, which limits how long both serve. */
 const aloneIntervalMs = 1_000;
 
+/** Time in which replicas that were started together are expected to find each other. */
+const unlocatedGraceMs = 3_000;
+
 const supersededAdvice =
   'a replica of a fleet stops serving that cluster once it finds this one in its cluster.join. Stop any other such member, ' +
   'and keep its data directory. If this is a copy, remove the addresses of the original from its settings';
+
+const unlocatedAdvice =
+  'add a running replica to cluster.join. The addresses in the data directory are not used at a new address, because the directory may be a copy';
 
 export class PeerLocator {
   /** The URL at which the last search found a second cluster, if it did. */
@@ -127,6 +133,7 @@ export class PeerLocator {
     this.secondCluster = (foreign[0] ?? superseded[0])?.url;
     const found = those('peer').filter((member) => member.memberId !== memberId);
     this.#dial(found);
+    this.#reportUnlocated(found);
     return found;
   }
 
@@ -152,6 +159,18 @@ export class PeerLocator {
       epoch: this.epoch,
       history,
     };
+  }
+
+  #reportUnlocated(found: readonly FoundReplica[]): void {
+    const { addresses, consensus, runtime } = this.#options;
+    const isAlone = found.length === 0 && !addresses.isTrusted && consensus.leadership.leader === noMember;
+    const problem = {
+      level: 'error',
+      message: 'this replica has a new address, and cluster.join leads to no other member',
+      facts: { advice: unlocatedAdvice },
+    } as const;
+    const isOverdue = runtime.clock.nowMs() - this.#startedAtMs >= unlocatedGraceMs;
+    this.#problems.report('unlocated cluster', isAlone && isOverdue ? problem : undefined);
   }
 
   #reportSuperseded([member]: readonly FoundReplica[]): void {

@@ -19,6 +19,7 @@ import { promisify } from 'node:util';
 import { type LogTarget, open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
+import { forceNewCluster } from '../../support/fleet/force-new-cluster.ts';
 import { freePorts } from '../../support/ports.ts';
 import { kvctlProgram, kvdProgram } from '../../support/servers/kvd-process.ts';
 
@@ -58,20 +59,6 @@ function restore(copy: string, dataDir: string): void {
   cpSync(copy, dataDir, { recursive: true });
 }
 
-/** Runs kvd on a directory until it is ready. */
-async function runKvd(dataDir: string, flag: string): Promise<void> {
-  const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
-  const ports = ['--listen-client-urls', client, '--advertise-client-urls', client, '--listen-peer-urls', peer];
-  const kvd = spawn(process.execPath, [kvdProgram, '--data-dir', dataDir, flag, ...ports], {
-    stdio: ['ignore', 'ignore', 'pipe'],
-  });
-  onTestFinished(() => void kvd.kill('SIGKILL'));
-  for await (const line of createInterface(kvd.stderr)) if (line.includes('ready to serve client requests')) break;
-  kvd.stderr.resume();
-  kvd.kill('SIGINT');
-  expect(await once(kvd, 'exit')).toEqual([0, null]);
-}
-
 /** Runs the commands of "Set-aside data" on free ports, and returns the output of the last one. */
 async function readSetAside(directory: string, copy: string): Promise<string> {
   const section = readFileSync('docs/fleet.md', 'utf8').split('### Set-aside data')[1]!;
@@ -108,10 +95,10 @@ test('voters that return after a forced recovery stop, keep their data and join 
   const fleet = await fleetOf(3);
   await startAll(fleet, [0, 1, 2]);
   await fleet.stop(2);
-  await runKvd(fleet.dataDir(2), '--force-new-cluster');
+  await forceNewCluster(fleet.dataDir(2));
   await expect(fleet.start(2)).rejects.toThrow('"Abandon a recovery, or insist on it"');
   await Promise.all([fleet.stop(0), fleet.stop(1)]);
-  await runKvd(fleet.dataDir(2), '--force-new-cluster');
+  await forceNewCluster(fleet.dataDir(2));
   await (await fleet.start(2)).text.put('order', 'paid');
   await fleet.stop(2);
   const [old, recovered] = [recordingLogger(), recordingLogger()];
@@ -203,6 +190,20 @@ test('a clone whose join lists only itself never contacts the original, even wit
   expect([await added.text.get('order'), connections()]).toEqual(['open', 0]);
 });
 
+test('a moved voter whose join leads to no other replica says so, and keeps its seat once join is corrected', async () => {
+  const fleet = await fleetOf(4, 3);
+  const [, , { memberId }] = (await startAll(fleet, [0, 1, 2])) as [Quorate, Quorate, Quorate];
+  await fleet.stop(2);
+  const { logger, logged } = recordingLogger();
+  const stop = new AbortController();
+
+  const waiting = fleet.start(2, { at: 3, cluster: { join: [fleet.urls[3]!] }, logger, signal: stop.signal });
+  await logged('add a running replica to cluster.join');
+  stop.abort(new Error('still waiting'));
+  await expect(waiting).rejects.toThrow('still waiting');
+  expect((await fleet.start(2, { at: 3 })).memberId).toBe(memberId);
+});
+
 test('a replica with five set-aside directories takes no seat until one is deleted', async () => {
   const fleet = await fleetOf(4);
   const [first] = await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
@@ -223,7 +224,7 @@ test('a forced copy whose join names the fleet gains none of its replicas', asyn
   await fleet.start(3);
   await Promise.all([0, 1, 2, 3].map((i) => fleet.stop(i)));
   cpSync(fleet.dataDir(2), fleet.dataDir(4), { recursive: true });
-  await runKvd(fleet.dataDir(4), '--force-new-cluster');
+  await forceNewCluster(fleet.dataDir(4));
   await (await fleet.start(4)).text.put('order', 'from the copy');
 
   const { logger, logged } = recordingLogger();

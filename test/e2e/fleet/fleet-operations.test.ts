@@ -1,7 +1,3 @@
-/** What operators do with a fleet: monitor it, upgrade it, move it and recover it. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs } from '@quorate/base/testing';
 import { type LogTarget, open, type Quorate } from 'quorate';
@@ -10,8 +6,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { runKvctl } from '../../support/cli/kvctl.ts';
 import { chromiumProgram, DashboardPage, openBrowser } from '../../support/dashboard/dashboard-browser.ts';
 import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fleet/fleet.ts';
+import { forceNewCluster } from '../../support/fleet/force-new-cluster.ts';
 import { freePorts } from '../../support/ports.ts';
-import { kvdProgram } from '../../support/servers/kvd-process.ts';
 import { releasedBuild } from '../../support/upgrades/released.ts';
 
 const anyPort = ['http://127.0.0.1:0'];
@@ -242,15 +238,7 @@ test('one surviving voter recovers the fleet as the manual describes', async () 
   await Promise.all([fleet.destroy(1), fleet.destroy(2)]);
 
   await fleet.stop(0);
-  const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
-  const ports = ['--listen-client-urls', client, '--advertise-client-urls', client, '--listen-peer-urls', peer];
-  const args = [kvdProgram, '--data-dir', fleet.dataDir(0), '--force-new-cluster', ...ports];
-  const kvd = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] });
-  onTestFinished(() => void kvd.kill('SIGKILL'));
-  for await (const line of createInterface(kvd.stderr)) if (line.includes('ready to serve client requests')) break;
-  kvd.stderr.resume();
-  kvd.kill('SIGINT');
-  expect(await once(kvd, 'exit')).toEqual([0, null]);
+  await forceNewCluster(fleet.dataDir(0));
   await fleet.start(0);
 
   await fleet.settled(3);
