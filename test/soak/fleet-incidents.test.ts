@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { ProcessFleet, votersIn } from '../support/fleet/fleet-processes.ts';
+import { forceNewCluster } from '../support/fleet/force-new-cluster.ts';
 import { freePorts } from '../support/ports.ts';
 import { corruptStore } from '../support/storage/page-corruption.ts';
 import { tally } from '../support/tally.ts';
@@ -104,7 +105,7 @@ test('a voter whose disk hangs counts as down, and a spare replaces it', async (
   await fleet.expectNoLostWrite();
 });
 
-test.for(['af4bd500', 'ab931549'])(
+test.for(['af4bd500', 'ab931549', 'bb35fb4c'])(
   'a fleet of %s opens whole, can be rolled back, and is upgraded into zones one replica at a time',
   async (commit, { skip }) => {
     const { library } = releasedBuild(commit) ?? skip(`the git history does not contain ${commit}`);
@@ -125,6 +126,44 @@ test.for(['af4bd500', 'ab931549'])(
       await fleet.writing(all);
     }
     await fleet.reports(3, { voters: 3, canLoseZone: true });
+    tally({ 'acknowledged writes': await fleet.expectNoLostWrite() });
+  },
+);
+
+test.for(['before', 'after'] as const)(
+  'a fleet that 0.12.0 recovered by force is upgraded under writes, %s the recovery has served',
+  async (when, { skip }) => {
+    const { library, kvd } = releasedBuild('bb35fb4c') ?? skip('the git history does not contain bb35fb4c');
+    const fleet = new ProcessFleet(await freePorts(5), { voters: 3, voterGraceMs: 10_000 });
+    for (const added of [
+      [0, 1, 2],
+      [3, 4],
+    ]) {
+      for (const i of added) fleet.start(i, { library });
+      await fleet.writing(added);
+    }
+    expect(votersIn(await fleet.reports(0, { voters: 3, spares: 2 }))).toEqual([0, 1, 2]);
+    for (const i of [4, 3, 2, 1, 0]) await fleet.stop(i);
+    await forceNewCluster(fleet.site.dataDir(0), kvd);
+
+    fleet.start(0, when === 'before' ? {} : { library });
+    for (const i of [3, 4]) fleet.start(i, { library });
+    await fleet.writing([0, 3, 4]);
+    await fleet.reports(0, { voters: 3, canLoseVoter: true });
+    fleet.start(1, { library });
+    await fleet.writing([1]);
+    for (const i of [3, 0, 1, 4]) {
+      await fleet.stop(i);
+      fleet.start(i);
+      await fleet.writing([0, 1, 3, 4]);
+    }
+
+    // The second lost voter returns only now.
+    fleet.start(2);
+    await fleet.writing([2]);
+    const { replicas } = await fleet.reports(0, { voters: 3, spares: 2 });
+    const withOldData = replicas.filter(({ setAside }) => setAside > 0).map(({ name }) => name);
+    expect(withOldData.sort()).toEqual(['r1', 'r2']);
     tally({ 'acknowledged writes': await fleet.expectNoLostWrite() });
   },
 );
