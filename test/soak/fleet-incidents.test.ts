@@ -135,35 +135,32 @@ test.for(['before', 'after'] as const)(
   async (when, { skip }) => {
     const { library, kvd } = releasedBuild('bb35fb4c') ?? skip('the git history does not contain bb35fb4c');
     const fleet = new ProcessFleet(await freePorts(5), { voters: 3, voterGraceMs: 10_000 });
-    for (const added of [
-      [0, 1, 2],
-      [3, 4],
-    ]) {
-      for (const i of added) fleet.start(i, { library });
-      await fleet.writing(added);
-    }
-    expect(votersIn(await fleet.reports(0, { voters: 3, spares: 2 }))).toEqual([0, 1, 2]);
-    for (const i of [4, 3, 2, 1, 0]) await fleet.stop(i);
-    await forceNewCluster(fleet.site.dataDir(0), kvd);
+    const all = [0, 1, 2, 3, 4];
+    for (const i of all) fleet.start(i, { library });
+    await fleet.writing(all);
+    const voters = votersIn(await fleet.reports(0, { voters: 3, spares: 2 }));
+    const [survivor, early, late] = voters as [number, number, number];
+    const spares = all.filter((i) => !voters.includes(i));
+    for (const i of [...spares, late, early, survivor]) await fleet.stop(i);
+    await forceNewCluster(fleet.site.dataDir(survivor), kvd);
 
-    fleet.start(0, when === 'before' ? {} : { library });
-    for (const i of [3, 4]) fleet.start(i, { library });
-    await fleet.writing([0, 3, 4]);
-    await fleet.reports(0, { voters: 3, canLoseVoter: true });
-    fleet.start(1, { library });
-    await fleet.writing([1]);
-    for (const i of [3, 0, 1, 4]) {
+    fleet.start(survivor, when === 'before' ? {} : { library });
+    for (const i of spares) fleet.start(i, { library });
+    await fleet.writing([survivor, ...spares]);
+    await fleet.reports(survivor, { voters: 3, canLoseVoter: true });
+    fleet.start(early, { library });
+    const running = [early, survivor, ...spares];
+    for (const i of running) {
+      await fleet.writing(running);
       await fleet.stop(i);
       fleet.start(i);
-      await fleet.writing([0, 1, 3, 4]);
     }
+    fleet.start(late);
+    await fleet.writing(all);
 
-    // The second lost voter returns only now.
-    fleet.start(2);
-    await fleet.writing([2]);
-    const { replicas } = await fleet.reports(0, { voters: 3, spares: 2 });
+    const { replicas } = await fleet.reports(survivor, { voters: 3, spares: 2 });
     const withOldData = replicas.filter(({ setAside }) => setAside > 0).map(({ name }) => name);
-    expect(withOldData.sort()).toEqual(['r1', 'r2']);
+    expect(withOldData.sort()).toEqual([`r${early}`, `r${late}`]);
     tally({ 'acknowledged writes': await fleet.expectNoLostWrite() });
   },
 );
