@@ -36,11 +36,11 @@ function waitingVoter() {
     departure,
     peers,
     mayExit: () => Promise.race([finished, new Promise((resolve) => setImmediate(resolve, false))]),
-    sees(others: readonly Voter[], { spares = 0, hasAllReports = true, mayExit = false } = {}): void {
+    sees(others: readonly Voter[], { seats = 0, spares = 0, hasAllReports = true, mayExit = false } = {}): void {
       const replicas = ['leaving', ...others].map((state) =>
         ReplicaInfo.create({ role: 'voter', isDown: state === 'down', isLeaving: state === 'leaving' }),
       );
-      const status = FleetStatusResponse.create({ spares, replicas });
+      const status = FleetStatusResponse.create({ seats, spares, replicas });
       departure.update(PeerSeatResponse.create({ status, hasAllReports, mayExit }), true);
     },
   };
@@ -68,6 +68,16 @@ test('a voter may exit once the missing one is back, no handover is possible and
   sees(['up', 'up'], { spares: 1 });
   expect(await mayExit()).toBe(false);
   sees(['up', 'up']);
+  expect(await mayExit()).toBe(true);
+});
+
+test('a voter waits while a seat is vacant, unless it is the only one', async () => {
+  const { clock, sees, mayExit } = waitingVoter();
+  sees(['up'], { seats: 3 });
+  clock.advance(60_000);
+  expect(await mayExit()).toBe(false);
+  sees([], { seats: 3 });
+  clock.advance(60_000);
   expect(await mayExit()).toBe(true);
 });
 

@@ -125,8 +125,8 @@ export class Departure {
   }
 }
 
-/** Whether the return of the other voters would make the exit safe, and one of them is staying for that. */
-function isWorthWaiting({ replicas }: FleetStatusResponse): boolean {
+/** Whether the return of the missing voters would make the exit safe, and another voter is staying for that. */
+function isWorthWaiting({ replicas, seats }: FleetStatusResponse): boolean {
   const voters = replicas.filter(({ role }) => role === 'voter');
-  return voters.length >= 3 && voters.some(({ isDown, isLeaving }) => !isDown && !isLeaving);
+  return Math.max(seats, voters.length) >= 3 && voters.some(({ isDown, isLeaving }) => !isDown && !isLeaving);
 }
